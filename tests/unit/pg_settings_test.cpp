@@ -228,7 +228,8 @@ TEST_CASE("settings: connection strings, password file, names") {
   upstream.set("host", "10.0.0.1").set("port", "5433").set("password", "leak");
   CHECK(primary_conninfo(options, upstream, "/p", 15) ==
         "dbname=postgres user=rep passfile=/p host=10.0.0.1 port=5433 sslmode=prefer "
-        "application_name=n1 gssencmode=prefer channel_binding=prefer");
+        "application_name=n1 gssencmode=prefer channel_binding=prefer keepalives_idle=15 "
+        "keepalives_interval=15 keepalives_count=3 tcp_user_timeout=60000");
   upstream.set("application_name", "other/n1");
   CHECK(primary_conninfo(options, upstream, "/p", 15).find(" application_name=other/n1 ") !=
         std::string::npos);

@@ -2,8 +2,10 @@
 // parameters of a connection.
 #pragma once
 
+#include <array>
 #include <optional>
 #include <string>
+#include <utility>
 
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/options.hpp"
@@ -15,6 +17,15 @@ std::string host_and_port(const std::string& conninfo);  // "host:5432"; empty w
 // Whether the connection string names several hosts, and also accepts a standby among them.
 bool accepts_standby(const std::string& conninfo);
 void add_account(ConnectParams& params, const Credentials& account);
+
+// A machine that is gone never answers, and by default a program waits for hours. With these
+// options it gives up after about a minute, as the server does with its clients
+// (wal_sender_timeout).
+inline constexpr std::array<std::pair<const char*, const char*>, 4> keepalive_options{
+    {{"keepalives_idle", "15"},
+     {"keepalives_interval", "15"},
+     {"keepalives_count", "3"},
+     {"tcp_user_timeout", "60000"}}};
 
 // For sessions that run queries. A standby refuses all queries in serializable transactions, and
 // these can be the default of the cluster, a role or a database.

@@ -64,12 +64,8 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // name never contains a slash. PostgreSQL truncates a long name, so the slash comes early.
   out.set("application_name", "agent/" + options_.name.str());
   out.set("options", isolation_option);
-  // A machine that is gone never answers, and by default a program waits for hours. With these
-  // settings it gives up after about a minute, as the server does with its clients
-  // (wal_sender_timeout).
   out.set("connect_timeout", "10");
-  out.set("keepalives_idle", "15").set("keepalives_interval", "15").set("keepalives_count", "3");
-  out.set("tcp_user_timeout", "60000");
+  for (const auto& [key, value] : keepalive_options) out.set(key, value);
   return out;
 }
 

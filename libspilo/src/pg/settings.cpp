@@ -7,6 +7,7 @@
 #include <cctype>
 #include <map>
 
+#include "conninfo.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
@@ -527,6 +528,9 @@ std::string primary_conninfo(const PgOptions& options,
     add("target_session_attrs", given("target_session_attrs", "read-write"));
   if (major >= 17)
     add("sslnegotiation", account.sslnegotiation.empty() ? "postgres" : account.sslnegotiation);
+  // PostgreSQL applies wal_receiver_timeout only while it streams, not while it connects or changes
+  // to a new timeline.
+  for (const auto& [key, value] : keepalive_options) add(key, value);
   return conninfo_text(pairs);
 }
 
