@@ -9,6 +9,7 @@
 #include <cerrno>
 #include <charconv>
 #include <csignal>
+#include <cstdio>
 #include <cstdlib>
 #include <cstring>
 #include <string_view>
@@ -54,6 +55,19 @@ char process_state(pid_t pid) {
   return end != std::string::npos && end + 2 < text->size() ? (*text)[end + 2] : '\0';
 }
 
+TimePoint start_of(pid_t pid) {
+  const auto text = read_file(fmt::format("/proc/{}/stat", pid));
+  // The command name is in parentheses and can contain any character.
+  const auto name_end = text.has_value() ? text->rfind(')') : std::string::npos;
+  if (name_end == std::string::npos) return TimePoint::max();
+  unsigned long long ticks = 0;
+  constexpr const char* format =
+      " %*c %*d %*d %*d %*d %*d %*u %*u %*u %*u %*u %*u %*u %*d %*d %*d %*d %*d %*d %llu";
+  if (std::sscanf(text->c_str() + name_end + 1, format, &ticks) != 1) return TimePoint::max();
+  const auto rate = static_cast<unsigned long long>(::sysconf(_SC_CLK_TCK));
+  return TimePoint(std::chrono::milliseconds(ticks * 1000 / rate));
+}
+
 std::vector<pid_t> children_of(pid_t pid) {
   std::vector<pid_t> out;
   const auto children = read_file(fmt::format("/proc/{0}/task/{0}/children", pid));
@@ -67,22 +81,31 @@ std::vector<pid_t> children_of(pid_t pid) {
   return out;
 }
 
-StartupProcess startup_process_of(pid_t postmaster) {
+namespace {
+
+ServerProcess process_of(pid_t postmaster, std::string_view kind) {
+  const auto name = fmt::format(": {} ", kind);
   for (const auto pid : children_of(postmaster)) {
     const auto title = read_file(fmt::format("/proc/{}/cmdline", pid));
     if (title.has_error()) continue;
-    const std::string_view text(title->c_str());
-    if (text.find(": startup ") != text.npos || text.ends_with(": startup"))
-      return {pid, std::string(text)};
+    const std::string text(title->c_str());
+    if ((text + " ").find(name) != text.npos) return {pid, text};
   }
   return {};
 }
 
+}  // namespace
+
+ServerProcess startup_process_of(pid_t postmaster) {
+  return process_of(postmaster, "startup");
+}
+
+ServerProcess wal_receiver_of(pid_t postmaster) {
+  return process_of(postmaster, "walreceiver");
+}
+
 bool has_streaming_receiver(pid_t postmaster) {
-  return std::ranges::any_of(children_of(postmaster), [](pid_t pid) {
-    const auto title = read_file(fmt::format("/proc/{}/cmdline", pid));
-    return title.has_value() && title->find(": walreceiver streaming ") != std::string::npos;
-  });
+  return process_of(postmaster, "walreceiver streaming").pid != 0;
 }
 
 std::optional<PostmasterFile> Postmaster::live() {

@@ -30,15 +30,18 @@ std::optional<PostmasterFile> read_postmaster_file(const std::string& data_dir);
 // The state of the process in /proc/PID/stat: S sleeping, T stopped by a signal, Z zombie. 0: there
 // is no such process.
 char process_state(pid_t pid);
+// The time at which the process was started. The latest possible time: there is no such process.
+TimePoint start_of(pid_t pid);
 std::vector<pid_t> children_of(pid_t pid);
 
-// The process of a server that replays WAL.
-struct StartupProcess {
+// One of the processes of a server.
+struct ServerProcess {
   pid_t pid = 0;  // 0: there is none
   std::string
       title;  // "postgres: NAME OF THE CLUSTER: startup recovering 000000010000000000000005"
 };
-StartupProcess startup_process_of(pid_t postmaster);
+ServerProcess startup_process_of(pid_t postmaster);  // it replays WAL
+ServerProcess wal_receiver_of(pid_t postmaster);
 // Whether the server has a process that receives WAL. False if update_process_title is off.
 bool has_streaming_receiver(pid_t postmaster);
 

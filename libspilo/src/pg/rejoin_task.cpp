@@ -1,6 +1,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <csignal>
 
 #include "impl.hpp"
 #include "log_end.hpp"
@@ -14,6 +15,18 @@ constexpr Duration recovery_limit = std::chrono::hours(6);
 
 Async<void> ok() {
   co_return Result<void>{};
+}
+
+// Whether this standby has nothing to replay, and gets no WAL.
+bool is_idle(const NodeView& view) {
+  return view.problem.empty() && !view.streaming && !view.replays && !view.replay_paused;
+}
+
+// PostgreSQL has no time limit for its connection to the upstream. Keepalives do not help if a proxy
+// answers them. A slow name service or Kerberos server can delay a connection by a minute.
+bool end_old_receiver(pid_t postmaster, TimePoint now) {
+  const auto receiver = wal_receiver_of(postmaster).pid;
+  return receiver != 0 && start_of(receiver) < now - 2min && ::kill(receiver, SIGTERM) == 0;
 }
 
 }  // namespace
@@ -205,6 +218,10 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     if (*freed) co_return false;
   }
   if (live != nullptr && live->replays_own_log) co_return false;  // it has not tried to stream yet
+  if (live != nullptr && is_idle(*live) && end_old_receiver(postmaster.pid(), clock.now())) {
+    log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
+    co_return false;
+  }
   if (!task.upstream.remote || !now || now->slot.empty()) {
     co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
     // Only the archive has the WAL that this server needs, so let a slow one finish.
@@ -296,9 +313,11 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
           refused = removed.has_value() && !replay.busy() ? *removed : wal_is_gone();
         }
         wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
-        const bool ended =
-            !live->streaming && server_log.last_words_of_receiver().find(
-                                    "terminating walreceiver process") != std::string::npos;
+        // If the next WAL receiver still waits for its connection, the WAL was not the reason.
+        const bool waits = start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s;
+        const bool ended = !live->streaming && !waits &&
+                           server_log.last_words_of_receiver().find(
+                               "terminating walreceiver process") != std::string::npos;
         cannot_replay = replay.refuses_log(*live, ended, clock.now());
       }
       if (!task.force) {
