@@ -102,6 +102,21 @@ TEST_CASE("machine: the last good configuration stays in force") {
   CHECK(read(3) == 3s);
 }
 
+TEST_CASE("machine: a damaged configuration gives one warning") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  auto view = c.cluster();
+  const auto warns = [&] {
+    return emitted<ha::Warn>(machine.step(t0, WallTime{}, ha::ClusterRead{view}));
+  };
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+  CHECK_FALSE(warns());
+  view.config.reset();
+  view.config_version = {70, 70};
+  CHECK(warns());
+  CHECK_FALSE(warns());
+}
+
 TEST_CASE("machine: a configuration that arrives while PostgreSQL cannot reload is applied later") {
   for (const auto busy : {NodeView::Process::hung, NodeView::Process::starting}) {
     auto c = healthy();

@@ -330,6 +330,13 @@ bool takes_lock(const Plan& plan) {
 void keep_config(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool stored = cluster.config_version != dcs::Version{};
+  if (plan.f.config_damaged && plan.mem.damage_told != cluster.config_version) {
+    plan.emit(Warn{fmt::format(
+        "The key `config` in the store can't be understood, so this node keeps its previous "
+        "configuration. Replace the key: `spiloctl edit-config {} --replace FILE`",
+        plan.id.scope.str())});
+    plan.mem.damage_told = cluster.config_version;
+  }
   if (cluster.config && stored && plan.mem.config_applied != cluster.config_version) {
     plan.emit(Configure{*cluster.config});
     plan.mem.config_applied = cluster.config_version;

@@ -107,6 +107,7 @@ void AddEvent::operator()(ClusterRead& event) {
   if (view.leader && view.leader->holder != id_.node && replica &&
       !(f_.task && creates_cluster(f_.task->task)))
     m_.bootstrapped_here = false;
+  f_.config_damaged = !view.config && view.config_version != dcs::Version{};
   const bool restored = note_restored(view);
   keep_configuration(view, restored);
   hear_of_restore(view);

@@ -144,6 +144,7 @@ struct FailedWrites {
 // Facts about the store and our lease.
 struct StoreFacts {
   std::optional<ClusterView> cluster;  // as last read, plus the grants that we got since
+  bool config_damaged = false;         // the key `config` exists, but can't be understood
   bool cluster_stale = true;           // the store may have changed since that read
   bool store_answers = false;          // the last call got a definite answer
   TimePoint store_answered_at{};       // time of the last definite answer, also to a renewal
@@ -427,6 +428,7 @@ struct ConfigMemory {
   // operator has requested it. The reload begins when the server is running and no other task runs.
   bool reload_due = false;
   bool reload_asked = false;  // an operator requested the reload
+  dcs::Version damage_told;   // the damaged version of `config` that we have warned of
 
   bool operator==(const ConfigMemory&) const = default;
 };
