@@ -8,7 +8,7 @@ add_executable(guard_agent guard_agent.cpp)
 target_link_libraries(guard_agent PRIVATE spilo_guard spilo_warnings spilo_sanitizers)
 
 spilo_test(guard_tests
-  SOURCES guard_test.cpp guard_postgres_test.cpp watchdog_test.cpp
+  SOURCES adoption_test.cpp guard_test.cpp guard_postgres_test.cpp watchdog_test.cpp
   LIBS spilo_guard LABELS guard TIMEOUT 600 COST 50)
 target_compile_definitions(guard_tests PRIVATE
   FAKE_POSTGRES="$<TARGET_FILE:fake_postgres>" GUARD_AGENT="$<TARGET_FILE:guard_agent>")

@@ -2,19 +2,13 @@
 // from leading.
 #include <doctest/doctest.h>
 
-#include "rows.hpp"
+#include "last_leader_cases.hpp"
 #include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;
 
 namespace {
-
-void all_answer(Case& c) {
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.answered("n3", 900);
-}
 
 // The last leader, n2, was shut down in order, and its WAL ended at position 1000. n1 has WAL only
 // up to 900.
@@ -26,102 +20,7 @@ void released_with_more(Case& c) {
   c.cluster().term.end = Lsn{1000};
 }
 
-struct Reader {
-  ha::Machine machine{healthy().id};
-  TimePoint at = t0;
-  void read(ClusterView view) {
-    at += 1s;
-    view.read_started = at;
-    machine.step(at, {}, ha::ClusterRead{std::move(view)});
-  }
-};
-
-void remove(ClusterView& view, const char* member) {
-  std::erase_if(view.members, [&](const Member& one) { return one.name == NodeName(member); });
-}
-
 }  // namespace
-
-TEST_CASE("decide: a leader key that was deleted by hand") {
-  check({
-      {"a replica leaves a lock that was deleted by hand to a silent leader with a lease",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-       },
-       "race-deleted",
-       {}},
-      {"a replica takes a lock that was deleted by hand once the last lease has expired",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0;
-       },
-       "acquire-lock",
-       {"acquire-lock term=3"}},
-      {"a replica takes a lock that was deleted by hand if the last leader's server is no primary",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-         c.facts.last_primary_denied_at = t0 - 50ms;
-       },
-       "acquire-lock",
-       {"acquire-lock term=3"}},
-      {"a replica takes a lock that was deleted by hand if the last leader's agent does not lead",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-         c.answered("n2", 900);
-       },
-       "acquire-lock",
-       {"acquire-lock term=3"}},
-      {"a replica leaves a lock that was deleted by hand to a leader whose server may start again",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-         c.answered("n2", 900).reachable = false;
-       },
-       "race-deleted",
-       {}},
-      {"a replica leaves a lock that was deleted by hand to a leader that is being promoted",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-         c.facts.last_primary_denied_at = t0 - 50ms;
-         c.answered("n2", 900);
-         c.facts.known_members[NodeName("n2")].role = "promoted";
-       },
-       "race-deleted",
-       {}},
-      {"a replica takes the lock of a Patroni leader that deleted it and listens no more",
-       [](Case& c) {
-         all_answer(c);
-         c.cluster().term.holder = NodeName();
-         c.memory.lease_may_last = t0 + 5s;
-         c.facts.last_primary_instead = "its address refuses the connection";
-       },
-       "acquire-lock",
-       {"acquire-lock term=3"}},
-      {"a refused connection does not free the lock of a leader that would have released it",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 + 5s;
-         c.facts.last_primary_instead = "its address refuses the connection";
-       },
-       "race-deleted",
-       {}},
-  });
-}
-
-TEST_CASE("machine: deleting the lock after its member key does not end the lease") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  remove(view, "n2");
-  reader.read(view);
-  view.leader.reset();
-  reader.read(view);
-  CHECK(reader.machine.memory().lease_may_last > reader.at);
-}
 
 TEST_CASE("machine: a restored store does not erase the last leader's pause and position") {
   auto c = healthy();
@@ -151,17 +50,6 @@ TEST_CASE("machine: a release in the backup of the store is not that of the last
   machine.step(t0 + 1s, {}, ha::ClusterRead{backup});
   machine.step(t0 + 2s, {}, ha::ClusterRead{backup});
   CHECK_FALSE(machine.facts().cluster->term.released);
-}
-
-TEST_CASE("decide: a Patroni leader that steps down is not reported as a deleted lock") {
-  auto c = healthy();
-  all_answer(c);
-  c.cluster().term.holder = NodeName();
-  c.memory.lease_may_last = t0 + 5s;
-  const auto summary = [&c] { return ha::decide(c.id, c.facts, c.memory).summary; };
-  CHECK(summary().find("a person has deleted") != std::string::npos);
-  c.facts.last_primary_asked_at = TimePoint{};
-  CHECK(summary().starts_with("no node leads; asking the last leader"));
 }
 
 TEST_CASE("decide: a leader that was lost in pause may go on without a lease") {
@@ -484,102 +372,6 @@ TEST_CASE(
   REQUIRE(release != nullptr);
   CHECK(codec::parse_status(release->status).optime == Lsn{1000});
   CHECK(codec::parse_status(release->status).paused == named);
-}
-
-TEST_CASE("machine: a leader key that disappears before its lease expires was deleted") {
-  Reader reader;
-  auto led = healthy().cluster();
-  for (auto& member : led.members) {
-    member.session = SessionId("s" + member.name.str().substr(1));
-    member.home = "its@boot";
-  }
-  reader.read(led);
-  auto gone = led;
-  gone.leader.reset();
-  const auto ttl = led.config->timing.ttl;
-  const auto& waits = reader.machine.memory().lease_may_last;
-
-  SUBCASE("the leader key is gone but the leader's session lives") {
-    reader.read(gone);
-    CHECK(waits == reader.at + ttl);
-    const auto until = waits;
-    remove(gone, "n2");
-    reader.read(gone);  // the session has expired now, or a person has deleted this key, too
-    CHECK(waits == until);
-  }
-  SUBCASE("the leader may not have read that the ttl is shorter now") {
-    gone.term.ttl = 60s;
-    reader.read(gone);
-    CHECK(waits == reader.at + 60s);
-  }
-  SUBCASE("the leader key has expired with the leader's session") {
-    remove(gone, "n2");
-    reader.read(gone);
-    CHECK(waits == TimePoint{});
-  }
-  SUBCASE("the leader released its key") {
-    gone.term.released = true;
-    gone.term.reserved = TimelineId{2};
-    reader.read(gone);
-    CHECK(waits == TimePoint{});
-  }
-  SUBCASE("the leader's session ended before its lease") {
-    led.members[1].lease_left = 9s;
-    reader.read(led);
-    remove(gone, "n2");
-    reader.read(gone);
-    CHECK(waits == reader.at + ttl);
-  }
-}
-
-TEST_CASE("machine: an agent that never read a leader key recognises that it was deleted") {
-  auto gone = healthy().cluster();
-  gone.leader.reset();
-  gone.term.reserved = TimelineId{2};
-  auto& leader = gone.members[1];
-  const auto ttl = gone.config->timing.ttl;
-  bool waits = false;
-  SUBCASE("the leader's session lives") {
-    waits = true;
-  }
-  SUBCASE("the leader is still being promoted") {
-    leader.role = "promoted";
-    waits = true;
-  }
-  SUBCASE("the leader released its key") {
-    gone.term.released = true;
-  }
-  SUBCASE("the leader knows that it has lost its lease") {
-    leader.role = "demoted";
-  }
-  SUBCASE("the leader's session has expired, too") {
-    remove(gone, "n2");
-  }
-  Reader reader;
-  const auto& until = reader.machine.memory().lease_may_last;
-  reader.read(gone);
-  CHECK(until == (waits ? reader.at + ttl : TimePoint{}));
-  const auto before = until;
-  reader.read(gone);
-  CHECK(until == before);
-  remove(gone, "n2");
-  reader.read(gone);
-  CHECK(until == before);
-}
-
-TEST_CASE("machine: a node that missed a leader recognises that the leader's key was deleted") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  view.leader.reset();
-  view.term.number += 1;
-  view.term.version.count += 1;
-  view.term.holder = NodeName("n3");
-  view.term.reserved = TimelineId{2};
-  view.members[1].role = "replica";
-  view.members[2].role = "primary";
-  reader.read(view);
-  CHECK(reader.machine.memory().lease_may_last == reader.at + view.config->timing.ttl);
 }
 
 TEST_CASE("decide: an orderly release records the end of the log") {

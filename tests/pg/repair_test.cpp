@@ -1,0 +1,323 @@
+// Tests how a server that can't simply follow its upstream is rewound or copied anew.
+#include <boost/asio/bind_cancellation_slot.hpp>
+#include <boost/asio/cancellation_signal.hpp>
+#include <optional>
+
+#include "pg/pair.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+using Role = NodeView::Role;
+
+TEST_CASE("a diverged primary comes back by pg_rewind, and by a copy when that is not allowed") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  bool refuses = false;
+  SUBCASE("pg_rewind") {}
+  SUBCASE("pg_rewind although PostgreSQL refuses a changed parameter") {
+    refuses = true;
+  }
+  SUBCASE("full copy") {
+    a.options.use_pg_rewind = false;
+    a.agent();
+    REQUIRE(a.observe().running());
+  }
+  // The archive accepts no files before `a` crashes. So `a` still has WAL to archive after the
+  // crash.
+  const auto archive = bench.directory.path() + "/archive";
+  std::filesystem::create_directory(archive);
+  a.options.parameters.set("archive_mode", "on").set("archive_command", "false");
+  a.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::restart));
+  Node c(bench, "n3");
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until([](const NodeView& v) { return v.streaming; }));
+  pair.catch_up();
+  // While the replica `b` is stopped, the primary `a` writes more rows and crashes. Only the
+  // replica `c` has these rows.
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t SELECT generate_series(1, 1000)"));
+  REQUIRE_OK(a.sql("SELECT pg_switch_wal()"));
+  const auto written = a.observe().flushed;
+  REQUIRE(c.observe_until([&](const NodeView& v) { return v.replayed >= written; }));
+  REQUIRE(a.controller->kill_now().has_value());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  CHECK_FALSE(b.observe().streaming);
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.sql("INSERT INTO t VALUES (7)"));
+  REQUIRE(c.observe_until([](const NodeView& v) { return !v.streaming; }));
+
+  a.options.parameters.set("archive_command", "cp %p " + archive + "/%f");
+  if (refuses) a.options.parameters.set("shared_preload_libraries", "missing");
+  a.agent();
+  const auto begin = steady();
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  std::printf("rejoin of a diverged primary took %.1f ms\n", ms_since(begin));
+  const bool copied = !a.options.use_pg_rewind;
+  CHECK((a.logged.find("rejoin n-2: full copy") != std::string::npos) == copied);
+  CHECK((a.logged.find("rejoin n-2: rewind") != std::string::npos) == !copied);
+  CHECK(a.observe_until([](const NodeView& v) { return v.streaming; }));
+  CHECK(a.observe_until([&](const NodeView&) { return a.value("SELECT count(*) FROM t") == "1"; }));
+  // The old directory is removed when the new copy streams.
+  CHECK(a.observe_until([&](const NodeView&) { return !has_old_directory(a); }));
+  // Before the rewind or the copy, `a` has archived its remaining WAL. No other node would archive
+  // it.
+  CHECK_FALSE(std::filesystem::is_empty(archive));
+
+  // Replica `c` is running, and has more WAL than its new primary. The agent compares the histories
+  // of the two before `c` connects. Otherwise `c` would confirm commits of the new primary that it
+  // does not have.
+  REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
+  CHECK(c.logged.find("rejoin n-2: rewind") != std::string::npos);
+  CHECK(c.observe_until([&](const NodeView&) { return c.value("SELECT count(*) FROM t") == "1"; }));
+}
+
+TEST_CASE("a replica starts even if its upstream does not answer, a former primary does not") {
+  Bench bench;
+  Pair pair(bench);
+  REQUIRE_OK(pair.b.stop());
+  REQUIRE_OK(pair.a.stop());
+  CHECK(pair.a.perform(ha::TaskKind::rejoin, pair.b).has_error());
+  REQUIRE_OK(pair.b.perform(ha::TaskKind::rejoin, pair.a));
+  CHECK(pair.b.observe().role == Role::replica);
+  CHECK(pair.b.value("SELECT count(*) FROM t") == "0");
+  REQUIRE_OK(pair.a.start_as_primary());
+  CHECK(pair.b.observe_until([](const NodeView& v) { return v.streaming; }));
+}
+
+TEST_CASE("a crashed primary that lost nothing follows without a rewind") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  pair.crash_without_a_loss();
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.logged.find("rejoin n-2: follow") != std::string::npos);
+  // First `a` streams timeline 1 for a moment, until `b` reports the end of this timeline.
+  CHECK(a.observe_until([](const NodeView& v) { return v.streaming && to_int(v.timeline) == 2; }));
+}
+
+TEST_CASE(
+    "an interrupted copy does not prevent the next one, and files of an interrupted pg_rewind are "
+    "not started") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(b.stop());
+  const auto before = b.observe();
+  // Slow the copy down, so that the test can cancel it halfway.
+  b.options.basebackup = {{"max-rate", "1M"}};
+  b.agent();
+  ha::Task reinit;
+  reinit.kind = ha::TaskKind::rejoin;
+  reinit.force = true;
+  reinit.upstream = a.as_upstream();
+  boost::asio::cancellation_signal signal;
+  std::optional<Result<void>> outcome;
+  boost::asio::co_spawn(bench.io,
+                        b.controller->perform(reinit),
+                        boost::asio::bind_cancellation_slot(
+                            signal.slot(), [&](std::exception_ptr failure, Result<void> result) {
+                              if (failure) std::rethrow_exception(failure);
+                              outcome = std::move(result);
+                            }));
+  CHECK(run_until(
+      bench.io,
+      [&] {
+        return b.controller->progress().find("copying") == 0 &&
+               std::filesystem::exists(b.options.data_dir + ".new/PG_VERSION");
+      },
+      120s));
+  signal.emit(boost::asio::cancellation_type::terminal);
+  REQUIRE(run_until(
+      bench.io, [&] { return outcome.has_value(); }, 60s));
+  CHECK(outcome->has_error());
+  CHECK(outcome->error().is(errc::cancelled));
+  // The data directory has not changed.
+  CHECK(b.observe().checkpoint_lsn == before.checkpoint_lsn);
+  CHECK_FALSE(has_old_directory(b));
+
+  std::ofstream(b.options.data_dir + ".rewinding") << "x";
+  CHECK(b.perform(ha::TaskKind::start).has_error());
+  b.options.basebackup.clear();
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
+  CHECK(b.logged.find("rejoin n1: full copy") != std::string::npos);
+  CHECK_FALSE(std::filesystem::exists(b.options.data_dir + ".rewinding"));
+  CHECK_FALSE(std::filesystem::exists(b.options.data_dir + ".new"));
+  CHECK(b.observe_until([&](const NodeView& v) { return v.streaming && !has_old_directory(b); }));
+}
+
+TEST_CASE("a crashed replica that has more than the new primary is rewound, not copied") {
+  Bench bench;
+  Pair pair(bench);
+  auto& b = pair.b;
+  Node c(bench, "n3");
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, pair.a));
+  pair.catch_up();
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(pair.a.sql("INSERT INTO t SELECT generate_series(1, 1000)"));
+  const auto written = pair.a.observe().flushed;
+  // Make a restartpoint on `c`. Then its control file shows how much WAL it has replayed, even
+  // after a crash.
+  REQUIRE(c.observe_until([&](const NodeView& v) { return v.replayed >= written; }));
+  REQUIRE_OK(pair.a.sql("CHECKPOINT"));
+  const auto checkpoint = pair.a.observe().flushed;
+  REQUIRE(c.observe_until([&](const NodeView& v) { return v.replayed >= checkpoint; }));
+  REQUIRE_OK(c.sql("CHECKPOINT"));
+  REQUIRE(pair.a.controller->kill_now().has_value());
+  REQUIRE(c.controller->kill_now().has_value());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.sql("INSERT INTO t VALUES (7)"));
+
+  // Give `c` the history file of timeline 2, as if PostgreSQL had fetched it from an archive.
+  const std::string history = "/pg_wal/00000002.history";
+  std::filesystem::copy(b.options.data_dir + history, c.options.data_dir + history);
+
+  REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
+  CHECK(c.logged.find("rejoin n-2: recover first") != std::string::npos);
+  CHECK(c.logged.find("rejoin n-2: rewind") != std::string::npos);
+  CHECK(c.logged.find("copying everything") == std::string::npos);
+  CHECK(c.observe_until(
+      [&](const NodeView& v) { return v.streaming && c.value("SELECT count(*) FROM t") == "1"; }));
+}
+
+namespace {
+
+// Makes the primary remove all WAL that is older than its latest checkpoint.
+void forget_wal(Node& primary) {
+  REQUIRE_OK(primary.sql("ALTER SYSTEM SET wal_keep_size = 0"));
+  REQUIRE_OK(primary.sql("SELECT pg_reload_conf()"));
+  for (int i = 0; i < 4; ++i) {
+    REQUIRE_OK(primary.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
+    REQUIRE_OK(primary.sql("CHECKPOINT"));
+  }
+}
+
+}  // namespace
+
+TEST_CASE(
+    "a replica whose next WAL was removed is copied again, wherever its server writes its log") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  b.options.parameters.set("logging_collector", true);
+  b.agent();
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  forget_wal(a);
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  // The agent knows that WAL is missing only after the replica has asked for it. So repeat the
+  // rejoin until it succeeds.
+  CHECK(b.observe_until(
+      [&](const NodeView&) { return b.perform(ha::TaskKind::rejoin, a).has_value(); }));
+  CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
+  CHECK(b.observe_until([](const NodeView& v) { return v.streaming; }));
+}
+
+TEST_CASE("a replica is copied again if the archive does not have its next WAL, either") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  b.options.recovery_conf.set("restore_command", "false");
+  b.agent();
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  forget_wal(a);
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  const auto begun = bench.clock.now();
+  CHECK(b.observe_until(
+      [&](const NodeView&) {
+        bench.clock.ahead += 30s;
+        return b.perform(ha::TaskKind::rejoin, a).has_value();
+      },
+      1h));
+  CHECK(bench.clock.now() >= begun + 10min);
+  CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
+  CHECK(b.observe_until(Node::streams));
+}
+
+TEST_CASE("a standby whose replay is paused is not copied anew") {
+  Bench bench;
+  Pair pair(bench);
+  auto& b = pair.b;
+  REQUIRE_OK(b.sql("SELECT pg_wal_replay_pause()"));
+  REQUIRE(b.observe_until([&](const NodeView&) {
+    return b.value("SELECT pg_get_wal_replay_pause_state()") == "paused";
+  }));
+  // While the replay is paused, PostgreSQL starts no new WAL receiver, so the replica does not
+  // stream. This is not a reason to copy it.
+  ::kill(std::atoi(b.value("SELECT pid FROM pg_stat_wal_receiver").c_str()), SIGTERM);
+  REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming; }));
+  for (int attempt = 0; attempt < 4; ++attempt) {
+    CHECK(b.perform(ha::TaskKind::rejoin, pair.a).has_error());
+    bench.clock.ahead += 30s;
+  }
+  CHECK(b.logged.find("full copy") == std::string::npos);
+  REQUIRE_OK(b.sql("SELECT pg_wal_replay_resume()"));
+  CHECK(b.observe_until(Node::streams));
+}
+
+TEST_CASE("if pg_rewind leaves no WAL for the recovery, the replica is copied") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE(a.controller->kill_now().has_value());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  forget_wal(b);
+  // After pg_rewind, this script removes the WAL file with which the recovery begins. The real
+  // pg_rewind leaves this file out if a checkpoint began in an older WAL file than the one in which
+  // it ended.
+  const auto program = bench.directory / "rewind.sh";
+  std::ofstream(program)
+      << "#!/bin/sh\n"
+      << programs_directory() << "/pg_rewind \"$@\" || exit\n"
+      << "first=$(sed -n 's/.*(file \\([0-9A-F]*\\)).*/\\1/p' \"$2/backup_label\")\n"
+      << "[ -z \"$first\" ] || rm -f \"$2/pg_wal/$first\"\n";
+  std::filesystem::permissions(program, std::filesystem::perms::owner_all);
+  a.options.bin_name["pg_rewind"] = program;
+  a.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.logged.find("which recovery needs after pg_rewind") != std::string::npos);
+  CHECK(a.observe_until([](const NodeView& v) { return v.streaming; }));
+}
+
+TEST_CASE("a data directory of another cluster is never overwritten") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.sql("CREATE TABLE precious ()"));
+  REQUIRE_OK(b.stop());
+  const auto refused = b.perform(ha::TaskKind::rejoin, a);
+  REQUIRE(refused.has_error());
+  CHECK(refused.error().text().find("another cluster") != std::string::npos);
+  REQUIRE_OK(b.start_as_primary());
+  CHECK(b.value("SELECT count(*) FROM precious") == "0");
+}
+
+TEST_CASE("a killed replica leaves no shared memory behind when its directory is replaced") {
+  Bench bench;
+  Pair pair(bench);
+  const auto maps = slurp(fmt::format("/proc/{}/maps", pair.b.observe().postmaster_pid));
+  const auto at = maps.find("/dev/shm/PostgreSQL.");
+  REQUIRE(at != std::string::npos);
+  const auto segment = maps.substr(at, maps.find('\n', at) - at);
+  REQUIRE(pair.b.controller->kill_now().has_value());
+  CHECK(std::filesystem::exists(segment));
+  REQUIRE_OK(pair.b.perform(ha::TaskKind::clone, pair.a));
+  CHECK_FALSE(std::filesystem::exists(segment));
+}

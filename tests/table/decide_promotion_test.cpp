@@ -1,0 +1,79 @@
+// Table tests of a node's decisions: the promotion of a replica that holds the lock.
+#include "rows.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+using ha::TaskKind;
+
+TEST_CASE("decide: the promotion") {
+  check({
+      {"a replica that holds the lock is promoted",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.cluster().term.reserved = TimelineId{3};
+       },
+       "promote",
+       {"start-task promote"}},
+      {"in pause a replica that holds the lock is promoted if an operator has named it",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.config().pause = true;
+         c.request("n2", "n1");
+         c.cluster().term.reserved = TimelineId{3};
+       },
+       "promote",
+       {"start-task promote"}},
+      {"a replica reserves another timeline if an earlier promotion has used the reserved one",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.cluster().term.reserved = TimelineId{2};
+       },
+       "promote",
+       {"acquire-lock rebind term=3"}},
+      {"a replica that must reserve another timeline is not promoted while the store does not "
+       "answer",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.cluster().term.reserved = TimelineId{2};
+         // an attempt to take the lock got no answer, and the store has not been read since
+         c.facts.lock_changed_at = t0 - 100ms;
+       },
+       "promote",
+       {}},
+      {"a replica that holds the lock is not promoted before its guard runs",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.facts.guard_ready = false;
+         c.facts.guard_tried_at = t0 - 100ms;
+       },
+       "promote",
+       {}},
+      {"a replica that holds the lock is not promoted on a lease that expires soon",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.facts.session_valid_until = t0 + 800ms;
+       },
+       "promote",
+       {}},
+      {"a replica releases the lock after a failed promotion",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{3},
+                                              .task = {.kind = TaskKind::promote},
+                                              .finished = t0 - 50ms,
+                                              .failure = Error(errc::command_failed, "no")};
+         c.memory.promote_failed_at = t0 - 50ms;
+       },
+       "give-back",
+       {"release-lock "}},
+      {"a replica does not race soon after its promotion has failed",
+       [](Case& c) {
+         c.nobody_leads();
+         c.memory.promote_failed_at = t0 - 1s;
+         c.answered("n2", 0);
+         c.answered("n3", 0);
+       },
+       "race-excluded",
+       {}},
+  });
+}
