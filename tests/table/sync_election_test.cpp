@@ -389,3 +389,32 @@ TEST_CASE("decide: a `sync` that was deleted with synchronous mode shows no rest
   CHECK(decision.memory.restored_at == TimePoint{});
   CHECK(effect_of<ha::AcquireLock>(decision) != nullptr);
 }
+
+TEST_CASE(
+    "decide: positions from the time when the last leader still accepted writes do not count") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  SUBCASE("its server has outlived its agent") {
+    c.facts.last_primary_led_at = t0;
+  }
+  SUBCASE("it relied on our promise") {
+    c.memory.promises[NodeName("n2")] = {.given = t0, .until = t0 + 1s, .term = 3};
+  }
+  SUBCASE("its lock was deleted") {
+    c.memory.lease_may_last = t0 + 1s;
+  }
+  const auto next = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    c.memory = decision.memory;
+    return texts(decision);
+  };
+  using Texts = std::vector<std::string>;
+  CHECK(next() == Texts{});
+  c.facts.last_primary_led_at = TimePoint{};
+  c.facts.last_primary_asked_at = c.facts.now = t0 + 1s;
+  CHECK(next() == Texts{"observe-postgres"});
+  c.node().observed_at = c.facts.now;
+  CHECK(next() == Texts{"probe n2", "probe n3"});
+}

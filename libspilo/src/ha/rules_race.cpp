@@ -237,14 +237,28 @@ bool leaves_lock_to_standby(Plan& plan) {
   });
 }
 
+// Applies a rule that waits for a leader that may still accept writes without its lock.
+template <bool (*rule)(Plan&)>
+bool while_it_may_write(Plan& plan) {
+  if (!rule(plan)) return false;
+  plan.mem.positions_count_from = TimePoint::max();
+  return true;
+}
+
 bool acquire_lock(Plan& plan) {
   if (!plan.unlocked || plan.node->role != NodeView::Role::replica) return false;
+  auto& count_from = plan.mem.positions_count_from;
+  count_from = std::min(count_from, plan.now);
+  if (plan.node->observed_at < count_from) {
+    plan.emit_once(InFlight::observe, ObservePostgres{});
+    return plan.say("no node leads; checking PostgreSQL before racing");
+  }
   auto& compared_since = plan.mem.compared_since;
   if (compared_since < plan.mem.unlocked_since) compared_since = plan.now;
-  const auto since = round_began(plan);
+  const auto since = std::max(round_began(plan), count_from);
   const auto others = other_members(plan);
   const auto probes = probe(plan, others, since);
-  plan.wake_at(since + round_of(plan));
+  plan.wake_at(round_began(plan) + round_of(plan));
   const auto mine = plan.node->last_lsn();
   const bool timelines_count = plan.timelines_count();
   const auto& sync = plan.cluster->sync;
@@ -411,7 +425,7 @@ constexpr std::array race_table = {
         "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
     RuleEntry{"race-promised",
               "A node that has promised a leader not to take the lock keeps this promise.",
-              race_promised},
+              while_it_may_write<race_promised>},
     RuleEntry{"race-synchronous",
               "A node that may lack acknowledged commits does not take the lock.",
               race_synchronous},
@@ -423,25 +437,25 @@ constexpr std::array race_table = {
     RuleEntry{"race-outlived",
               "No replica is promoted while the last leader's PostgreSQL still runs as a primary "
               "without agent and guard.",
-              race_outlived,
+              while_it_may_write<race_outlived>,
               Outcome::needs_operator},
     RuleEntry{"race-unknown",
               "If the store has no record of a leader, wait one ttl: an old lease may still be "
               "valid, and other members may have more data.",
-              race_unknown},
+              while_it_may_write<race_unknown>},
     RuleEntry{"race-deleted",
               "A lock that was deleted by hand is free once its leader's lease has expired.",
-              race_deleted},
+              while_it_may_write<race_deleted>},
     RuleEntry{
         "race-paused",
         "If the last leader was paused and does not answer, only an operator can name the next "
         "one.",
-        race_paused,
+        while_it_may_write<race_paused>,
         Outcome::needs_operator},
     RuleEntry{"race-restored",
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",
-              race_restored},
+              while_it_may_write<race_restored>},
     RuleEntry{"race-by-request",
               "If a request names a candidate, that node takes the lock.",
               race_by_request},
