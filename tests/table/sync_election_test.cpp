@@ -43,6 +43,14 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+      {"a node that has never read a configuration does not ignore `sync`",
+       [&](Case& c) {
+         lost(c, "3", 0);
+         c.unreachable("n3");
+         c.cluster().config.reset();
+       },
+       "race-synchronous",
+       {}},
       {"a synchronous standby that takes the lock leaves the others in `sync`",
        [&](Case& c) {
          lost(c, "13", 0);
