@@ -114,19 +114,6 @@ bool may_become_primary(Plan& plan) {
          agents_denial(plan) == nullptr;
 }
 
-// Whether a member may stream from the last leader's address, but not from our server. Then this
-// address leads to another machine, even if our configuration has it, too.
-bool others_stream_elsewhere(Plan& plan) {
-  const auto probes = probe(plan, other_members(plan), round_began(plan));
-  return !probes.waiting_for.empty() || std::ranges::any_of(probes.answers, [&](const auto* peer) {
-    const auto known = plan.f.known_members.find(peer->node);
-    return peer->streaming && known->second.tags.replicatefrom.empty() &&
-           std::ranges::none_of(plan.node->wal_senders, [&](const WalSender& sender) {
-             return same_nodes({peer->node}, {NodeName(sender.application_name)});
-           });
-  });
-}
-
 // Whether the last leader might still lead without the store, because the members listed in
 // `failsafe` have promised not to take the lock.
 bool failsafe_counts(const Plan& plan) {
@@ -174,6 +161,19 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
 }
 
 }  // namespace
+
+// Whether a member may stream from the last leader's address, but not from our server. Then this
+// address leads to another machine, even if our configuration has it, too.
+bool others_stream_elsewhere(Plan& plan) {
+  const auto probes = probe(plan, other_members(plan), round_began(plan));
+  return !probes.waiting_for.empty() || std::ranges::any_of(probes.answers, [&](const auto* peer) {
+    const auto known = plan.f.known_members.find(peer->node);
+    return peer->streaming && known->second.tags.replicatefrom.empty() &&
+           std::ranges::none_of(plan.node->wal_senders, [&](const WalSender& sender) {
+             return same_nodes({peer->node}, {NodeName(sender.application_name)});
+           });
+  });
+}
 
 bool race_promised(Plan& plan) {
   if (!plan.unlocked || plan.id.plant.no_promise_check) return false;

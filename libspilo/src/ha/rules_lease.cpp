@@ -359,6 +359,26 @@ bool adopt_primary(Plan& plan) {
                             .at = dcs::Version{}});
     return plan.say("claiming the cluster for the primary that runs here already");
   }
+  // The grant has our name, but this server was started without an agent. A service does that when a
+  // clone of the leader boots, and the members then still stream from the first machine.
+  const auto& grant = plan.cluster->term;
+  const bool by_name = grant.holder == plan.id.node && !grant.released && plan.node->never_led;
+  const bool here = grant.conn_url.empty() || grant.conn_url == conn_url(plan.id, plan.f);
+  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  if (by_name && plan.paused && !here && !named)
+    return plan.say(
+        "not taking the lock: {0} has led at another address. If this machine is a clone, stop its "
+        "PostgreSQL. Otherwise run `spiloctl failover --candidate {0}`",
+        plan.id.node.str());
+  const bool may_wait = plan.paused || (plan.cluster->status.paused == plan.id.node &&
+                                        plan.now < plan.mem.started_at + plan.t.retry_timeout);
+  if (by_name && may_wait && !plan.busy(InFlight::acquire) && others_stream_elsewhere(plan)) {
+    ask_again(plan, NodeName(), times::observe_changes);
+    return plan.say(
+        "not taking the lock: a member may stream from another server with the name {}. If this "
+        "machine is a clone, stop its PostgreSQL",
+        plan.id.node.str());
+  }
   if (plan.paused) {
     // While the cluster is paused, a primary on an old timeline keeps running. But it must not take
     // the lock, because the cluster has continued on a newer timeline.
@@ -402,7 +422,9 @@ bool adopt_primary(Plan& plan) {
     if (!plan.node->accepts_writes())
       return plan.say("waiting for PostgreSQL's WAL position before taking the lock again");
     // During a pause a person may have restarted the leader's server, and the others have waited.
-    const bool has_led = !plan.node->never_led || plan.cluster->status.paused == plan.id.node;
+    // A server at another address may be a clone of a leader that is cut off.
+    const bool has_led =
+        !plan.node->never_led || (plan.cluster->status.paused == plan.id.node && here);
     if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
         has_led) {
       plan.take_lock();
