@@ -540,3 +540,14 @@ TEST_CASE("machine: a silent primary lives for as long as our replica streams fr
     CHECK((machine.facts().last_primary_led_at != TimePoint{}) == streams);
   }
 }
+
+TEST_CASE("machine: another machine with our name can be the last leader") {
+  Reader reader;
+  auto view = *healthy().facts.cluster;
+  reader.read(view);
+  view.leader->holder = view.term.holder = NodeName("n1");
+  view.leader->session = SessionId("of the other machine");
+  ++view.term.number;
+  reader.read(view);
+  CHECK(reader.machine.memory().last_leader == NodeName());  // `term` tells its address
+}

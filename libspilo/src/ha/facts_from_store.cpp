@@ -177,6 +177,9 @@ void AddEvent::operator()(ClusterRead& event) {
   const bool unseen = f_.cluster && view.term.number > f_.cluster->term.number;
   if (!view.leader && unseen && !view.term.holder.empty() && view.term.holder != id_.node)
     m_.last_leader = view.term.holder;
+  // A new grant has our name. If another machine got it, only `term` tells where the last leader is.
+  if (unseen && view.term.holder == id_.node && m_.restored_at == TimePoint{})
+    m_.last_leader = NodeName();
   note_standby_order(view);
   // If the store has lost the configuration, or has one that can't be read, the last good one
   // stays in force.
