@@ -318,6 +318,15 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "race-paused",
        {}},
+      {"an old answer as a standby does not free the lock of a leader that was lost in pause",
+       [&](Case& c) {
+         replaced(c);
+         c.cluster().status.paused = NodeName("n2");
+         c.facts.last_primary_denied_at = c.memory.unlocked_since;
+         c.facts.last_primary_undenied_at = t0;
+       },
+       "race-paused",
+       {}},
       {"a clone's primary does not take the lock of a paused leader from which a member streams",
        [&](Case& c) {
          replaced(c);

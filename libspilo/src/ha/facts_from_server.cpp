@@ -196,6 +196,8 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
       heard ? event.leads.value_or(true) : writes || (led_at != TimePoint{} && (lately || sends));
   if (event.leads && !*event.leads && event.instead.empty())
     f_.last_primary_denied_at = f_.last_primary_asked_at;
+  else
+    f_.last_primary_undenied_at = f_.last_primary_asked_at;
   f_.last_primary_instead = std::move(event.instead);
   if (!leads)
     led_at = TimePoint{};

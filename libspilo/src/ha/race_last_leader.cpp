@@ -292,7 +292,9 @@ bool race_paused(Plan& plan) {
   const auto& request = plan.request;
   const bool by_hand =
       request.leader.empty() && request.candidate == plan.id.node && request.led_by != last;
-  const bool denied = plan.f.last_primary_denied_at >= plan.mem.unlocked_since;
+  // Only the latest answer counts: in a pause a standby can become a primary without the store.
+  const bool denied = plan.f.last_primary_denied_at >=
+                      std::max(plan.mem.unlocked_since, plan.f.last_primary_undenied_at);
   // The answer must have the leader's name, because the address might lead to another agent by now.
   const auto* denial = agents_denial(plan);
   if (by_hand || denied || (denial != nullptr && denial->named)) return false;

@@ -236,6 +236,8 @@ struct LastPrimaryFacts {
   // When we sent the last question to which the last leader's server answered that it is not a
   // primary. A refused connection or the answer of another server is no such answer.
   TimePoint last_primary_denied_at{};
+  // When we sent the last question that had any other result.
+  TimePoint last_primary_undenied_at{};
   std::string last_primary_instead;  // see LastPrimaryAnswered::instead
   TimePoint wal_came_after{};        // our replica has received WAL by streaming after this time
 
