@@ -401,6 +401,28 @@ const std::vector<RejoinRow> rows = {
        f.from_before_loss = true;
      },
      RejoinStep::keep},
+    {"the same, after the upstream has passed the end of our WAL",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2000, 2);
+       f.local_history = f.upstream_history;
+       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
+       f.from_before_loss = f.was_member = true;
+     },
+     RejoinStep::keep},
+    {"a new member of an adopted cluster follows, although its WAL can't be compared",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1000);
+       f.losses = {{TimelineId{1}, Lsn{0x800}}};
+       f.from_before_loss = true;
+     },
+     RejoinStep::follow},
+    {"a backup has continued our timeline, and has passed the end of our WAL",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1000);
+       f.losses = {{TimelineId{1}, Lsn{0x800}}};
+       f.from_before_loss = f.was_member = true;
+     },
+     RejoinStep::keep},
     {"a member of such a cluster whose WAL is gone",
      [](RejoinFacts& f) {
        as_standby(f, 0x2000, 2);

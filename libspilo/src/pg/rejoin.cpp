@@ -229,7 +229,9 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
   if (!common || !end.known) return std::nullopt;
   // No promotion has begun timeline 1. But a standby that became a primary without a promotion may
   // have continued it.
-  if (common->timeline <= TimelineId{1} && !goes_on_elsewhere(facts, end, *common))
+  // So may a backup that has led since a loss of the store.
+  if (common->timeline <= TimelineId{1} && !goes_on_elsewhere(facts, end, *common) &&
+      !(facts.from_before_loss && lost_on(facts, common->timeline)))
     return std::nullopt;
   if (common->timeline == end.timeline) common->at = std::min(common->at, end.end);
   if (common->timeline == facts.upstream_timeline)
@@ -366,14 +368,34 @@ bool may_be_begun_twice(const RejoinFacts& facts) {
   return std::ranges::count(facts.losses, begin) > 0;
 }
 
+// True if the upstream has continued our timeline after a loss of the store, from a position before
+// the end of our WAL. A later position of the upstream does not show that it has our WAL.
+bool may_be_continued_twice(const RejoinFacts& facts) {
+  const auto end = local_end(facts);
+  return facts.from_before_loss && facts.was_member && !facts.same_log &&
+         std::ranges::any_of(facts.losses, [&](const LogPosition& lost) {
+           return lost.timeline == end.timeline && (lost.lsn < end.end || facts.end_unknown) &&
+                  std::ranges::none_of(facts.upstream_history, [&](const TimelineEnd& line) {
+                    return line.timeline == lost.timeline && line.end <= lost.lsn;
+                  });
+         });
+}
+
 }  // namespace
 
 RejoinDecision decide_rejoin(const RejoinFacts& facts) {
   auto decision = decide_by_histories(facts);
   const bool removes = decision.step == RejoinStep::full_copy ||
                        decision.step == RejoinStep::rewind || decision.step == RejoinStep::trim;
-  if (!removes || facts.full_copy_wanted || facts.unfinished_rewind) return decision;
-  return may_be_begun_twice(facts) ? keep(decision.why) : decision;
+  // A standby that connects writes the upstream's WAL over its own last segment.
+  // The WAL of a backup can't be compared, and a cluster that was adopted has `losses` for ever.
+  const bool connects = decision.step == RejoinStep::follow && facts.upstream_problem.empty() &&
+                        facts.was_member && !facts.is_backup && facts.local.backup_start == Lsn{};
+  if (!(removes || connects) || facts.full_copy_wanted || facts.unfinished_rewind) return decision;
+  if (!may_be_begun_twice(facts) && !may_be_continued_twice(facts)) return decision;
+  if (connects && facts.end_unknown)
+    return {RejoinStep::replay_first, "the end of our WAL must be compared with the upstream's"};
+  return keep(removes ? decision.why : "the WAL of the two servers could not be compared");
 }
 
 }  // namespace spilo::pg

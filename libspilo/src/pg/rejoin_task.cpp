@@ -48,6 +48,7 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   facts.unfinished_rewind = data.mixed_files();
   facts.losses = task.losses;
   facts.from_before_loss = task.from_before_loss;
+  facts.was_member = seen && !seen->remembered.origin.empty();
   facts.is_backup = exists(options.data_dir + "/backup_label");
   facts.lacks_wal =
       facts.is_backup && !control->was_in_recovery() && !has_wal(options.data_dir, control->redo);
@@ -126,7 +127,9 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const auto step = decide_rejoin(facts).step;
   // A running replica connects to a new upstream immediately, without a comparison of their WAL. If
   // their WAL differs, the replica can't stream, and the next rejoin compares it.
-  const bool connects = live != nullptr && !follows(task.upstream) && step == RejoinStep::follow;
+  // Data from before a loss of the store are always compared: the stream would overwrite their WAL.
+  const bool connects = live != nullptr && !follows(task.upstream) && step == RejoinStep::follow &&
+                        (!facts.from_before_loss || facts.losses.empty());
   if (!common || connects) co_return facts;
   bool compared = false;
   const auto same = co_await upstream_log.is_same(task.upstream, *common, &compared);

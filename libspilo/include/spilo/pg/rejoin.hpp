@@ -42,7 +42,7 @@ struct RejoinFacts {
   Lsn upstream_flush{};  // read after the local control file, so that it is not too old to compare
   // True if the upstream is a standby. Then its log can temporarily end before ours.
   bool upstream_in_recovery = false;
-  // For an external server: how many bytes of our own WAL a repair may remove. Empty: any number.
+  // For a standby cluster: how many bytes of our own WAL a repair may remove. Empty: any number.
   // More than a failover there can lose shows that the external server was restored from a backup.
   std::optional<std::int64_t> removable;
   // True if our server is a standby that is down. Its WAL may then go on far after the last position
@@ -78,6 +78,8 @@ struct RejoinFacts {
   bool lacks_wal = false;
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
+  bool was_member =
+      false;  // notes in the data directory show that these data have followed a leader
 };
 
 enum class RejoinStep {
