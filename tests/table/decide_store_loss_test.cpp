@@ -64,6 +64,8 @@ TEST_CASE("decide: a replica that has followed a member that was promoted by han
   c.cluster().term.reserved = TimelineId{2};
   const auto marked = [&] { return ha::decide(c.id, c.facts, c.memory).memory.own_history; };
   CHECK(marked());
+  c.cluster().losses = {{TimelineId{1}, Lsn{100}}};  // an adopted cluster
+  CHECK(marked());
   SUBCASE("a new leader may have begun the timeline since the last read") {
     c.memory.on_timeline_since = t0;
     CHECK(effect_of<ha::ReadCluster>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
@@ -95,6 +97,20 @@ TEST_CASE("decide: after a loss of the store a replica takes no newer timeline f
   const auto* start = effect_of<ha::StartTask>(decision);
   REQUIRE_MESSAGE(start != nullptr, decision.summary);
   CHECK(start->task.newest_timeline == c.node().timeline);
+}
+
+TEST_CASE("decide: a rejoin of data from before a loss takes no newer timeline from the archive") {
+  auto c = healthy();
+  c.stopped();
+  c.memory.remembered.newest_grant = 1;
+  c.memory.remembered.origin = "old";
+  c.cluster().term.origin = "new";
+  c.cluster().losses = {{TimelineId{1}, Lsn{100}}};
+  c.node().streaming = false;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* rejoin = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
+  CHECK(rejoin->task.newest_timeline == c.node().timeline);
 }
 
 TEST_CASE("decide: a member keeps a timeline that a restored store has forgotten") {

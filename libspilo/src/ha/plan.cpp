@@ -317,10 +317,16 @@ bool Plan::is_forgotten(TimelineId timeline) const {
 TimelineId Plan::recorded_timeline() const {
   if (cluster == nullptr) return {};
   const auto& term = cluster->term;
-  // The record has gaps if the last leader ran Patroni, which reserves no number, or if `losses`
-  // shows that the store once lost all its keys.
-  const bool complete = term.reserved != TimelineId{} && !term.holder.empty() &&
-                        cluster->losses.empty() && !term.follows_outside && standby == nullptr;
+  // The record has gaps if the last leader ran Patroni, which reserves no number. If the store once
+  // lost all its keys, it also lacks the timelines of data from before that. A cluster that was
+  // adopted or restored has `losses` for ever, so `losses` alone shows no gap.
+  const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
+    return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
+  });
+  const bool all_since_loss =
+      cluster->losses.empty() || (mem.remembered.origin == term.origin && !keeps_old_data);
+  const bool complete = term.reserved != TimelineId{} && !term.holder.empty() && all_since_loss &&
+                        !term.follows_outside && standby == nullptr;
   return complete ? std::max({cluster->timeline(), term.timeline, term.reserved}) : TimelineId{};
 }
 
@@ -566,9 +572,12 @@ void Plan::start(Task task) {
     task.newest_timeline = recorded_timeline();
   // After a loss of the store, a newer timeline in the archive may come from a restored backup. A
   // replica that followed it would drop the end of its own WAL before any comparison.
+  // A rejoin also starts the server without a comparison, if the leader does not answer.
   const bool after_loss =
-      unlocked && (store_is_blank() || mem.remembered.origin != cluster->term.origin);
-  if (task.kind == TaskKind::start && after_loss && standby == nullptr && !id.tags.nostream &&
+      cluster != nullptr && (store_is_blank() || mem.remembered.origin != cluster->term.origin);
+  const bool starts =
+      task.kind == TaskKind::start || (task.kind == TaskKind::rejoin && !task.force);
+  if (starts && after_loss && standby == nullptr && !id.tags.nostream &&
       mem.remembered.newest_grant != 0 && task.newest_timeline == TimelineId{})
     task.newest_timeline = node->timeline;
   if (task.kind == TaskKind::rejoin) {
