@@ -31,6 +31,18 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
     c.config().maximum_lag_on_failover = 10'000'000;
   };
   check({
+      {"a leader on timeline 1 notices older data although it has taken its lock again once",
+       [&](Case& c) {
+         restarted(c, 500);
+         c.cluster().history->clear();
+         c.node().timeline = c.cluster().term.timeline = c.cluster().term.reserved = TimelineId{1};
+         c.cluster().term.lsn = Lsn{400};
+         c.cluster().status.optime = Lsn{1000};
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "lock-of-before",
+       {"release-lock "}},
       {"the last leader does not lead again while a member has more of its log",
        [&](Case& c) {
          alone(c, "n1");

@@ -14,10 +14,12 @@ LogPosition last_led(const Plan& plan) {
   if (cluster.term.holder != plan.id.node) return seen;
   // If `history` does not show this node's promotion yet, the position in `status` is still that of
   // an earlier leader.
+  // No promotion begins timeline 1, so a primary on it has written `status` itself.
   const auto& history = cluster.history;
+  const bool first = cluster.term.lsn == Lsn{} || plan.node->role == NodeView::Role::primary;
   const bool was_promoted = history && !history->empty()
                                 ? history->back().new_leader == plan.id.node.str()
-                                : plan.node->timeline == TimelineId{1} && cluster.term.lsn == Lsn{};
+                                : plan.node->timeline == TimelineId{1} && first;
   const LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}),
                            cluster.status.optime};
   return was_promoted && is_older(seen, stored, false) ? stored : seen;
