@@ -368,7 +368,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.cluster().status.optime = Lsn{1001};
        },
        "adopt-primary",
-       {"start-task stop"}},
+       {"kill-server: it missed its lease"}},
       {"a starting agent stops a primary that did not get the lock within retry_timeout",
        [](Case& c) {
          found_without_lock(c);

@@ -198,7 +198,7 @@ TEST_CASE("decide: the leader's data are replaced by older ones while its agent 
       {"a running primary whose data were replaced by older ones stops before it releases the lock",
        [&](Case& c) { led_until(c, 9'000'000); },
        "older-data",
-       {"start-task stop"}},
+       {"kill-server: it has led with newer data"}},
       {"an agent that has just started stops a primary whose data were replaced by older ones",
        [](Case& c) {
          c.i_lead();
@@ -207,7 +207,7 @@ TEST_CASE("decide: the leader's data are replaced by older ones while its agent 
          c.cluster().status.optime = Lsn{9'000'000};
        },
        "older-data",
-       {"start-task stop"}},
+       {"kill-server: it has led with newer data"}},
       {"a primary keeps the lock if crash recovery may have removed an incomplete record",
        [&](Case& c) { led_until(c, 2000); },
        "keep-lock",

@@ -77,6 +77,15 @@ std::string older_than_led(const Plan& plan) {
       to_int(led.timeline));
 }
 
+// With archive_mode, an orderly stop begins a new WAL segment. The log then ends up to 16 MB later, and
+// older data would no longer look older.
+void stop_or_kill(Plan& plan, std::string why, bool older) {
+  if (older || plan.node->last_lsn() < plan.cluster->status.optime)
+    plan.kill(std::move(why));
+  else
+    plan.start(Task{.kind = TaskKind::stop, .reason = std::move(why)});
+}
+
 bool give_lock_up(Plan& plan, const std::string& why) {
   if (!plan.f.guard_ready) return plan.say("waiting for the guard: {}", plan.f.guard_problem);
   plan.mem.older_data = why;
@@ -109,7 +118,7 @@ bool older_data(Plan& plan) {
   }
   if (node.down() || replica) return give_lock_up(plan, why);
   plan.mem.older_data = why;
-  plan.start(Task{.kind = TaskKind::stop, .reason = "it has led with newer data"});
+  stop_or_kill(plan, "it has led with newer data", true);
   return plan.say("stopping PostgreSQL: {}", why);
 }
 

@@ -468,6 +468,9 @@ std::span<const RuleEntry> race_rules() noexcept;
 // of the store, and one is for data that were replaced by older ones.
 bool lock_of_before(Plan& plan);
 bool older_data(Plan& plan);
+// Kills the primary if `older` is true, or if its WAL ends before the position in `status`. Otherwise
+// stops it in order.
+void stop_or_kill(Plan& plan, std::string why, bool older = false);
 bool leader_of_before(Plan& plan);
 std::span<const RuleEntry> replica_rules() noexcept;
 

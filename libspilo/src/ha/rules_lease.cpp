@@ -259,7 +259,7 @@ bool rebind_lock(Plan& plan) {
   if (found && plan.node->process == NodeView::Process::starting)
     return plan.say("the lock names this node: waiting until PostgreSQL tells when it was started");
   if (found && plan.node->never_led) {
-    plan.start(Task{.kind = TaskKind::stop, .reason = "it was started without this agent"});
+    stop_or_kill(plan, "it was started without this agent");
     return plan.say("stopping PostgreSQL: it was started without a lease");
   }
   plan.take_lock(held.version);
@@ -431,7 +431,7 @@ bool adopt_primary(Plan& plan) {
       return plan.say("taking the lock for the primary that runs here; no other node has held it");
     }
   }
-  plan.start(Task{.kind = TaskKind::stop, .reason = "it missed its lease"});
+  stop_or_kill(plan, "it missed its lease");
   return plan.say(
       "stopping PostgreSQL: it ran as a primary without the lock, and comes back as a replica");
 }
