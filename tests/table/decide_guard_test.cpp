@@ -49,6 +49,15 @@ TEST_CASE(
   CHECK(ha::guard_deadline(c.id, c.facts, c.memory) == t0 + 5s - 50ms - 200ms);
 }
 
+TEST_CASE("guard_deadline: none once an agent that is ending has stopped its server") {
+  auto c = healthy();
+  c.i_lead();
+  c.facts.stop_requested = true;
+  CHECK(ha::guard_deadline(c.id, c.facts, c.memory) > TimePoint{});
+  c.stopped();
+  CHECK(ha::guard_deadline(c.id, c.facts, c.memory) == TimePoint{});
+}
+
 TEST_CASE("guard_deadline: unchanged after a restart if the data directory can't be read") {
   auto c = healthy();
   c.i_lead();

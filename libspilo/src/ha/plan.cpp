@@ -213,6 +213,11 @@ std::optional<TimePoint> guard_deadline(const Identity& identity,
   const auto safe = safe_until(identity, facts, memory);
   if (may_be_writable(facts))
     return safe == TimePoint{} ? std::nullopt : std::optional(safe - lease_margin(identity, facts));
+  // An agent that is ending starts no server. If it can't release the lock, a watchdog device must not
+  // reset the machine.
+  if (facts.stop_requested && !facts.task && facts.node_current() && facts.node->down() &&
+      facts.node->data_dir != NodeView::DataDir::unusable)
+    return TimePoint{};
   // A replica that holds the lock is about to be promoted, so arm the guard before the promotion.
   // When the deadline has passed, this node does not promote the replica any more, so the replica
   // may keep running.
