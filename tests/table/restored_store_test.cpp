@@ -654,6 +654,17 @@ TEST_CASE("decide: in a restored store no old voter counts as complete from the 
   CHECK(order->sync->voters.empty());
 }
 
+TEST_CASE("machine: the leader's pause outlives a store that is first empty, then restored") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  auto last = c.cluster();
+  last.status.paused = NodeName("n2");
+  machine.step(t0, WallTime{}, ha::ClusterRead{last});
+  machine.step(t0 + 1s, WallTime{}, ha::ClusterRead{ClusterView{}});
+  machine.step(t0 + 2s, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(machine.facts().cluster->status.paused == NodeName("n2"));
+}
+
 TEST_CASE("machine: a lock without a session shows that the keys were imported") {
   auto c = healthy();
   c.lead("n2", "");

@@ -108,6 +108,12 @@ void AddEvent::operator()(ClusterRead& event) {
       !(f_.task && creates_cluster(f_.task->task)))
     m_.bootstrapped_here = false;
   f_.config_damaged = !view.config && view.config_version != dcs::Version{};
+  // A lost store often starts empty, and gets its backup later: see keep_configuration().
+  if (f_.cluster && f_.cluster->term.version != dcs::Version{} &&
+      view.term.version == dcs::Version{}) {
+    m_.term_before_loss = f_.cluster->term;
+    m_.status_before_loss = f_.cluster->status;
+  }
   const bool restored = note_restored(view);
   keep_configuration(view, restored);
   hear_of_restore(view);
@@ -332,14 +338,17 @@ void AddEvent::hear_of_restore(const ClusterView& view) {
 void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   if (m_.restored_at == TimePoint{} || !f_.cluster) return;
   const auto& before = *f_.cluster;
-  view.term.follows_outside = before.term.follows_outside;
-  view.term.own_history = before.term.own_history;
+  const bool emptied = before.term.version == dcs::Version{} && m_.term_before_loss.number != 0;
+  const auto& term = emptied ? m_.term_before_loss : before.term;
+  const auto& status = emptied ? m_.status_before_loss : before.status;
+  view.term.follows_outside = term.follows_outside;
+  view.term.own_history = term.own_history;
   // The release of an older grant does not show that the last leader has stopped its server.
   if (view.term.number < m_.newest_grant) view.term.released = false;
   // The backup lacks what the last leader has written since: that no lease ends its server, and
   // how far its log reached.
-  if (!before.status.paused.empty()) view.status.paused = before.status.paused;
-  view.status.optime = std::max(view.status.optime, before.status.optime);
+  if (!status.paused.empty()) view.status.paused = status.paused;
+  view.status.optime = std::max(view.status.optime, status.optime);
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
   if (changed || !before.config) return;

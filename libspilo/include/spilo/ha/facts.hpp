@@ -552,6 +552,9 @@ struct LockDoubtMemory {
   TimePoint restored_at{};
   dcs::Version restored_leader;  // the leader key in the restored data; zero: none
   dcs::Version restored_config;  // the key `config` in the restored data; zero: none
+  // The keys `term` and `status` at the last read before the store was empty.
+  Term term_before_loss;
+  ClusterStatus status_before_loss;
   // The longest ttl that this node has read before the restore. A leader that the store has
   // forgotten may have a lease of this length.
   Duration ttl_before_restore{};
