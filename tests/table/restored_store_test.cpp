@@ -506,6 +506,7 @@ TEST_CASE(
   // The cluster was removed from the store and created again, so its grants are counted from the
   // beginning.
   c.node().remembered.newest_grant = c.cluster().term.number + 40;
+  for (auto& member : c.cluster().members) member.home = member.name.str();  // none runs Patroni
   ha::Machine machine(c.id);
   machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
   const auto in_doubt = [&](TimePoint at) {
@@ -517,7 +518,9 @@ TEST_CASE(
   const auto ttl = c.config().timing.ttl;
   CHECK(in_doubt(t0));
   CHECK(in_doubt(t0 + 2 * ttl));
-  CHECK_FALSE(in_doubt(t0 + 3 * ttl));
+  CHECK(in_doubt(t0 + 3 * ttl));  // the leader has given no sign of life yet
+  c.cluster().members[1].xlog_location = Lsn{2000};
+  CHECK_FALSE(in_doubt(t0 + 4 * ttl));
   CHECK(machine.memory().remembered.newest_grant == c.cluster().term.number);
 }
 

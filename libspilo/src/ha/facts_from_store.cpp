@@ -282,11 +282,14 @@ void AddEvent::note_outdated_term(ClusterView& view) {
 // everything that this node has written since the backup.
 bool AddEvent::note_restored(const ClusterView& view) {
   const auto leader = view.leader ? view.leader->version : dcs::Version{};
-  // A leader key from the backup expires, on Consul after two ttls. If the key still exists after
-  // three, its holder renews it, and really leads. An imported key has no session and never expires.
+  // The age of a leader key from the backup proves nothing: it may have a longer ttl, and each restart
+  // or election of the store extends it. So its holder must also write its member key. A Patroni
+  // leader without clients writes nothing, and requests no new grant. So only its key's age is checked.
   const auto* holder = view.leader ? view.member(view.leader->holder) : nullptr;
-  const bool leads = holder != nullptr && holder->role == "primary" &&
-                     !view.leader->session.empty() &&
+  const auto* earlier =
+      holder != nullptr && f_.cluster ? f_.cluster->member(holder->name) : nullptr;
+  const bool lives = earlier != nullptr && (holder->home.empty() || *holder != *earlier);
+  const bool leads = lives && holder->role == "primary" && !view.leader->session.empty() &&
                      view.read_started >= m_.restored_at + 3 * timing(id_, f_).ttl;
   if (leader != dcs::Version{} && (leader != m_.restored_leader || leads)) {
     // PostgreSQL may have been configured with the values from before the restore.
