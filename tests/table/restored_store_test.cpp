@@ -668,6 +668,16 @@ TEST_CASE("machine: the leader's pause outlives a store that is first empty, the
   CHECK(machine.facts().cluster->status.paused == NodeName("n2"));
 }
 
+TEST_CASE("machine: a running agent recognises a lock without a session, too") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster().leader->session = SessionId{};
+  ++c.cluster().leader->version.count;
+  look(machine, c, t0 + 1s);
+  CHECK(machine.memory().restored_at != TimePoint{});
+}
+
 TEST_CASE("machine: a lock without a session shows that the keys were imported") {
   auto c = healthy();
   c.lead("n2", "");

@@ -302,7 +302,10 @@ bool AddEvent::note_restored(const ClusterView& view) {
   const auto number = view.term.number;
   const bool old_grant =
       number != 0 && number != f_.cluster->term.number && number <= m_.newest_grant;
-  if (!old_grant && !went_back(view.sync.version, f_.cluster->sync.version) &&
+  // No agent writes a leader key without a session. It was imported, or a person has written it.
+  const bool imported = view.leader && view.leader->session.empty() &&
+                        (!f_.cluster->leader || f_.cluster->leader->version != leader);
+  if (!old_grant && !imported && !went_back(view.sync.version, f_.cluster->sync.version) &&
       !went_back(view.status_version, f_.cluster->status_version) &&
       !went_back(view.config_version, f_.cluster->config_version))
     return false;
