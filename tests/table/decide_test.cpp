@@ -253,7 +253,8 @@ TEST_CASE("decide: following") {
         "!= "
         "7000000000000000001; the data directory was not touched. Point this node at the right "
         "scope, or move its "
-        "data directory away to let it clone the cluster"}},
+        "data directory away to let it clone the cluster. If the store was restored from a backup "
+        "of a cluster that no longer exists, run `spiloctl remove`"}},
   });
 }
 

@@ -222,7 +222,8 @@ bool system_id_mismatch(Plan& plan) {
       "system ID mismatch, node {} belongs to a different cluster: {} != {}; the data directory "
       "was not touched. "
       "Point this node at the right scope, or move its data directory away to let it clone the "
-      "cluster",
+      "cluster. If the store was restored from a backup of a cluster that no longer exists, run "
+      "`spiloctl remove`",
       plan.id.node.str(),
       theirs.str(),
       plan.node->system_id.str());
