@@ -187,16 +187,6 @@ TEST_CASE("decide: the race") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"a replica of a standby cluster takes the lock although the external server is a primary",
-       [](Case& c) {
-         c.nobody_leads();
-         c.unreachable("n2");
-         c.answered("n3", 900);
-         c.cluster().term.follows_outside = true;
-         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
-       },
-       "acquire-lock",
-       {"acquire-lock term=3 follows-outside"}},
       {"the replica with the most WAL takes the free lock",
        [](Case& c) {
          c.nobody_leads();

@@ -213,6 +213,14 @@ TEST_CASE("decide: the replicas find a leader whose address has changed") {
   }
 }
 
+TEST_CASE("decide: the promotion of a standby cluster can outlive its agent and its guard") {
+  auto c = healthy();
+  all_answer(c);
+  c.cluster().term.follows_outside = true;
+  c.facts.last_primary_led_at = t0;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-outlived");
+}
+
 TEST_CASE("decide: a promotion can outlive its agent and its guard") {
   const auto stands_by = [](Case& c) {
     all_answer(c);

@@ -183,7 +183,8 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
   const bool heard = !refused && (event.leads || !event.refusal.empty());
   // A frozen postmaster falls silent when its queue of connections is full. Its sessions go on, and so
   // does the WAL sender of our replica.
-  const bool sends = !refused && f_.node && f_.node->streaming && id_.tags.replicatefrom.empty();
+  const bool sends = !refused && f_.node && f_.node->streaming && id_.tags.replicatefrom.empty() &&
+                     (f_.node->upstream.empty() || f_.node->upstream != m_.outside.endpoint());
   const bool lately = f_.now < led_at + (refused ? restart : times::silent_primary);
   // The queue can be full before our first question. A lost machine has sent nothing for two thirds
   // of a lease when its lock expires. So later WAL counts as an answer.

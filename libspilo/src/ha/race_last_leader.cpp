@@ -37,10 +37,9 @@ const Member* key_of_last_leader(const Plan& plan) {
 std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto& last = last_leader(plan);
-  // After a restore, `term` may come from a time when the cluster still followed an external
-  // server. So do not rely on its `follows_outside`.
-  const bool follows_outside = term.follows_outside && !plan.restored;
-  if (plan.standby != nullptr || follows_outside || plan.id.plant.no_primary_check) return {};
+  // Ask even if `term` says that the cluster follows an external server: the last leader records its
+  // promotion only afterwards.
+  if (plan.standby != nullptr || plan.id.plant.no_primary_check) return {};
   // An agent that has just started knows only the last grant that is recorded in `term`. A Patroni
   // node, which does not write `term`, might have led after that grant. Our server shows this: it
   // then follows that node instead of the grant's holder.
