@@ -47,6 +47,13 @@ TEST_CASE("decide: a primary whose cluster must follow an external server") {
        primary,
        "demote-cluster",
        {"start-task stop upstream=10.9.9.9 checkpoint-first"}},
+      {"a primary records its promotion although standby_cluster was set again meanwhile",
+       [&](Case& c) {
+         primary(c);
+         c.cluster().term.follows_outside = true;
+       },
+       "note-timeline",
+       {"acquire-lock rebind term=3"}},
       {"a primary goes on if the external server can't be followed",
        [&](Case& c) {
          primary(c);

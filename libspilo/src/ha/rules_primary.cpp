@@ -284,17 +284,21 @@ bool skipped_numbers(const Plan& plan) {
 // external server before this promotion, or if the address has changed. The other members would take
 // a member key with another address than the grant's for the key of a new machine.
 bool note_timeline(Plan& plan) {
-  if (!plan.lock_held || !plan.node->accepts_writes() || plan.outside != nullptr) return false;
+  if (!plan.lock_held || !plan.node->accepts_writes()) return false;
+  // An operator may have set `standby_cluster` again during the promotion. This primary has commits of
+  // its own all the same.
+  const auto& term = plan.cluster->term;
+  if (plan.outside != nullptr && !term.follows_outside) return false;
   // If `standby_cluster` is not configured, this grant also clears Term::beside. Otherwise, if an
   // operator later configures the same external server again, the cluster would not follow it after
   // a power failure.
-  const auto& term = plan.cluster->term;
   const auto address = conn_url(plan.id, plan.f);
   const bool moved = !term.conn_url.empty() && term.conn_url != address;
   if (!moved && !term.follows_outside && term.beside.empty() && !skipped_numbers(plan))
     return false;
-  // Note a new address during a pause, too: the replicas ask there before they take the lock.
-  if ((plan.paused && !moved) || !plan.lock_view_current() || plan.busy(InFlight::acquire))
+  // Note a promotion or a new address during a pause, too: the next election depends on them.
+  const bool can_wait = !moved && !term.follows_outside;
+  if ((plan.paused && can_wait) || !plan.lock_view_current() || plan.busy(InFlight::acquire))
     return false;
   plan.take_lock(plan.cluster->leader->version);
   return plan.say("noting that this cluster is on timeline {} now, and its leader at {}",
