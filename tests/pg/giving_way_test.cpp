@@ -198,3 +198,29 @@ TEST_CASE("without pg_rewind a crashed primary keeps commits that the external s
 }
 
 }  // namespace spilo::test
+
+TEST_CASE("a site that was demoted during our own demotion does not lead") {
+  Bench bench;
+  Node ours(bench, "n1");
+  Node other(bench, "n2");
+  // Before our server stops, the other site's primary becomes a standby.
+  ours.options.before_stop =
+      stand_in(bench,
+               "pg_ctl",
+               fmt::format("touch {0}/standby.signal; $real restart -w -D {0} -l {1}\n",
+                           other.options.data_dir,
+                           other.options.log_file));
+  ours.agent();
+  REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(other.perform(ha::TaskKind::clone, ours));
+  REQUIRE(other.observe_until(Node::streams));
+  REQUIRE_OK(other.perform(ha::TaskKind::promote));
+  ha::Task demotion{.kind = ha::TaskKind::stop, .upstream = other.as_upstream()};
+  demotion.upstream.remote = true;
+  REQUIRE(ours.perform(demotion).has_error());
+  REQUIRE(ours.observe().down());
+  const auto leads =
+      run(bench.io, ours.controller->leads(demotion.upstream.conn_url, bench.clock.now() + 50s));
+  REQUIRE_OK(leads);
+  CHECK_FALSE(*leads);
+}

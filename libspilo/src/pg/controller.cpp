@@ -359,8 +359,9 @@ Async<bool> PgController::member_leads(NodeName member, std::string conn_url, Ti
   if (control.has_value()) self->seen_system_id = control->system_id;
   // An external standby on a newer timeline than ours shows that its site was promoted. That site has a
   // primary at another address, or is about to get one.
+  // But if our demotion was just called off, that site may have been demoted at the same time.
   auto ours = TimelineId{};
-  if (external && control.has_value())
+  if (external && control.has_value() && !self->demotion_called_off)
     ours = std::max({control->timeline,
                      control->min_recovery_timeline,
                      self->seen ? self->seen->timeline : TimelineId{}});

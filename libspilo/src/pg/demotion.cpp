@@ -42,6 +42,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
   if (stopped.has_error()) co_return stopped.error();
   const auto after = co_await giving_way.ask(task.upstream);
   if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+  demotion_called_off = after.has_error();
   if (after.has_error())
     co_return Error(errc::conflict,
                     fmt::format("PostgreSQL was stopped, and starts again: {}. To try once more, "
