@@ -393,6 +393,7 @@ TEST_CASE("decide: a standby cluster keeps the commits that its external server 
          c.nobody_leads();
          c.memory.last_callback_role = "replica";
          c.cluster().term.follows_outside = c.cluster().term.own_history = true;
+         c.cluster().term.timeline = c.node().timeline;
          c.unreachable("n2");
          c.answered("n3", 900);
        },

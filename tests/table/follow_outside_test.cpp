@@ -269,6 +269,32 @@ TEST_CASE("decide: a primary whose cluster must follow an external server") {
   });
 }
 
+TEST_CASE("decide: only the leader follows an external server that may lack commits of this site") {
+  auto c = healthy();
+  standby(c);
+  c.nobody_leads();
+  c.stopped();
+  c.cluster().term.follows_outside = true;
+  for (const bool may_lack : {false, true}) {
+    c.cluster().term.own_history = may_lack;
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    REQUIRE(start != nullptr);
+    CHECK(start->task.follow == !may_lack);
+  }
+}
+
+TEST_CASE(
+    "decide: a member on the other site's timeline leaves the lock to those with own commits") {
+  auto c = healthy();
+  standby(c);
+  c.nobody_leads();
+  c.cluster().term.follows_outside = c.cluster().term.own_history = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
+  c.cluster().term.timeline = c.node().timeline;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+}
+
 TEST_CASE("decide: a demotion whose external server is a member is not tried again") {
   auto c = healthy();
   c.i_lead();

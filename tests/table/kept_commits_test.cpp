@@ -13,6 +13,7 @@ Case without_leader() {
   c.unreachable("n3");
   c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
   c.cluster().term.follows_outside = c.cluster().term.own_history = true;
+  c.cluster().term.timeline = c.node().timeline;
   return c;
 }
 

@@ -242,6 +242,15 @@ bool race_behind(Plan& plan) {
         "of them comes back, let this node lead: `spiloctl failover --candidate {}`",
         last - mine,
         plan.id.node.str());
+  // A member that has restored the other site's timeline from an archive can be ahead without them.
+  const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
+  if (term.own_history && compares && plan.node->timeline > term.timeline)
+    return plan.say(
+        "not racing: this node is on the timeline of the other site, which may lack commits of "
+        "other "
+        "members. If none of them comes back, let this node lead: `spiloctl failover --candidate "
+        "{}`",
+        plan.id.node.str());
   const bool too_far =
       last > mine && static_cast<std::int64_t>(last - mine) > plan.config.maximum_lag_on_failover;
   // A synchronous standby may lead in spite of its lag, because commits that it lacks were never
