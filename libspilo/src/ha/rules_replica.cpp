@@ -138,7 +138,11 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
           plan.id.scope.str(),
           plan.id.node.str());
     if (asked && last->failure)
-      return plan.say("not following {}: {}", upstream.name.str(), last->failure->text());
+      return plan.say(
+          "not following {}: {}. If you are certain that the other site has no primary, run "
+          "`spiloctl promote-cluster` here",
+          upstream.name.str(),
+          last->failure->text());
     return plan.say(
         "waiting until {} is promoted: until then neither site accepts writes. To promote it, run "
         "`spiloctl promote-cluster` at that site. To undo the change, run the same command at this "
