@@ -58,6 +58,9 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   // server might lack this cluster's data.
   facts.copy_allowed = configuration.settings().copy_on_diverged_timelines && !task.upstream.remote;
   if (task.upstream.remote) facts.removable = dynamic.maximum_lag_on_failover;
+  // A site that has lost its store may have been created anew, as a copy of the other site.
+  if (!task.upstream.remote && dynamic.standby_cluster && task.from_before_loss)
+    facts.removable = 0;
   const bool was_standby = control->was_in_recovery() && !facts.is_backup;
   facts.end_unknown = live == nullptr && was_standby;
   facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
