@@ -92,7 +92,8 @@ Upstream upstream_of(const Plan& plan) {
   // Before that, a replica that follows it could not be elected.
   if (plan.standby != nullptr && !plan.leader_other && plan.cluster->term.follows_outside) {
     auto outside = remote_of(*plan.standby);
-    outside.own_history = plan.cluster->term.own_history;
+    // The history of an archive can't be compared.
+    outside.own_history = plan.cluster->term.own_history && !outside.conn_url.empty();
     return outside;
   }
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags)) return at(source);
