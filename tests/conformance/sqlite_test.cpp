@@ -211,6 +211,21 @@ TEST_CASE("sqlite: after its log was deleted, an old client sees the same keys a
   CHECK(seen->all().front().key == "config");
 }
 
+TEST_CASE("sqlite: a backup that VACUUM INTO has made takes writes") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  auto& store = subject.client(Scope("demo"));
+  REQUIRE(put(subject, store, "config").has_value());
+  run_sql(subject.file(), fmt::format("VACUUM INTO '{}'", folder / "backup"));
+  for (const char* suffix : {"-wal", "-shm"}) std::filesystem::remove(subject.file() + suffix);
+  std::filesystem::rename(folder / "backup", subject.file());
+  const auto written = put(subject, store, "status");
+  REQUIRE_MESSAGE(written.has_value(), written.error().text());
+  const auto seen = read(subject, store);
+  REQUIRE(seen.has_value());
+  CHECK(seen->all().size() == 2);
+}
+
 TEST_CASE("sqlite: when the file is deleted or replaced, its sessions are lost and nothing hangs") {
   TempDir folder;
   SqliteSubject subject(folder);

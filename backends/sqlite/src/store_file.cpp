@@ -71,6 +71,11 @@ std::string alive(std::string_view table) {
       "({0}.expires_ns > ?3 AND ({0}.boot = ?2 OR {0}.expires_ns - {0}.ttl_ns <= ?3))", table);
 }
 
+void use_log(Database& database) {
+  if (database.text("PRAGMA journal_mode=WAL") != "wal")
+    throw SqlFailure(SQLITE_NOLFS, "the file system can't do a write-ahead log with shared memory");
+}
+
 }  // namespace
 
 struct StoreFile::Tables {
@@ -240,8 +245,7 @@ void StoreFile::create_tables() {
   Database& database = tables_->database;
   // Set the journal mode before the tables exist, so that no process ever finds them in another
   // mode.
-  if (database.text("PRAGMA journal_mode=WAL") != "wal")
-    throw SqlFailure(SQLITE_NOLFS, "the file system can't do a write-ahead log with shared memory");
+  use_log(database);
   WriteTransaction transaction(database);
   if (!transaction.begin()) throw SqlFailure(SQLITE_BUSY, "another process creates the tables");
   // Another process may have created the tables in the meantime.
@@ -292,6 +296,7 @@ std::optional<Error> StoreFile::open() {
       return refused;
     }
     Database& database = tables_->database;
+    use_log(database);  // VACUUM INTO writes its backup without WAL mode
     // COMMIT does not wait for the disk. The caller flushes the log afterwards, see flusher.hpp.
     database.run("PRAGMA synchronous=NORMAL");
     database.run("PRAGMA cache_size=-512");
