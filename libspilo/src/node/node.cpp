@@ -221,7 +221,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     co_return std::nullopt;
   }
 
-  // Does the work of the rule `lock-taken` while this node may not use its name. If the lock has our
+  // Does the work of the rule `lock-taken` while this node may not use its name or its port. If the lock has our
   // name, it may be the previous run's. Then end only a server that has never led.
   awaitable<void> end_second_primary(ClusterView view) {
     if (!alone || !view.leader || (view.config && view.config->pause)) co_return;
@@ -491,11 +491,14 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     make_supervisor();
     // Give the supervisor this view before any other. If a later view shows a grant of the lock to
     // our name that this agent did not request, another node uses our name.
-    supervisor->post(ha::ClusterRead{std::move(*view)});
+    supervisor->post(ha::ClusterRead{*view});
     if (stand_in)
       for (auto& question : stand_in->promised())
         supervisor->post(ha::FailsafeHeard{std::move(question)});
-    if (!open_rest()) co_return 1;
+    if (!open_rest()) {
+      co_await end_second_primary(std::move(*view));
+      co_return 1;
+    }
     start_registry();
     if (ready) ready();
     if (stop_asked) supervisor->post(ha::StopAsked{});
