@@ -501,6 +501,22 @@ TEST_CASE("only the remains of our own copies are removed") {
   CHECK_FALSE(fs::exists(b.options.data_dir + ".copying"));
 }
 
+TEST_CASE("an interrupted copy is removed although no other copy follows") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  const auto& dir = b.options.data_dir;
+  fs::create_directories(dir + ".new/base");
+  std::ofstream(dir + ".copying") << "building\n";
+  b.agent();
+  CHECK(b.observe_until([&](const NodeView& view) {
+    return view.streaming && only_sibling(b, ".new").empty() && only_sibling(b, ".old-").empty();
+  }));
+  CHECK_FALSE(fs::exists(dir + ".copying"));
+}
+
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {
   Bench bench;
   Node a(bench, "n1");

@@ -230,8 +230,21 @@ bool NewCopy::half_written() const {
   return missing("/PG_VERSION") || missing("/global/pg_control");
 }
 
+// The data directory may have come back while an earlier agent was making a copy. Then no next copy
+// removes that one. The next copy can begin at any time, so free the name at once.
+void NewCopy::give_up_interrupted() {
+  const auto mark = read_file(places_.copying_marker());
+  if (mark.has_error() || !mark->starts_with(copy_building)) return;
+  end_writers_of(places_.new_dir());
+  const auto moved = data_.move_aside(places_.new_dir(), "old");
+  if (moved.has_error()) return log_.warning("{}", moved.error().text());
+  ::unlink(places_.copying_marker().c_str());
+  background_.spawn(data_.remove_places(places_in(*mark)), "remove an interrupted copy");
+}
+
 void NewCopy::remove_replaced(const SystemId& cluster) {
   if (!has_replaced_ || removing_) return;
+  give_up_interrupted();
   const auto parent = parent_of(places_.beside());
   const auto prefix = places_.beside().substr(places_.beside().find_last_of('/') + 1) + ".old-";
   std::string found;

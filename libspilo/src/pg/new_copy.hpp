@@ -50,11 +50,13 @@ class NewCopy {
 
   // Call this after the old files were set aside, so that remove_replaced() looks for them.
   void note_replaced() noexcept { has_replaced_ = true; }
-  // Removes old data directories that a new copy has replaced. Call this when the new copy streams.
+  // Removes old data directories that a new copy has replaced, and a copy that was interrupted. Call
+  // this when the server streams, and no task runs.
   void remove_replaced(const SystemId& cluster);
 
  private:
   bool in_data_directory(const std::string& path) const;
+  void give_up_interrupted();
   Async<void> remove_one_replaced(std::string path);
 
   const Places& places_;
