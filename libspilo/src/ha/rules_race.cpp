@@ -281,7 +281,7 @@ bool acquire_lock(Plan& plan) {
       if (is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
   if (doubts_sync(plan)) return true;
   int behind_us = 0;   // voters that certainly are not ahead of us
-  std::string silent;  // the voters that do not answer, and why
+  std::string silent;  // the voters that give no vote, and why
   for (const auto* peer : probes.answers) {
     if (peer->reachable && !peer->in_recovery) {
       compared_since = plan.now;
@@ -298,6 +298,11 @@ bool acquire_lock(Plan& plan) {
     }
     if (!peer->answered && sync.names(peer->node))
       silent += fmt::format(" {} does not answer ({}).", peer->node.str(), peer->problem);
+    if (peer->has_more && sync.names(peer->node))
+      silent += fmt::format(
+          " {} still replays its own WAL, and may have more commits. End the queries there that "
+          "hold up the replay.",
+          peer->node.str());
     if (!peer->reachable) {
       if (waits_for_own_log(plan, *peer)) return true;
       if (!has_forgotten_data(plan, *peer)) continue;
