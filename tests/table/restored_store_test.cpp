@@ -524,6 +524,17 @@ TEST_CASE(
   CHECK(machine.memory().remembered.newest_grant == c.cluster().term.number);
 }
 
+TEST_CASE("machine: an agent that starts after a restore does not switch synchronous_mode off") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.id.last_config = json::Value::object().set("ttl", 60);
+  c.config() = *parse_dynamic_config(json::Value::object().set("synchronous_mode", "quorum"));
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.facts().cluster->config->timing.ttl == 60s);
+  CHECK(machine.facts().cluster->config->quorum_mode);
+}
+
 TEST_CASE("machine: an agent that starts keeps the configuration that a Patroni leader has used") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;

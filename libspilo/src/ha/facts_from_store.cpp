@@ -411,6 +411,10 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
     if (promoted_since) f_.led_itself = true;
     auto document = last->document;
     if (order != nullptr) document.set("standby_cluster", *order);
+    // Another member may have written back a newer configuration than ours.
+    if (view.config && view.config->synchronous_mode && !last->synchronous_mode)
+      if (const auto* mode = view.config->document.find("synchronous_mode"))
+        document.set("synchronous_mode", *mode);
     view.config = parse_dynamic_config(document);
     view.term.follows_outside = was_standby && f_.node && f_.node->role == NodeView::Role::replica;
   }
