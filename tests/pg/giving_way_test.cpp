@@ -124,7 +124,8 @@ TEST_CASE("a site whose archive lacks WAL does not give way to one that has only
   Bench bench;
   Node ours(bench, "n1");
   const auto works = bench.directory / "works";
-  ours.options.parameters.set("archive_mode", "on").set("archive_command", "test -e " + works);
+  ours.options.parameters.set("archive_mode", "on")
+      .set("archive_command", "test -e " + works + " && echo %f >>" + works);
   ours.agent();
   REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
   ha::Task demotion;
@@ -134,6 +135,13 @@ TEST_CASE("a site whose archive lacks WAL does not give way to one that has only
   std::ofstream(works).close();
   REQUIRE_OK(ours.start_as_primary());
   REQUIRE_OK(ours.perform(demotion));
+  // The other site needs the shutdown checkpoint, too. A segment has 16 MB.
+  const auto last = fmt::format("{:08X}\n", to_int(ours.observe().checkpoint_lsn) >> 24);
+  CHECK_FALSE(slurp(works).ends_with(last));  // the demotion can still be called off
+  REQUIRE_OK(ours.perform(ha::Task{.kind = ha::TaskKind::start, .hands_over_by_archive = true}));
+  CHECK(slurp(works).ends_with(last));
+  REQUIRE_OK(ours.perform(ha::TaskKind::promote));
+  REQUIRE_OK(ours.stop());
   ours.options.parameters.set("archive_mode", "off");
   ours.agent();
   REQUIRE_OK(ours.start_as_primary());

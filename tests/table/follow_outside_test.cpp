@@ -295,6 +295,19 @@ TEST_CASE(
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
 }
 
+TEST_CASE("decide: a demoted primary archives its last segment once the store has the record") {
+  auto c = healthy();
+  c.i_lead();
+  standby(c, R"({"restore_command":"cp /archive/%f %p"})");
+  c.stopped();
+  c.cluster().term.follows_outside = true;
+  c.cluster().term.reserved = TimelineId{3};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE(start != nullptr);
+  CHECK(start->task.hands_over_by_archive);
+}
+
 TEST_CASE("decide: a demotion whose external server is a member is not tried again") {
   auto c = healthy();
   c.i_lead();

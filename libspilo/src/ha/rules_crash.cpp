@@ -322,7 +322,10 @@ bool start_server(Plan& plan) {
                   .recovers_backup = plan.node->from_backup && !plan.leader_other,
                   .reason = plan.lock_mine      ? "we hold the lock"
                             : plan.leader_other ? "it was down, and is tagged nostream"
-                                                : "no node leads yet"});
+                                                : "no node leads yet",
+                  .hands_over_by_archive = plan.lock_mine && plan.standby != nullptr &&
+                                           plan.cluster->term.follows_outside &&
+                                           plan.node->role == NodeView::Role::primary});
   return plan.say("{}",
                   plan.lock_mine ? "starting as readonly because i had the session lock"
                   : plan.leader_other

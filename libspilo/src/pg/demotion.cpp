@@ -5,9 +5,26 @@
 #include <fmt/format.h>
 
 #include "impl.hpp"
+#include "wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
+
+// PostgreSQL writes its shutdown checkpoint into a new segment, and does not archive that one. If the
+// other site is promoted without this record, this server can't follow its timeline. A primary must not
+// continue an archived segment. So this runs only right before the start as a standby.
+Async<void> PgController::Impl::archive_shutdown_checkpoint() {
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error() || !control->shut_down()) co_return Result<void>{};
+  const auto status = fmt::format("{}/pg_wal/archive_status/{:08X}{}",
+                                  options.data_dir,
+                                  to_int(control->timeline),
+                                  segment_with(control->checkpoint, control->wal_segment_size));
+  if (exists(status + ".done")) co_return Result<void>{};
+  const auto marked = write_file(status + ".ready", "", 0600);
+  if (marked.has_error()) co_return marked.error();
+  co_return co_await unarchived_wal.archive(clock.now() + 30s, "");
+}
 
 Async<void> PgController::Impl::stop(ha::Task task) {
   if (!task.upstream.remote) co_return co_await stop_in_order(task);
@@ -29,11 +46,12 @@ Async<void> PgController::Impl::stop(ha::Task task) {
           errc::conflict,
           "PostgreSQL did not shut down in order, and starts again: its last WAL is not "
           "archived. Repeat `spiloctl demote-cluster`");
-    if (!unarchived_wal.has_waiting_files()) co_return Result<void>{};
-    co_return Error(errc::conflict,
-                    "PostgreSQL was stopped, and starts again: the archive has not taken all its "
-                    "WAL, so the other site lacks commits. Repair archive_command, then repeat "
-                    "`spiloctl demote-cluster`");
+    if (unarchived_wal.has_waiting_files())
+      co_return Error(errc::conflict,
+                      "PostgreSQL was stopped, and starts again: the archive has not taken all its "
+                      "WAL, so the other site lacks commits. Repair archive_command, then repeat "
+                      "`spiloctl demote-cluster`");
+    co_return Result<void>{};
   }
   const auto before = co_await giving_way.ask(task.upstream);
   if (before.has_error()) co_return before.error().in("PostgreSQL was not stopped");

@@ -141,6 +141,7 @@ struct PgController::Impl {
 
   // ---- demotion.cpp ----
   Async<void> stop(ha::Task task);
+  Async<void> archive_shutdown_checkpoint();
 
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);

@@ -42,6 +42,12 @@ Async<void> PgController::Impl::start(ha::Task task) {
     const auto ready = co_await recover_for_standby();
     if (ready.has_error()) co_return ready;
   }
+  if (task.hands_over_by_archive) {
+    const auto archived = co_await archive_shutdown_checkpoint();
+    if (archived.has_error())
+      log.warning("the archive lacks the shutdown checkpoint of this site: {}",
+                  archived.error().text());
+  }
   // A standby that never streams gets all its WAL from the archive.
   if (!task.follow) co_return co_await start_server(false, wanted, task.timeout);
   co_return co_await start_standby(std::move(task), wanted);
