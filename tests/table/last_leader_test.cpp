@@ -358,6 +358,27 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
+      {"in pause a primary that still recovers does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.node().process = NodeView::Process::starting;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a copy of the leader with another name does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+       },
+       "adopt-primary",
+       {}},
       {"a former leader waits for promises if failsafe lists its name with another address",
        [&](Case& c) {
          all_answer(c);

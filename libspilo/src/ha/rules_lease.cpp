@@ -363,13 +363,29 @@ bool adopt_primary(Plan& plan) {
   // The grant has our name, but this server was started without an agent. A service does that when a
   // clone of the leader boots, and the members then still stream from the first machine.
   const auto& grant = plan.cluster->term;
-  const bool by_name = grant.holder == plan.id.node && !grant.released && plan.node->never_led;
+  if (plan.paused && plan.node->process == NodeView::Process::starting)
+    return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
+  // A server that hangs or refuses the agent's login does not tell whether it has led.
+  const bool unproven =
+      plan.node->never_led || !plan.node->accepts_writes() || !plan.node->problem.empty();
+  const bool by_name = grant.holder == plan.id.node && !grant.released &&
+                       (plan.paused ? unproven : plan.node->never_led);
   const bool here = grant.conn_url.empty() || grant.conn_url == conn_url(plan.id, plan.f);
   const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
   if (by_name && plan.paused && !here && !named)
     return plan.say(
         "not taking the lock: {0} has led at another address. If this machine is a clone, stop its "
         "PostgreSQL. Otherwise run `spiloctl failover --candidate {0}`",
+        plan.id.node.str());
+  // A promotion by hand begins a new timeline. A primary on the last leader's timeline is a copy,
+  // unless that leader was only renamed.
+  const bool copy = !grant.holder.empty() && grant.holder != plan.id.node && !grant.released &&
+                    (unproven || !here) && plan.node->timeline == plan.cluster->newest_timeline();
+  if (copy && plan.paused && !named)
+    return plan.say(
+        "not taking the lock: this server may be a copy of {}, the last leader. If so, stop its "
+        "PostgreSQL. Otherwise run `spiloctl failover --candidate {}`",
+        grant.holder.str(),
         plan.id.node.str());
   const bool may_wait = plan.paused || (plan.cluster->status.paused == plan.id.node &&
                                         plan.now < plan.mem.started_at + plan.t.retry_timeout);
