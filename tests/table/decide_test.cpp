@@ -339,6 +339,17 @@ TEST_CASE("state: other nodes are told when pg_rewind may look at a new primary"
   CHECK(published().find("checkpoint_after_promote") == std::string::npos);
 }
 
+TEST_CASE("state: a new machine with the last leader's name does not publish its address") {
+  auto c = healthy();
+  c.cluster().members.clear();
+  c.facts.lock_granted = dcs::Version{};
+  c.cluster().term.holder = c.id.node;
+  c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
+  c.node().role = NodeView::Role::replica;
+  c.node().process = NodeView::Process::starting;
+  CHECK(ha::conn_url(c.id, c.facts) == c.id.conn_url);
+}
+
 TEST_CASE("state: a node publishes its new address once its server has been restarted") {
   auto c = healthy();
   const std::string before = c.id.conn_url;

@@ -23,7 +23,13 @@ std::string conn_url(const Identity& identity, const Facts& facts) {
   const auto* published = facts.cluster->member(identity.node);
   if (published != nullptr && !published->conn_url.empty()) return published->conn_url;
   const auto& term = facts.cluster->term;
-  return term.holder == identity.node && !term.conn_url.empty() ? term.conn_url : identity.conn_url;
+  // The address in `term` belongs to the server that has led. Another machine with this name must not
+  // publish it: the members would take its agent for the agent of that server.
+  const auto& node = *facts.node;
+  const bool has_led = facts.lock_granted != dcs::Version{} ||
+                       (node.accepts_writes() && node.problem.empty() && !node.never_led);
+  return has_led && term.holder == identity.node && !term.conn_url.empty() ? term.conn_url
+                                                                           : identity.conn_url;
 }
 
 }  // namespace spilo::ha
