@@ -302,6 +302,17 @@ TEST_CASE("decide: another server may use the name of a member") {
   });
 }
 
+TEST_CASE("machine: a standby's new connection does not hide its dead one") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  streams(c, "n2", 950);
+  streams(c, "n2", 1000);
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  look(machine, c, t0 + 5s);
+  CHECK(machine.memory().confirmations.at("n2") == ha::Confirmation{Lsn{950}, t0});
+}
+
 TEST_CASE("decide: a leader whose standbys are silent") {
   const auto silent = [](Case& c, const char* name, Duration since) {
     streams(c, name, 950);

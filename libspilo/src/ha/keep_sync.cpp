@@ -95,7 +95,13 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     });
     if (member == plan.cluster->members.end() || !may_confirm(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
-    out.push_back({&*member, &sender});
+    // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
+    // dead. So use the member's slowest connection.
+    const auto twin = std::ranges::find(out, &*member, &Standby::member);
+    if (twin == out.end() || plan.config.quorum_mode)
+      out.push_back({&*member, &sender});
+    else if (plan.node->confirmed_by(sender) < plan.node->confirmed_by(*twin->sender))
+      twin->sender = &sender;
   }
   const auto keep = [&](auto good) {
     if (std::ranges::any_of(out, good))
