@@ -48,9 +48,18 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          lost(c, "3", 0);
          c.unreachable("n3");
          c.cluster().config.reset();
+         c.memory.sync_assumed = true;
        },
        "race-synchronous",
        {}},
+      {"a node that has never read a configuration tells its server the mode that `sync` shows",
+       [&](Case& c) {
+         lost(c, "3", 0);
+         c.unreachable("n3");
+         c.cluster().config.reset();
+       },
+       "race-synchronous",
+       {"configure", "start-task reload"}},
       {"a synchronous standby that takes the lock leaves the others in `sync`",
        [&](Case& c) {
          lost(c, "13", 0);

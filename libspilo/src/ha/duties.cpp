@@ -342,6 +342,17 @@ void keep_config(Plan& plan) {
     plan.mem.config_applied = cluster.config_version;
     plan.mem.reload_due = true;
   }
+  // Without a configuration the mode comes from `sync`: see local_config(). The Postgres port sets
+  // synchronous_standby_names only if it knows this mode, too.
+  if (!cluster.config && plan.config.synchronous_mode && plan.id.last_config.is_null() &&
+      !std::exchange(plan.mem.sync_assumed, true)) {
+    auto assumed = parse_dynamic_config(plan.id.bootstrap_dcs).value_or(DynamicConfig{});
+    assumed.synchronous_mode = true;
+    assumed.quorum_mode = plan.config.quorum_mode;
+    assumed.document = json::Value();  // it must not be saved as the cluster's configuration
+    plan.emit(Configure{std::move(assumed)});
+    plan.mem.reload_due = true;
+  }
   if (plan.node->down() && !plan.f.task) {
     plan.mem.reload_due = false;  // the next start reads everything
   } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {

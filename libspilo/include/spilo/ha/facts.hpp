@@ -429,6 +429,7 @@ struct CreationMemory {
 // Whether the server already uses the latest configuration of the cluster.
 struct ConfigMemory {
   dcs::Version config_applied;  // version of `config` that was last passed to the Postgres port
+  bool sync_assumed = false;    // the port was given synchronous mode without a configuration
   // True if PostgreSQL must reload its configuration, because the configuration has changed or an
   // operator has requested it. The reload begins when the server is running and no other task runs.
   bool reload_due = false;
