@@ -679,6 +679,24 @@ TEST_CASE("machine: the leader's pause outlives a store that is first empty, the
   CHECK(machine.facts().cluster->status.paused == NodeName("n2"));
 }
 
+TEST_CASE("machine: an agent that starts on an empty store keeps its configuration at a restore") {
+  auto c = healthy();
+  c.id.last_config = json::Value::object();
+  c.id.last_config.set("synchronous_mode", true);
+  c.id.last_config.set("standby_cluster", json::Value::object().set("host", "other"));
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.node().remembered.led_itself = false;
+  const auto backup = std::exchange(c.cluster(), ClusterView{});
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster() = backup;
+  look(machine, c, t0 + 1s);
+  const auto& view = *machine.facts().cluster;
+  CHECK(view.config->synchronous_mode);
+  CHECK(view.config->standby_cluster);
+  CHECK(view.term.follows_outside);
+}
+
 TEST_CASE("machine: a running agent recognises a lock without a session, too") {
   auto c = healthy();
   ha::Machine machine(c.id);

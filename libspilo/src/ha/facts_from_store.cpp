@@ -14,6 +14,17 @@ bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& kno
       view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
 }
 
+// Returns the configuration that this node has saved, but with synchronous_mode if the store has it on.
+// This node may have been down while the mode was switched on.
+std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
+  auto config = parse_dynamic_config(saved);
+  if (!config || config->synchronous_mode || !view.config || !view.config->synchronous_mode)
+    return config;
+  if (const auto* mode = view.config->document.find("synchronous_mode"))
+    saved.set("synchronous_mode", *mode);
+  return parse_dynamic_config(saved);
+}
+
 }  // namespace
 
 // Called when our leader key has vanished before our lease has expired. A running primary may then
@@ -357,6 +368,15 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   const auto& status = emptied ? m_.status_before_loss : before.status;
   view.term.follows_outside = term.follows_outside;
   view.term.own_history = term.own_history;
+  // This agent has started on the empty store. So only its data directory has the state from before
+  // the loss. An operator may have written a configuration into the empty store.
+  const bool only_empty = before.term.version == dcs::Version{} && !emptied;
+  const auto config =
+      only_empty && !before.config ? parse_dynamic_config(id_.last_config) : before.config;
+  if (only_empty) {
+    view.term.follows_outside = config && config->standby_cluster && !f_.led_itself;
+    view.term.own_history = m_.remembered.own_history;
+  }
   // The release of an older grant does not show that the last leader has stopped its server.
   if (view.term.number < m_.newest_grant) view.term.released = false;
   // The backup lacks what the last leader has written since: that no lease ends its server, and
@@ -365,8 +385,8 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.status.optime = std::max(view.status.optime, status.optime);
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
-  if (changed || !before.config) return;
-  view.config = before.config;
+  if (changed || !config) return;
+  view.config = before.config ? config : with_mode_of(view, config->document);
   view.unusable_config = json::Value();
 }
 
@@ -419,11 +439,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
     if (promoted_since) f_.led_itself = true;
     auto document = last->document;
     if (order != nullptr) document.set("standby_cluster", *order);
-    // Another member may have written back a newer configuration than ours.
-    if (view.config && view.config->synchronous_mode && !last->synchronous_mode)
-      if (const auto* mode = view.config->document.find("synchronous_mode"))
-        document.set("synchronous_mode", *mode);
-    view.config = parse_dynamic_config(document);
+    view.config = with_mode_of(view, std::move(document));
     view.term.follows_outside = was_standby && f_.node && f_.node->role == NodeView::Role::replica;
   }
   m_.ttl_before_restore = last ? last->timing.ttl : Duration{};
