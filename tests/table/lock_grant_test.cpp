@@ -14,6 +14,10 @@ TEST_CASE("decide: a lock that this agent was not granted") {
        [](Case& c) { named_without_grant(c, "s1"); },
        "lock-of-before",
        {"release-lock "}},
+      {"a lock with another node's name is deleted by the agent whose session it has",
+       [](Case& c) { c.lead("n2", "s1"); },
+       "lock-renamed",
+       {"release-lock "}},
       {"a replica that was not granted its lock releases it to a member that has more WAL",
        [](Case& c) {
          named_without_grant(c, "s1");

@@ -472,6 +472,7 @@ bool older_data(Plan& plan);
 // stops it in order.
 void stop_or_kill(Plan& plan, std::string why, bool older = false);
 bool leader_of_before(Plan& plan);
+bool lock_renamed(Plan& plan);
 std::span<const RuleEntry> replica_rules() noexcept;
 
 // Duties: what a node does in each decision, whichever rule decides.

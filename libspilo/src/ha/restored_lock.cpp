@@ -96,6 +96,19 @@ bool lock_of_before(Plan& plan) {
              in_seconds(expired - plan.now));
 }
 
+// Deletes a leader key that names another node, but is bound to this agent's session. A person has
+// written that name. The key would never expire, because this agent renews the session.
+bool lock_renamed(Plan& plan) {
+  if (!plan.leader_other || plan.writable || plan.f.session.empty()) return false;
+  const auto& held = *plan.cluster->leader;
+  if (held.session != plan.f.session) return false;
+  if (plan.lock_view_current()) plan.emit_once(InFlight::release, ReleaseLock{.held = held});
+  return plan.say(
+      "deleting the key `leader`: a person has written the name {} into it. To change the leader, "
+      "use `spiloctl switchover`",
+      held.holder.str());
+}
+
 // A restored store names the node that led at the time of the backup. If a newer leader still runs,
 // it takes the lock again immediately. So wait for a new grant, for at most one ttl, before
 // following the old leader.

@@ -504,6 +504,9 @@ constexpr std::array lock_table = {
         "A replica does not use a lock that its agent was not granted: the store may have been "
         "restored from a backup.",
         lock_of_before},
+    RuleEntry{"lock-renamed",
+              "A lock that names another node, but is bound to this agent's session, is deleted.",
+              lock_renamed},
     RuleEntry{"older-data",
               "A primary whose data were replaced by older ones is stopped and releases the lock.",
               older_data},
