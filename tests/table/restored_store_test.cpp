@@ -707,6 +707,16 @@ TEST_CASE("machine: a running agent recognises a lock without a session, too") {
   CHECK(machine.memory().restored_at != TimePoint{});
 }
 
+TEST_CASE("machine: an older version of config shows a restore to an agent that starts") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  c.cluster().config_version = {11, 11};
+  c.node().remembered.config = {11, 12};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.memory().restored_at != TimePoint{});
+}
+
 TEST_CASE("machine: a lock without a session shows that the keys were imported") {
   auto c = healthy();
   c.lead("n2", "");

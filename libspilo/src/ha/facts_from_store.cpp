@@ -408,8 +408,9 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // nodes have.
   if (view.term.version == dcs::Version{}) f_.led_itself = kept.led_itself;
   const auto number = view.term.number;
-  const bool went_back_since =
-      went_back(view.sync.version, kept.sync) || went_back(view.status_version, kept.status);
+  const bool went_back_since = went_back(view.sync.version, kept.sync) ||
+                               went_back(view.status_version, kept.status) ||
+                               went_back(view.config_version, kept.config);
   // Keys that were exported and imported have new versions, but no session any more.
   const bool imported = view.leader && view.leader->session.empty();
   const bool older =

@@ -113,6 +113,7 @@ void remember_cluster(Plan& plan) {
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   plan.mem.remembered.sync = forgotten ? last.sync : plan.cluster->sync.version;
+  plan.mem.remembered.config = forgotten ? last.config : plan.cluster->config_version;
   // A standby also streams for a moment from another timeline with the same number, but can't replay it.
   const auto reached = std::max(plan.node->flushed, plan.node->replayed);
   const bool current = std::exchange(plan.mem.just_copied, false) ||

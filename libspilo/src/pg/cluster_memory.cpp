@@ -38,6 +38,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.newest_grant = number("grant");
   out.sync = {number("sync_era"), number("sync_count")};
   out.status = {number("status_era"), number("status_count")};
+  out.config = {number("config_era"), number("config_count")};
   out.origin = document->get_string("origin");
   out.led_itself = document->get_bool("led_itself");
   out.own_history = document->get_bool("own_history");
@@ -67,6 +68,8 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   document.set("sync_count", static_cast<std::int64_t>(memory.sync.count));
   document.set("status_era", static_cast<std::int64_t>(memory.status.era));
   document.set("status_count", static_cast<std::int64_t>(memory.status.count));
+  document.set("config_era", static_cast<std::int64_t>(memory.config.era));
+  document.set("config_count", static_cast<std::int64_t>(memory.config.count));
   document.set("origin", memory.origin);
   document.set("led_itself", memory.led_itself);
   document.set("own_history", memory.own_history);

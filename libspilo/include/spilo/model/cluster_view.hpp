@@ -204,6 +204,7 @@ struct ClusterMemory {
   std::uint64_t newest_grant = 0;   // Term::number, as this node has read it last
   dcs::Version sync;                // version of the key `sync`, as this node has read it last
   dcs::Version status;  // the same for `status`, which changes often: noted only from time to time
+  dcs::Version config;  // the last version of the key `config` that this node has read
   bool led_itself = false;  // the cluster had a primary of its own, and followed no external server
   // NodeView::start_time of the last server of this node that had a lease. Empty: unknown.
   std::string led_server;
