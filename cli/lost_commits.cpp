@@ -147,7 +147,7 @@ std::string lost_with_leader(App& app,
   const Lsn has = std::max({member->receive_lsn, member->replay_lsn, member->xlog_location});
   if (has == Lsn{} || has >= view.status.optime) return {};
   return fmt::format(
-      "{} lacks the last {} bytes of WAL that the last leader had written, and the commits in them "
+      "{} lacks at least {} bytes of WAL that the last leader had written, and the commits in them "
       "would be lost",
       candidate.str(),
       to_int(view.status.optime) - to_int(has));

@@ -126,7 +126,7 @@ TEST_CASE("a failover without a leader names the WAL that the candidate lacks") 
   world.put("leader", "");
   world.put("status", R"({"optime":100000500})");
   CHECK(has(world.ctl({"failover", "--candidate", "n2", "--force"}).err,
-            "n2 lacks the last 500 bytes of WAL that the last leader had written"));
+            "n2 lacks at least 500 bytes of WAL that the last leader had written"));
 }
 
 TEST_CASE("a switchover that is done exits with 0, although the store can't be read any more") {
