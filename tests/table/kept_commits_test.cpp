@@ -82,3 +82,16 @@ TEST_CASE("decide: a member that lacks commits does not lead after a demotion wa
   c.cluster().status.optime = Lsn{1100};
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
 }
+
+TEST_CASE("decide: a new standby cluster may lack commits of the site that it replaces") {
+  auto c = without_leader();
+  c.cluster().term = Term{};
+  c.cluster().status = ClusterStatus{};
+  c.memory.remembered = ClusterMemory{};
+  c.memory.bootstrapped_here = true;
+  c.memory.claim_session = c.facts.session;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* lock = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(lock != nullptr, decision.summary);
+  CHECK(lock->losses == std::vector<LogPosition>{{c.node().timeline, c.node().last_lsn()}});
+}

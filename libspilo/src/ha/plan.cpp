@@ -586,8 +586,8 @@ void Plan::start(Task task) {
       mem.remembered.newest_grant != 0 && task.newest_timeline == TimelineId{})
     task.newest_timeline = node->timeline;
   if (task.kind == TaskKind::rejoin) {
-    if (!task.upstream.remote) task.losses = losses_before_leader(*this);
     task.from_before_loss = mem.remembered.origin != cluster->term.origin;
+    if (!task.upstream.remote || task.from_before_loss) task.losses = losses_before_leader(*this);
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
           return member.name != id.node && member.name != task.upstream.name &&

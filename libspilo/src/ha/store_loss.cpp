@@ -116,8 +116,15 @@ void remember_cluster(Plan& plan) {
   plan.mem.remembered.config = forgotten ? last.config : plan.cluster->config_version;
   // A standby also streams for a moment from another timeline with the same number, but can't replay it.
   const auto reached = std::max(plan.node->flushed, plan.node->replayed);
-  const bool current = std::exchange(plan.mem.just_copied, false) ||
-                       (shares_history(plan) && reached >= plan.cluster->status.optime);
+  // In a standby cluster, only a stream shows that this server has the cluster's history. A server with
+  // kept data streams for a moment, too.
+  const bool proven = shares_history(plan) &&
+                      (plan.standby == nullptr || (plan.node->streaming && !plan.mem.own_history));
+  // The first leader of a standby cluster in this store may get its WAL only from an archive.
+  const bool first =
+      plan.standby != nullptr && plan.lock_held && term.origin == plan.f.session.str();
+  const bool current = std::exchange(plan.mem.just_copied, false) || first ||
+                       (proven && reached >= plan.cluster->status.optime);
   plan.mem.remembered.origin = current ? term.origin : last.origin;
   plan.mem.remembered.led_itself = plan.f.led_itself;
   plan.mem.remembered.own_history = forgotten ? last.own_history : term.own_history;
@@ -242,15 +249,18 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) 
   const bool led_until_then = plan.writable && plan.mem.was_primary;
   const bool remembers = plan.mem.shared_history || plan.mem.remembered.newest_grant != 0;
   // A standby cluster may have been promoted while this member was away.
-  const bool may_lack_data = plan.standby == nullptr || (remembers && !plan.mem.bootstrapped_here);
+  // A new standby cluster may replace a site that has lost its store. The old members of that site
+  // may have commits that the external server lacks.
+  const bool copied = plan.standby != nullptr && plan.mem.bootstrapped_here;
+  const bool may_lack_data = plan.standby == nullptr || remembers || copied;
   if (plan.store_is_blank() && !plan.lock_mine && may_lack_data && !led_until_then) {
     // If this node does not remember the cluster, its data may be from a backup. A recovery may have
     // begun any of its timelines, because it follows those of earlier attempts in the archive. So
     // other members may have newer data on each earlier timeline.
     const auto& history = plan.node->history;
-    if (!remembers)
+    if (!remembers || copied)
       for (const auto& line : history) unite(losses, {LogPosition{line.timeline, line.switch_lsn}});
-    if (!plan.mem.bootstrapped_here)
+    if (!plan.mem.bootstrapped_here || copied)
       unite(losses, {LogPosition{plan.node->timeline, plan.node->last_lsn()}});
   }
   if (losses == plan.cluster->losses) return {};

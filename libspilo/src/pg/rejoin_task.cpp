@@ -378,7 +378,10 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       facts->copy_allowed = *way == GiveWay::parted && !facts->end_unknown &&
                             configuration.settings().copy_on_diverged_timelines;
       // What would be removed has no commits, or an operator has accepted the loss.
-      if (*way == GiveWay::parted && !facts->end_unknown) facts->removable.reset();
+      if (*way == GiveWay::parted && !facts->end_unknown) {
+        facts->removable.reset();
+        facts->losses.clear();
+      }
       decision = decide_rejoin(*facts);
       decision.may_copy = facts->copy_allowed;
     }
