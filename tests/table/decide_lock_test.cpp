@@ -195,7 +195,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.facts.node->never_led = true;
        },
        "rebind-lock",
-       {"start-task stop"}},
+       {"kill-server: it was started without this agent"}},
       {"the lock of an earlier run is not taken while such a primary stops",
        [](Case& c) {
          c.i_lead();
@@ -216,7 +216,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.node().never_led = true;
        },
        "adopt-primary",
-       {"start-task stop"}},
+       {"kill-server: it missed its lease"}},
       {"a primary that a person has restarted during a pause goes on with its lock",
        [](Case& c) {
          c.i_lead();

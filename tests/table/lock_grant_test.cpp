@@ -56,6 +56,16 @@ TEST_CASE("decide: a lock that this agent was not granted") {
        },
        "rebind-lock",
        {"acquire-lock rebind term=3"}},
+      {"a primary that went down with its agent waits for the position of a member that starts",
+       [](Case& c) {
+         was_down(c);
+         c.memory.started_at = t0 - 100ms;
+         c.answered("n2", 1000);
+         c.answered("n3", 0).reachable = false;
+         c.facts.peers[NodeName("n3")].starting = true;
+       },
+       "lock-of-before",
+       {}},
       {"a primary that went down with its agent is not started beside another primary",
        [](Case& c) {
          was_down(c);

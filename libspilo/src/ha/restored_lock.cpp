@@ -85,6 +85,25 @@ bool lock_of_before(Plan& plan) {
   if (plan.restored && untold != probes.answers.end())
     return plan.say("the restored store names this node, but {} may have newer data",
                     (*untold)->node.str());
+  // `status` lacks the commits since the last heartbeat, so only the members can show that the data
+  // are older. If their servers stay down, release the lock: they start when no node leads.
+  const auto starts = std::ranges::find_if(probes.answers, [&](const PeerStatus* peer) {
+    const bool counts = !plan.synchronous || plan.cluster->sync.names(peer->node);
+    return counts && !told_its_data(*peer) && (peer->starting || peer->has_more);
+  });
+  if (plan.node->role == NodeView::Role::primary && starts != probes.answers.end() &&
+      plan.standby == nullptr) {
+    const auto why = (*starts)->node.str() + " has not told its WAL position yet";
+    const auto until = since + times::own_log / 2;
+    plan.wake_at(until);
+    if (plan.now < until) return plan.say("the lock names this node, but {}", why);
+    // An asynchronous election could lose commits that only this node has.
+    if (plan.synchronous) {
+      give_lock_up(plan, why);
+      plan.mem.older_data.clear();
+      return true;
+    }
+  }
   // A member whose question has no answer yet is not in `probes`, but it may lead, too.
   const auto silent = std::ranges::find_if(
       others, [&](const Member* member) { return !probes.has_answer_of(member->name); });

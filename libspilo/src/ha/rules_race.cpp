@@ -184,8 +184,7 @@ bool has_forgotten_data(const Plan& plan, const PeerStatus& peer) {
 }
 
 // After its start, a server first replays its own WAL. Until then it has more than its position shows,
-// so wait for it, but only for a limited time. In synchronous mode this is not needed, because the
-// votes show whether this node has every acknowledged commit.
+// so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For other nodes the votes show whether they have every acknowledged commit.
 bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   // A server that tells no position yet can only have more if this node lacks a part of the last
   // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
@@ -194,8 +193,11 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
                                 (plan.node->last_lsn() < plan.cluster->status.optime ||
                                  peer.node == last_leader(*plan.cluster, plan.mem));
-  if ((!peer.has_more && !starts_with_more) || plan.synchronous || plan.has_whole_log() ||
-      plan.now >= plan.mem.compared_since + times::own_log)
+  // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
+  const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) &&
+                          (!plan.synchronous || plan.cluster->sync.names(peer.node));
+  const bool waits = checks_own || ((peer.has_more || starts_with_more) && !plan.synchronous);
+  if (!waits || plan.has_whole_log() || plan.now >= plan.mem.compared_since + times::own_log)
     return false;
   ask_again(plan, peer.node, times::observe_changes);
   return plan.say("not racing yet: {} {}, and may have more than this node",
