@@ -398,6 +398,13 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        [](Case& c) { has_own_history(c); },
        "own-history",
        {}},
+      {"a server with data that the leader lacks follows no leader during a pause either",
+       [](Case& c) {
+         has_own_history(c);
+         c.config().pause = true;
+       },
+       "own-history",
+       {}},
       {"a server with data that one leader lacked is compared with the next leader",
        [](Case& c) {
          has_own_history(c);

@@ -66,6 +66,11 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
   // hold back only a standby that commits wait for.
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  // The stream would overwrite the last WAL segment of data from before a loss of the store.
+  const auto& origin = plan.mem.remembered.origin;
+  const bool before_loss =
+      !plan.cluster->losses.empty() && !origin.empty() && origin != term.origin;
+  if (before_loss && plan.standby == nullptr && node.upstream.empty()) return true;
   if (!node.problem.empty()) return waited_for;
   // If a person has promoted the leader, `term` has no position.
   if (plan.paused && (!waited_for || term.lsn == Lsn{})) return false;
@@ -80,7 +85,7 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
     return plan.say(
-        "this synchronous standby follows no new leader until its agent can read its WAL position: "
+        "this replica follows no new leader until its agent can read its WAL position: "
         "{}",
         plan.node->problem);
   // Observe PostgreSQL again: since the last observation it may have received more WAL from the
@@ -363,9 +368,11 @@ bool secondary(Plan& plan) {
 // every minute.
 bool own_history(Plan& plan) {
   const auto& own = plan.mem.own_history;
-  if (!own || !plan.leader_other || plan.paused) return false;
+  if (!own || !plan.leader_other) return false;
+  if (plan.paused && (own->promoted_by_hand() || plan.node->role != NodeView::Role::replica))
+    return false;
   const auto again = own->compared_at + compare_pause;
-  if (own->term != plan.cluster->term.number || plan.now >= again) {
+  if (!plan.paused && (own->term != plan.cluster->term.number || plan.now >= again)) {
     const auto leader = leader_of(plan);
     if (leader.conn_url.empty() || !leader_ready(plan)) return false;
     if (plan.backing_off()) return plan.say("waiting before comparing histories again");
@@ -375,7 +382,7 @@ bool own_history(Plan& plan) {
                     .reason = "it has data that the last leader lacked"});
     return plan.say("comparing histories with {} again", leader.name.str());
   }
-  plan.wake_at(again);
+  if (!plan.paused) plan.wake_at(again);
   return plan.say(
       "not following {}, which lacks data of this server: {}. To go on with this server's data: "
       "`spiloctl failover --candidate {}`. To give them up: `spiloctl reinit --force {} {}`",
