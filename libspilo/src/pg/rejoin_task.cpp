@@ -392,7 +392,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     // same applies during its promotion: the new timeline may begin before the end of our WAL.
     const bool silent = !facts->upstream_problem.empty() && !task.upstream.remote;
     const bool promotes = task.synchronous && live == nullptr && facts->upstream_in_recovery;
-    if ((silent && dynamic.synchronous_mode) || promotes) task.follow = false;
+    // The stream would overwrite the last WAL segment of data from before a loss of the store.
+    const bool before_loss = facts->from_before_loss && facts->was_member && !facts->losses.empty();
+    if ((silent && (dynamic.synchronous_mode || before_loss)) || promotes) task.follow = false;
     if (decision.step == RejoinStep::trim) {
       const auto trimmed = trim_log(options.data_dir, facts->local, facts->upstream_history);
       if (trimmed.has_error()) co_return trimmed.error().in("rejoin");
