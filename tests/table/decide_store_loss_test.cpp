@@ -405,6 +405,34 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        },
        "own-history",
        {}},
+      {"a replica does not leave the lock to a member with data that the last leader lacked",
+       [](Case& c) {
+         c.nobody_leads();
+         c.facts.known_members[NodeName("n3")].own_history = "timeline 1";
+         c.unreachable("n2");
+         c.answered("n3", 5000);
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
+      {"a restarted agent does not take the lock with data from before a loss of the store",
+       [](Case& c) {
+         c.nobody_leads();
+         c.cluster().losses = {{TimelineId{1}, Lsn{900}}};
+         c.cluster().status.optime = Lsn{950};
+         c.cluster().term.origin = "new";
+         c.node().remembered.origin = c.memory.remembered.origin = "old";
+       },
+       "race-excluded",
+       {}},
+      {"a replica of an adopted cluster races although it was down while the store was emptied",
+       [](Case& c) {
+         c.nobody_leads();
+         c.cluster().losses = {{TimelineId{1}, Lsn{900}}};
+         c.cluster().term.origin = "new";
+         c.node().remembered.origin = c.memory.remembered.origin = "old";
+       },
+       "acquire-lock",
+       {"probe n2", "probe n3"}},
       {"a server with data that one leader lacked is compared with the next leader",
        [](Case& c) {
          has_own_history(c);

@@ -345,6 +345,10 @@ bool acquire_lock(Plan& plan) {
     const bool by_hand =
         known != plan.f.known_members.end() && known->second.own_history == Member::by_hand;
     if (by_hand && plan.is_forgotten(peer->timeline)) continue;
+    // A member with data that the last leader lacked takes the lock only if an operator names it.
+    const bool keeps =
+        known != plan.f.known_members.end() && !known->second.own_history.empty() && !by_hand;
+    if (keeps && plan.standby == nullptr && !plan.restored && !plan.store_is_blank()) continue;
     // In a standby cluster, ignore the leader that is to be replaced. It is often ahead of this
     // node, because it still receives WAL from the external server.
     if (plan.standby != nullptr && peer->node == plan.request.leader) continue;

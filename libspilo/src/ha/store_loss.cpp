@@ -85,6 +85,16 @@ void remember_cluster(Plan& plan) {
       plan.is_forgotten(plan.node->timeline) &&
       (plan.node->role == NodeView::Role::primary || has_left_leader(plan)))
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
+  // A restarted agent has forgotten the last comparison. These data are from before the store was lost, and end after both recorded positions. So the last leader may lack them.
+  const auto& lost = plan.cluster->losses;
+  const auto& origin = plan.cluster->term.origin;
+  if (plan.unlocked && !plan.mem.own_history && plan.standby == nullptr && !lost.empty() &&
+      !origin.empty() && !kept.origin.empty() && kept.origin != origin &&
+      plan.mem.remembered.origin != origin && plan.cluster->term.holder != plan.id.node &&
+      plan.node->last_lsn() > plan.cluster->status.optime &&
+      is_older(lost.back(), {plan.node->timeline, plan.node->last_lsn()}, false))
+    plan.mem.own_history =
+        OwnHistory{.what = "its data are from before the loss of the store, and were not compared"};
   for (const auto& name : kept.members) seen.try_emplace(name, plan.now);
   // While there is no leader, forget no member: the store may have lost the keys of all members.
   if (!plan.cluster->leader)

@@ -225,6 +225,7 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     if (*freed) co_return false;
   }
   if (live != nullptr && live->replays_own_log) co_return false;  // it has not tried to stream yet
+  if (live != nullptr && live->streaming) co_return false;  // only the histories were in doubt
   if (live != nullptr && is_idle(*live) && end_old_receiver(postmaster.pid(), clock.now())) {
     log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return false;
