@@ -339,29 +339,15 @@ bool adopt_paused(Plan& plan) {
       plan.id.node.str());
 }
 
-// Decides what happens to a primary that the agent finds without a lock at its start: the node
-// takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
-// store does not know the cluster yet.
-bool adopt_primary(Plan& plan) {
-  if (!plan.unlocked || !plan.writable || plan.mem.was_primary || plan.f.task) return false;
-  if (role_is_assumed(plan)) return false;
-  if (plan.mem.bootstrapped_here) {
-    plan.take_lock();
-    return plan.say("initialized a new cluster, taking the lock");
-  }
-  const bool foreign_claim =
-      plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
-  if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
-  if (!plan.cluster->initialize && is_valid(plan.node->system_id)) {
-    plan.emit_once(InFlight::initialize,
-                   WriteKey{.kind = InFlight::initialize,
-                            .key = keys::initialize,
-                            .value = plan.node->system_id.str(),
-                            .at = dcs::Version{}});
-    return plan.say("claiming the cluster for the primary that runs here already");
-  }
-  // The grant has our name, but this server was started without an agent. A service does that when a
-  // clone of the leader boots, and the members then still stream from the first machine.
+// Whether the last grant of the lock has the address of this node's server, or no address.
+bool has_granted_address(const Plan& plan) {
+  const auto& address = plan.cluster->term.conn_url;
+  return address.empty() || address == conn_url(plan.id, plan.f);
+}
+
+// Returns true if this primary must not take the lock of a paused leader, because it may be a copy of
+// that leader. A service starts such a server when a clone of the leader's machine boots.
+bool may_be_clone(Plan& plan) {
   const auto& grant = plan.cluster->term;
   if (plan.paused && plan.node->process == NodeView::Process::starting)
     return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
@@ -370,7 +356,7 @@ bool adopt_primary(Plan& plan) {
       plan.node->never_led || !plan.node->accepts_writes() || !plan.node->problem.empty();
   const bool by_name = grant.holder == plan.id.node && !grant.released &&
                        (plan.paused ? unproven : plan.node->never_led);
-  const bool here = grant.conn_url.empty() || grant.conn_url == conn_url(plan.id, plan.f);
+  const bool here = has_granted_address(plan);
   const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
   if (by_name && plan.paused && !here && !named)
     return plan.say(
@@ -396,6 +382,31 @@ bool adopt_primary(Plan& plan) {
         "machine is a clone, stop its PostgreSQL",
         plan.id.node.str());
   }
+  return false;
+}
+
+// Decides what happens to a primary that the agent finds without a lock at its start: the node
+// takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
+// store does not know the cluster yet.
+bool adopt_primary(Plan& plan) {
+  if (!plan.unlocked || !plan.writable || plan.mem.was_primary || plan.f.task) return false;
+  if (role_is_assumed(plan)) return false;
+  if (plan.mem.bootstrapped_here) {
+    plan.take_lock();
+    return plan.say("initialized a new cluster, taking the lock");
+  }
+  const bool foreign_claim =
+      plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
+  if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
+  if (!plan.cluster->initialize && is_valid(plan.node->system_id)) {
+    plan.emit_once(InFlight::initialize,
+                   WriteKey{.kind = InFlight::initialize,
+                            .key = keys::initialize,
+                            .value = plan.node->system_id.str(),
+                            .at = dcs::Version{}});
+    return plan.say("claiming the cluster for the primary that runs here already");
+  }
+  if (may_be_clone(plan)) return true;
   if (plan.paused) {
     // While the cluster is paused, a primary on an old timeline keeps running. But it must not take
     // the lock, because the cluster has continued on a newer timeline.
@@ -440,8 +451,8 @@ bool adopt_primary(Plan& plan) {
       return plan.say("waiting for PostgreSQL's WAL position before taking the lock again");
     // During a pause a person may have restarted the leader's server, and the others have waited.
     // A server at another address may be a clone of a leader that is cut off.
-    const bool has_led =
-        !plan.node->never_led || (plan.cluster->status.paused == plan.id.node && here);
+    const bool has_led = !plan.node->never_led ||
+                         (plan.cluster->status.paused == plan.id.node && has_granted_address(plan));
     if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
         has_led) {
       plan.take_lock();
