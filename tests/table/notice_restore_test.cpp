@@ -1,0 +1,369 @@
+// Tests how an agent recognises a restored store, and what it keeps from before the restore.
+#include <doctest/doctest.h>
+
+#include "rows.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("machine: reads that show less than before come from a restored store") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  const auto read = [&](TimePoint at, ClusterView view) {
+    view.read_started = at;
+    return machine.step(at + 1ms, WallTime{}, ha::ClusterRead{std::move(view)});
+  };
+  machine.step(t0, WallTime{}, ha::LeaseRenewed{SessionId("s1"), t0 + 10s});
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+
+  // The restored store shows an old grant of n1, whose session still exists. In fact n2 has led
+  // after that grant.
+  auto old = c.cluster();
+  old.leader = LeaderKey{NodeName("n1"), {30, 30}, SessionId("s1")};
+  old.term.holder = c.id.node;
+  old.term.number = 2;
+  old.term.version = {12, 11};
+  read(t0 + 10ms, c.cluster());
+  CHECK(machine.memory().restored_at == TimePoint{});
+  const auto decision = read(t0 + 20ms, old);
+  CHECK(machine.memory().restored_at != TimePoint{});
+  CHECK(decision.rule == "lock-of-before");
+  CHECK(effect_of<ha::StartTask>(decision) == nullptr);
+  CHECK(machine.memory().last_leader == NodeName("n2"));
+  // The session of n2 ends. Its server may still accept writes, so n2 must still be asked.
+  std::erase_if(old.members, [](const Member& one) { return one.name == NodeName("n2"); });
+  read(t0 + 22ms, old);
+  CHECK(machine.facts().known_members.contains(NodeName("n2")));
+
+  machine.step(t0 + 25ms, WallTime{}, ha::LockReleased{});
+  // The next grant gets a higher number than all grants before, even those that the restored store
+  // has lost. From then on, the store counts as up to date.
+  auto next = old;
+  next.leader = LeaderKey{NodeName("n3"), {50, 50}, SessionId("s3")};
+  next.term.holder = NodeName("n3");
+  next.term.number = 4;
+  next.term.version = {12, 50};
+  read(t0 + 30ms, next);
+  CHECK(machine.memory().restored_at == TimePoint{});
+}
+
+TEST_CASE("machine: a grant that is not new comes from a backup, also in an emptied store") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  const auto restored = [&](TimePoint at, std::uint64_t grant) {
+    auto view = c.cluster();
+    view.read_started = at;
+    view.term = Term{};
+    view.leader.reset();
+    if (grant != 0) {
+      view.leader = LeaderKey{NodeName("n2"), {30, 30 + grant}, SessionId("s2")};
+      view.term.holder = NodeName("n2");
+      view.term.number = grant;
+      view.term.version = {12, 30 + grant};
+    }
+    machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
+    return machine.memory().restored_at == at;
+  };
+  CHECK_FALSE(restored(t0, 5));
+  CHECK_FALSE(restored(t0 + 1s, 0));
+  SUBCASE("a node leads after the loss") {
+    CHECK_FALSE(restored(t0 + 2s, 6));
+  }
+  SUBCASE("a backup is restored after the loss") {
+    CHECK(restored(t0 + 2s, 4));
+    CHECK_FALSE(restored(t0 + 3s, 4));
+    CHECK(restored(t0 + 4s, 5));  // a newer backup
+    CHECK_FALSE(restored(t0 + 5s, 6));
+    CHECK(machine.memory().restored_at == TimePoint{});
+  }
+}
+
+TEST_CASE("machine: the ttl from before a restore counts although the store shows a shorter one") {
+  auto c = healthy();
+  const auto ttl = c.config().timing.ttl;
+  c.config().timing.ttl = ttl * 4;
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+  auto old = c.cluster();
+  old.config->timing.ttl = ttl;
+  old.config_version = {11, 9};
+  const auto read = [&](TimePoint at) {
+    old.read_started = at;
+    machine.step(at, WallTime{}, ha::ClusterRead{old});
+    return machine.memory().ttl_before_restore;
+  };
+  CHECK(read(t0 + 1s) == ttl * 4);
+  // A member that was down when the ttl was raised writes the configuration that it knows.
+  old.config_version = {11, 12};
+  CHECK(read(t0 + 2s) == ttl * 4);
+  CHECK(machine.facts().cluster->config->timing.ttl == ttl);
+}
+
+TEST_CASE("machine: a standby that has seen nothing newer learns from `sync` of a restored store") {
+  auto c = healthy();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
+  const auto doubts = [&] {
+    ha::Machine machine(c.id);
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+    return machine.memory().restored_at != TimePoint{};
+  };
+  CHECK_FALSE(doubts());
+  c.cluster().sync = {.leader = NodeName("n2"), .version = {9, 20}, .restored = true};
+  CHECK_FALSE(doubts());  // the leader will write `sync` again
+  c.cluster().leader.reset();
+  CHECK(doubts());
+}
+
+TEST_CASE(
+    "machine: an agent that starts on a restored store knows a later grant from its last run") {
+  auto c = healthy();
+  const auto restored = [&c](bool store_first) {
+    ha::Machine machine(c.id);
+    if (store_first) machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    if (!store_first) machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+    return machine.memory().restored_at != TimePoint{};
+  };
+  for (const bool store_first : {true, false}) {
+    CAPTURE(store_first);
+    auto& last_run = c.node().remembered;
+    last_run = {.newest_grant = c.cluster().term.number, .sync = {8, 9}};
+    c.cluster().sync.version = {8, 9};
+    c.cluster().losses.clear();
+    CHECK_FALSE(restored(store_first));
+    c.cluster().sync.version = {8, 8};
+    CHECK(restored(store_first));
+    c.cluster().sync.version = {8, 9};
+    last_run.status = {7, 50};
+    c.cluster().status_version = {7, 49};
+    CHECK(restored(store_first));
+    c.cluster().status_version = {7, 51};
+    CHECK_FALSE(restored(store_first));
+    c.cluster().sync.version = {8, 8};
+    // The leader has survived the restore and was granted the lock again, so the store now knows a
+    // newer grant than this agent.
+    last_run.newest_grant = c.cluster().term.number - 1;
+    CHECK_FALSE(restored(store_first));
+    last_run.newest_grant = c.cluster().term.number + 1;
+    CHECK(restored(store_first));
+    // After a loss of all keys, grants can be counted from the beginning again. So a lower number
+    // does not prove a restore.
+    c.cluster().losses = {{TimelineId{1}, Lsn{500}}};
+    CHECK_FALSE(restored(store_first));
+  }
+}
+
+TEST_CASE(
+    "machine: a leader that keeps its lock leads, whatever an earlier run of the agent knew") {
+  auto c = healthy();
+  // The cluster was removed from the store and created again, so its grants are counted from the
+  // beginning.
+  c.node().remembered.newest_grant = c.cluster().term.number + 40;
+  for (auto& member : c.cluster().members) member.home = member.name.str();  // none runs Patroni
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+  const auto in_doubt = [&](TimePoint at) {
+    auto view = c.cluster();
+    view.read_started = at;
+    machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
+    return machine.memory().restored_at != TimePoint{};
+  };
+  const auto ttl = c.config().timing.ttl;
+  CHECK(in_doubt(t0));
+  CHECK(in_doubt(t0 + 2 * ttl));
+  CHECK(in_doubt(t0 + 3 * ttl));  // the leader has given no sign of life yet
+  c.cluster().members[1].xlog_location = Lsn{2000};
+  CHECK_FALSE(in_doubt(t0 + 4 * ttl));
+  CHECK(machine.memory().remembered.newest_grant == c.cluster().term.number);
+}
+
+TEST_CASE("machine: an agent that starts after a restore does not switch synchronous_mode off") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.id.last_config = json::Value::object().set("ttl", 60);
+  c.config() = *parse_dynamic_config(json::Value::object().set("synchronous_mode", "quorum"));
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.facts().cluster->config->timing.ttl == 60s);
+  CHECK(machine.facts().cluster->config->quorum_mode);
+}
+
+TEST_CASE("machine: an agent that starts keeps the configuration that a Patroni leader has used") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.id.last_config = json::Value::object().set("ttl", 60);
+  c.cluster().term.ttl = 10s;
+  const auto writes_config = [&c](const char* home) {
+    c.cluster().members[1].home = home;
+    ha::Machine machine(c.id);
+    look(machine, c, t0);
+    CHECK(machine.memory().restored_at != TimePoint{});
+    return machine.facts().in_flight.contains(ha::InFlight::config);
+  };
+  CHECK(writes_config("its@boot"));
+  CHECK_FALSE(writes_config(""));
+}
+
+// Its grants of the lock begin again with 1.
+TEST_CASE("machine: a cluster that was created again from a backup is no restored store") {
+  auto c = healthy();
+  c.id.last_config = json::Value::object().set("pause", true);
+  ha::Machine machine(c.id);
+  SUBCASE("this agent was down meanwhile") {
+    c.node().remembered.newest_grant = 50;
+  }
+  SUBCASE("this agent was cut off from the store meanwhile") {
+    auto before = c;
+    before.config().pause = true;
+    before.cluster().term.number = 50;
+    look(machine, before, t0 - 1s);
+  }
+  c.cluster().losses = {{TimelineId{1}, Lsn{800}}};
+  for (const int grant : {1, 2}) {
+    CAPTURE(grant);
+    c.cluster().term.number = static_cast<std::uint64_t>(grant);
+    c.lead("n2", "s2");
+    c.cluster().leader->version.count += static_cast<std::uint64_t>(grant);
+    look(machine, c, t0 + grant * 1s);
+    CHECK(machine.memory().restored_at == TimePoint{});
+    CHECK_FALSE(machine.facts().in_flight.contains(ha::InFlight::config));
+    CHECK_FALSE(machine.facts().cluster->config->pause);
+  }
+}
+
+TEST_CASE("machine: a restored store does not change which site has the primary") {
+  auto c = healthy();
+  const auto current = [&c] {
+    auto view = c.cluster();
+    auto document = json::Value::object();
+    document.set("standby_cluster", json::Value::object().set("host", "10.9.9.9"));
+    view.config = parse_dynamic_config(document);
+    view.term.follows_outside = true;
+    return view;
+  }();
+  // The backup is from before the demotion of this site, when n1 led.
+  auto old = c.cluster();
+  old.leader = LeaderKey{c.id.node, {30, 30}, SessionId("s0")};
+  old.term.holder = c.id.node;
+  old.term.number = 2;
+  old.term.version = {12, 11};
+  old.config_version = {11, 9};
+  const auto takes_lock = [&](ha::Machine& machine, TimePoint at) {
+    old.read_started = at;
+    const auto decision = machine.step(at + 1ms, WallTime{}, ha::ClusterRead{old});
+    const auto* order = effect_of<ha::AcquireLock>(decision);
+    CAPTURE(decision.summary);
+    REQUIRE(order != nullptr);
+    CHECK(order->next.follows_outside);
+    CHECK(order->config.find("10.9.9.9") != std::string::npos);
+    CHECK(order->config_version == old.config_version);
+  };
+  const auto started = [&](const ha::Identity& id) {
+    ha::Machine machine(id);
+    machine.step(t0, WallTime{}, ha::LeaseRenewed{SessionId("s1"), t0 + 10s});
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    return machine;
+  };
+  SUBCASE("while its agents run") {
+    auto machine = started(c.id);
+    auto view = current;
+    view.read_started = t0 + 10ms;
+    machine.step(t0 + 11ms, WallTime{}, ha::ClusterRead{view});
+    takes_lock(machine, t0 + 20ms);
+  }
+  SUBCASE("while its agents are down") {
+    c.node().remembered.newest_grant = 3;
+    c.id.last_config = current.config->document;
+    auto machine = started(c.id);
+    takes_lock(machine, t0 + 20ms);
+  }
+  SUBCASE("unless a node was granted the lock since the restore") {
+    auto machine = started(c.id);
+    auto view = current;
+    view.read_started = t0 + 10ms;
+    machine.step(t0 + 11ms, WallTime{}, ha::ClusterRead{view});
+    view = old;
+    view.leader = LeaderKey{NodeName("n2"), {30, 40}, SessionId("s2")};
+    view.term.number = current.term.number + 1;
+    view.read_started = t0 + 20ms;
+    const auto decision = machine.step(t0 + 21ms, WallTime{}, ha::ClusterRead{view});
+    CHECK(decision.rule != "leader-of-before");
+    CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
+  }
+  SUBCASE("unless an operator has changed the configuration since") {
+    auto machine = started(c.id);
+    auto view = current;
+    view.read_started = t0 + 10ms;
+    machine.step(t0 + 11ms, WallTime{}, ha::ClusterRead{view});
+    view = old;
+    view.leader.reset();
+    view.read_started = t0 + 20ms;
+    machine.step(t0 + 21ms, WallTime{}, ha::ClusterRead{view});
+    CHECK(machine.facts().cluster->config->standby_cluster);
+    view.config_version = {11, 15};
+    view.read_started = t0 + 30ms;
+    machine.step(t0 + 31ms, WallTime{}, ha::ClusterRead{view});
+    CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
+  }
+}
+
+TEST_CASE("machine: the leader's pause outlives a store that is first empty, then restored") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  auto last = c.cluster();
+  last.status.paused = NodeName("n2");
+  machine.step(t0, WallTime{}, ha::ClusterRead{last});
+  machine.step(t0 + 1s, WallTime{}, ha::ClusterRead{ClusterView{}});
+  machine.step(t0 + 2s, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(machine.facts().cluster->status.paused == NodeName("n2"));
+}
+
+TEST_CASE("machine: an agent that starts on an empty store keeps its configuration at a restore") {
+  auto c = healthy();
+  c.id.last_config = json::Value::object();
+  c.id.last_config.set("synchronous_mode", true);
+  c.id.last_config.set("standby_cluster", json::Value::object().set("host", "other"));
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.node().remembered.led_itself = false;
+  const auto backup = std::exchange(c.cluster(), ClusterView{});
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster() = backup;
+  look(machine, c, t0 + 1s);
+  const auto& view = *machine.facts().cluster;
+  CHECK(view.config->synchronous_mode);
+  CHECK(view.config->standby_cluster);
+  CHECK(view.term.follows_outside);
+}
+
+TEST_CASE("machine: a running agent recognises a lock without a session, too") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster().leader->session = SessionId{};
+  ++c.cluster().leader->version.count;
+  look(machine, c, t0 + 1s);
+  CHECK(machine.memory().restored_at != TimePoint{});
+}
+
+TEST_CASE("machine: an older version of config shows a restore to an agent that starts") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  c.cluster().config_version = {11, 11};
+  c.node().remembered.config = {11, 12};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.memory().restored_at != TimePoint{});
+}
+
+TEST_CASE("machine: a lock without a session shows that the keys were imported") {
+  auto c = healthy();
+  c.lead("n2", "");
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.memory().restored_at != TimePoint{});
+  CHECK(look(machine, c, t0 + 1min).summary.find("never expires") != std::string::npos);
+}
