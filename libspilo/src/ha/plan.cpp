@@ -587,7 +587,11 @@ void Plan::start(Task task) {
     task.newest_timeline = node->timeline;
   if (task.kind == TaskKind::rejoin) {
     task.from_before_loss = mem.remembered.origin != cluster->term.origin;
-    if (!task.upstream.remote || task.from_before_loss) task.losses = losses_before_leader(*this);
+    // Each new standby cluster has `losses`. They say nothing about a timeline that this site has
+    // begun since.
+    const bool counts = task.from_before_loss ||
+                        (!task.upstream.remote && (standby == nullptr || mem.store_went_back));
+    if (counts) task.losses = losses_before_leader(*this);
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
           return member.name != id.node && member.name != task.upstream.name &&
