@@ -205,8 +205,6 @@ TEST_CASE("without pg_rewind a crashed primary keeps commits that the external s
   CHECK(ours.observe_until([&](const NodeView&) { return ours.value("SELECT i FROM t") == "1"; }));
 }
 
-}  // namespace spilo::test
-
 TEST_CASE("a site that was demoted during our own demotion does not lead") {
   Bench bench;
   Node ours(bench, "n1");
@@ -232,3 +230,5 @@ TEST_CASE("a site that was demoted during our own demotion does not lead") {
   REQUIRE_OK(leads);
   CHECK_FALSE(*leads);
 }
+
+}  // namespace spilo::test
