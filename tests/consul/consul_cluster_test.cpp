@@ -153,7 +153,7 @@ TEST_CASE("a renewal by a leader that was frozen and replaced does not count" * 
 }
 
 TEST_CASE("without the name service an agent can change to a server that it has not used before") {
-  names_found = 0;
+  lookup_threads_ended = 0;
   ConsulWorld w;
   const std::string no_keys =
       "HTTP/1.1 404 X\r\nX-Consul-Index: 1\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
@@ -163,7 +163,7 @@ TEST_CASE("without the name service an agent can change to a server that it has 
       w.store({net::Url("first.example", first.port()), net::Url("second.example", second.port())});
   REQUIRE(w.read(store).has_value());
   REQUIRE(run_until(
-      w.io, [] { return names_found >= 2; }, 30s));
+      w.io, [] { return lookup_threads_ended >= 1; }, 30s));
   const SilentNames silence;
   SUBCASE("") {
     first.close();

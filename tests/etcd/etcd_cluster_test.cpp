@@ -35,7 +35,7 @@ TEST_CASE("unreachable and silent endpoints are found once, then avoided" * no_e
 }
 
 TEST_CASE("without the name service an agent can change to a member that it has not used before") {
-  names_found = 0;
+  lookup_threads_ended = 0;
   EtcdWorld w;
   FakeEtcd etcd(w.io);
   FlakyProxy first(w.io, etcd.url().port());
@@ -44,7 +44,7 @@ TEST_CASE("without the name service an agent can change to a member that it has 
       w.store({net::Url("first.example", first.port()), net::Url("second.example", second.port())});
   REQUIRE(w.read(store).has_value());
   REQUIRE(run_until(
-      w.io, [] { return names_found >= 2; }, 30s));
+      w.io, [] { return lookup_threads_ended >= 1; }, 30s));
   const SilentNames silence;
   (first.requests() > 0 ? first : second).freeze();
   const auto read = w.read(store, 10s);

@@ -12,7 +12,11 @@ namespace spilo::test {
 
 // While this is true, a lookup of a name in the domain `example` does not end.
 inline std::atomic<bool> names_are_silent{false};
-inline std::atomic<int> names_found{0};  // finished lookups in this domain
+// Threads that have looked up such a name, and have ended. Only then has a thread passed its result on.
+inline std::atomic<int> lookup_threads_ended{0};
+struct LookupThread {
+  ~LookupThread() { ++lookup_threads_ended; }
+};
 
 // Makes the name service silent until the end of the block. Declare it after the io_context, which
 // waits for the resolver's thread when it is destroyed.
@@ -39,7 +43,6 @@ extern "C" int getaddrinfo(const char* host,
     spilo::test::names_are_silent.wait(true);
     return EAI_AGAIN;
   }
-  const int status = real("127.0.0.1", port, hints, found);
-  ++spilo::test::names_found;
-  return status;
+  thread_local const spilo::test::LookupThread counted;
+  return real("127.0.0.1", port, hints, found);
 }
