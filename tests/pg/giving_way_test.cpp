@@ -225,10 +225,16 @@ TEST_CASE("a site that was demoted during our own demotion does not lead") {
   demotion.upstream.remote = true;
   REQUIRE(ours.perform(demotion).has_error());
   REQUIRE(ours.observe().down());
-  const auto leads =
-      run(bench.io, ours.controller->leads(demotion.upstream.conn_url, bench.clock.now() + 50s));
-  REQUIRE_OK(leads);
-  CHECK_FALSE(*leads);
+  const auto leads = [&] {
+    const auto answer =
+        run(bench.io, ours.controller->leads(demotion.upstream.conn_url, bench.clock.now() + 50s));
+    REQUIRE_OK(answer);
+    return *answer;
+  };
+  CHECK_FALSE(leads());
+  // After any other task, the newer timeline counts again.
+  REQUIRE_OK(ours.stop());
+  CHECK(leads());
 }
 
 }  // namespace spilo::test

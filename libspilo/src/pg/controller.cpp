@@ -198,6 +198,7 @@ Async<void> PgController::Impl::perform(ha::Task task) {
                     "PostgreSQL refuses to run as root, so the agent must not be root either");
   if (task_running) co_return Error(errc::conflict, "another task is running");
   task_running = true;
+  demotion_called_off = false;
   auto ready = co_await disk.answers(answer_due(5s));
   if (ready.has_value()) ready = co_await ensure_programs();
   if (ready.has_value()) {

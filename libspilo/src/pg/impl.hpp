@@ -318,7 +318,7 @@ struct PgController::Impl {
   bool replay_lacks_parameters = false;
   bool reload_changed = true;  // the last reload changed files of the server
   bool task_running = false;
-  bool demotion_called_off = false;  // and the primary has not been started again yet
+  bool demotion_called_off = false;  // the last task was a demotion that was called off
   bool bootstrapping = false;
   bool remembering = false;
   std::string seen_conninfo;

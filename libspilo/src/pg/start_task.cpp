@@ -19,7 +19,6 @@ TimelineId after(TimelineId timeline) {
 }  // namespace
 
 Async<void> PgController::Impl::start(ha::Task task) {
-  demotion_called_off = false;
   if (const auto file = postmaster.live()) {
     // A server already runs here. Perhaps an earlier agent has started it. Use this server.
     postmaster.adopt(file->pid);
