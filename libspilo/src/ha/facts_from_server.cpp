@@ -82,11 +82,11 @@ void note_confirmations(StandbyTrustMemory& memory, const NodeView& view, TimePo
     const auto end = view.confirmed_by(sender);
     // A standby can have a dead connection beside its new one. Commits may wait for the dead one, so
     // note the connection that has confirmed least.
-    const bool slower = std::ranges::any_of(view.wal_senders, [&](const WalSender& other) {
+    const bool other_is_slower = std::ranges::any_of(view.wal_senders, [&](const WalSender& other) {
       return other.application_name == sender.application_name && other.state == "streaming" &&
              (sender.state != "streaming" || view.confirmed_by(other) < end);
     });
-    if (slower) continue;
+    if (other_is_slower) continue;
     const bool stands_still = view.accepts_writes() && sender.state == "streaming" &&
                               end < view.flushed && before != memory.confirmations.end() &&
                               before->second.end == end;

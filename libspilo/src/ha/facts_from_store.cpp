@@ -14,7 +14,7 @@ bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& kno
       view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
 }
 
-// Returns the configuration that this node has saved, but with synchronous_mode if the store has it on.
+// Returns this node's saved configuration, but with synchronous_mode on if the store has it on.
 // This node may have been down while the mode was switched on.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
   auto config = parse_dynamic_config(saved);

@@ -464,15 +464,15 @@ bool release_shut_down(Plan& plan);
 bool handover_release(Plan& plan);  // a rule in crash_rules()
 std::span<const RuleEntry> primary_rules() noexcept;
 std::span<const RuleEntry> race_rules() noexcept;
-// Rules in lock_rules() that other files define. Two are for a lock that might come from a backup
-// of the store, and one is for data that were replaced by older ones.
+// Rules in lock_rules() that other files define. They handle a lock from a backup of the store, a lock
+// that a person has edited, and data that were replaced by older ones.
 bool lock_of_before(Plan& plan);
 bool older_data(Plan& plan);
-// Kills the primary if `older` is true, or if its WAL ends before the position in `status`. Otherwise
-// stops it in order.
-void stop_or_kill(Plan& plan, std::string why, bool older = false);
 bool leader_of_before(Plan& plan);
 bool lock_renamed(Plan& plan);
+// Kills the primary if `older` is true, if it was started without an agent, or if its WAL ends before
+// the position in `status`. Otherwise stops it in order.
+void stop_or_kill(Plan& plan, std::string why, bool older = false);
 std::span<const RuleEntry> replica_rules() noexcept;
 
 // Duties: what a node does in each decision, whichever rule decides.

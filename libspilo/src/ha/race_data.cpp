@@ -242,7 +242,7 @@ bool race_behind(Plan& plan) {
         "of them comes back, let this node lead: `spiloctl failover --candidate {}`",
         last - mine,
         plan.id.node.str());
-  // A member that has restored the other site's timeline from an archive can be ahead without them.
+  // A member that has restored the other site's timeline can be ahead, and still lack these commits.
   const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
   if (term.own_history && compares && plan.node->timeline > term.timeline)
     return plan.say(

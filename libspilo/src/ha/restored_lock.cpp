@@ -86,7 +86,7 @@ bool lock_of_before(Plan& plan) {
     return plan.say("the restored store names this node, but {} may have newer data",
                     (*untold)->node.str());
   // `status` lacks the commits since the last heartbeat, so only the members can show that the data
-  // are older. If their servers stay down, release the lock: they start when no node leads.
+  // are older. In synchronous mode, release the lock if a standby does not report in time.
   const auto starts = std::ranges::find_if(probes.answers, [&](const PeerStatus* peer) {
     const bool counts = !plan.synchronous || plan.cluster->sync.names(peer->node);
     return counts && !told_its_data(*peer) && (peer->starting || peer->has_more);

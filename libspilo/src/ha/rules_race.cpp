@@ -184,7 +184,8 @@ bool has_forgotten_data(const Plan& plan, const PeerStatus& peer) {
 }
 
 // After its start, a server first replays its own WAL. Until then it has more than its position shows,
-// so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For other nodes the votes show whether they have every acknowledged commit.
+// so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For
+// other nodes the votes show whether they have every acknowledged commit.
 bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   // A server that tells no position yet can only have more if this node lacks a part of the last
   // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
@@ -345,7 +346,7 @@ bool acquire_lock(Plan& plan) {
     const bool by_hand =
         known != plan.f.known_members.end() && known->second.own_history == Member::by_hand;
     if (by_hand && plan.is_forgotten(peer->timeline)) continue;
-    // A member with data that the last leader lacked takes the lock only if an operator names it.
+    // Ignore a member with data that the last leader lacked: its position is of another history.
     const bool keeps =
         known != plan.f.known_members.end() && !known->second.own_history.empty() && !by_hand;
     if (keeps && plan.standby == nullptr && !plan.restored && !plan.store_is_blank()) continue;

@@ -85,7 +85,8 @@ void remember_cluster(Plan& plan) {
       plan.is_forgotten(plan.node->timeline) &&
       (plan.node->role == NodeView::Role::primary || has_left_leader(plan)))
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
-  // A restarted agent has forgotten the last comparison. These data are from before the store was lost, and end after both recorded positions. So the last leader may lack them.
+  // A restarted agent has forgotten the last comparison. These data are from before the store was
+  // lost, and end after the positions in `losses` and `status`. So the last leader may lack them.
   const auto& lost = plan.cluster->losses;
   const auto& origin = plan.cluster->term.origin;
   if (plan.unlocked && !plan.mem.own_history && plan.standby == nullptr && !lost.empty() &&

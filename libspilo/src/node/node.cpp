@@ -221,8 +221,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     co_return std::nullopt;
   }
 
-  // Does the work of the rule `lock-taken` while this node may not use its name or its port. If the lock has our
-  // name, it may be the previous run's. Then end only a server that has never led.
+  // Does the work of the rule `lock-taken` while this node can't use its name or its port. If the
+  // lock has our name, it may be the previous run's. Then end only a server that has never led.
   awaitable<void> end_second_primary(ClusterView view) {
     if (!alone || !view.leader || (view.config && view.config->pause)) co_return;
     const auto node = co_await postgres->observe(clock.now() + 2s);

@@ -46,12 +46,11 @@ Async<void> PgController::Impl::stop(ha::Task task) {
           errc::conflict,
           "PostgreSQL did not shut down in order, and starts again: its last WAL is not "
           "archived. Repeat `spiloctl demote-cluster`");
-    if (unarchived_wal.has_waiting_files())
-      co_return Error(errc::conflict,
-                      "PostgreSQL was stopped, and starts again: the archive has not taken all its "
-                      "WAL, so the other site lacks commits. Repair archive_command, then repeat "
-                      "`spiloctl demote-cluster`");
-    co_return Result<void>{};
+    if (!unarchived_wal.has_waiting_files()) co_return Result<void>{};
+    co_return Error(errc::conflict,
+                    "PostgreSQL was stopped, and starts again: the archive has not taken all its "
+                    "WAL, so the other site lacks commits. Repair archive_command, then repeat "
+                    "`spiloctl demote-cluster`");
   }
   const auto before = co_await giving_way.ask(task.upstream);
   if (before.has_error()) co_return before.error().in("PostgreSQL was not stopped");

@@ -230,8 +230,8 @@ bool NewCopy::half_written() const {
   return missing("/PG_VERSION") || missing("/global/pg_control");
 }
 
-// The data directory may have come back while an earlier agent was making a copy. Then no next copy
-// removes that one. The next copy can begin at any time, so free the name at once.
+// The data directory may have come back while an earlier agent was making a copy. Then no further
+// copy removes the interrupted one. A new copy can begin at any time, so rename new_dir first.
 void NewCopy::give_up_interrupted() {
   const auto mark = read_file(places_.copying_marker());
   if (mark.has_error() || !mark->starts_with(copy_building)) return;

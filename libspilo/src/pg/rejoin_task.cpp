@@ -140,7 +140,8 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   // result of the comparison.
   if (same.has_error() && step != RejoinStep::follow) co_return same.error();
   facts.begun_twice = same.has_value() && !*same;
-  // If the server can't replay the received WAL, that WAL may have overwritten its own. Equal bytes then prove nothing.
+  // If the server can't replay the received WAL, that WAL may have overwritten its own.
+  // Equal bytes then prove nothing.
   facts.same_log = same.has_value() && *same && compared && !facts.cannot_replay;
   co_return facts;
 }

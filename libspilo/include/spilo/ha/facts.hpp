@@ -332,8 +332,8 @@ struct LockMemory {
   // Since when this replica could take the free lock if no other member had more data. In a pause,
   // the lock can be free for much longer.
   TimePoint compared_since{};
-  // The last leader may have acknowledged commits without its lock until then. So WAL positions from
-  // before that time do not count in an election. The latest possible time: it may still do so.
+  // WAL positions from before this time do not count in an election, because the last leader could
+  // still acknowledge commits. TimePoint::max(): that leader may still do so.
   TimePoint positions_count_from{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
   // True if our server was writable while we held the lock or the promises of all members. It

@@ -117,7 +117,8 @@ struct Task {
   bool others_may_be_ahead = false;
   // For rejoin: these data have not kept up with a leader since the store has last lost everything.
   bool from_before_loss = false;
-  // The store has recorded the demotion, so this server never continues its timeline as a primary.
+  // For start: archive the shutdown checkpoint first. The store has recorded the demotion, so this
+  // server never continues its timeline as a primary.
   bool hands_over_by_archive = false;
   bool operator==(const Task&) const = default;
 };

@@ -78,8 +78,7 @@ struct RejoinFacts {
   bool lacks_wal = false;
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
-  bool was_member =
-      false;  // notes in the data directory show that these data have followed a leader
+  bool was_member = false;        // the notes in the data directory name the origin of a cluster
 };
 
 enum class RejoinStep {
