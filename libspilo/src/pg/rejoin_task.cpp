@@ -226,8 +226,11 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     if (*freed) co_return false;
   }
   if (live != nullptr && live->replays_own_log) co_return false;  // it has not tried to stream yet
-  if (live != nullptr && live->streaming) co_return false;  // only the histories were in doubt
-  if (live != nullptr && is_idle(*live) && end_old_receiver(postmaster.pid(), clock.now())) {
+  // For data from before a loss of the store, only the histories may have been in doubt.
+  if (live != nullptr && live->streaming && task.from_before_loss) co_return false;
+  // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
+  if (live != nullptr && is_idle(*live) && !needs_archive &&
+      end_old_receiver(postmaster.pid(), clock.now())) {
     log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return false;
   }
