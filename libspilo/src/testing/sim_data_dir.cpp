@@ -58,20 +58,29 @@ bool SimServer::may_be_newer_than(const SimServer& other,
   return may_be_newer(losses, parted, {data_.timeline(), data_.end()}, own_timeline);
 }
 
+void SimServer::install(SystemId system_id) {
+  auto& data = place();
+  data = SimDataDir{};
+  data.initialized = true;
+  data.system_id = std::move(system_id);
+  data.copy = group_.next_copy_++;
+  data.history.push_back({TimelineId{1}, data.end()});
+  data.newest_seen = TimelineId{1};
+  data.wal.push_back(group_.record_after(data.end(), 0));
+  data.checkpoint = data.end();
+  data.checkpoint_end = data.end();
+}
+
+void SimServer::install_copy_of(const SimServer& primary) {
+  receive(primary.data_, group_.next_copy_++);
+}
+
 void SimServer::init(Child done, std::string system_id) {
   on_host(rng_.between(milliseconds(300), seconds(2)), [this, done, id = std::move(system_id)] {
     const auto waiting = done.lock();
     if (!waiting) return;
-    auto& data = place();
-    data = SimDataDir{};
-    data.initialized = data.being_created = true;
-    data.system_id = SystemId(id);
-    data.copy = group_.next_copy_++;
-    data.history.push_back({TimelineId{1}, data.end()});
-    data.newest_seen = TimelineId{1};
-    data.wal.push_back(group_.record_after(data.end(), 0));
-    data.checkpoint = data.end();
-    data.checkpoint_end = data.end();
+    install(SystemId(id));
+    place().being_created = true;
     waiting->set({});
   });
 }

@@ -16,6 +16,20 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
+// Gives the first node a database that has run without agents, and lets this node lead. The database
+// may have been restored from a backup before. Some of the other nodes have copies of it.
+void adopt_database(SimCluster& cluster) {
+  auto& world = cluster.world();
+  auto& first = cluster.server(0);
+  first.install(SystemId("7000000000000000001"));
+  for (auto restores = world.rng().below(3); restores > 0; --restores) first.recover_backup();
+  for (std::size_t host = 1; host < cluster.size(); ++host)
+    if (world.rng().chance(500)) cluster.server(host).install_copy_of(first);
+  cluster.start_agent(0);
+  world.run_until([&] { return first.writable() && cluster.leader(); }, seconds(120));
+  if (!first.writable()) world.violation("liveness: the first node does not adopt its database");
+}
+
 // Does what the documentation advises if the store was emptied and no node becomes the primary:
 // requests a failover to the node with the most data.
 void name_a_leader(SimCluster& cluster) {
@@ -182,6 +196,7 @@ SwarmReport run_swarm(const SwarmPlan& plan, std::function<void(std::string_view
   if (trace) world.trace_to(std::move(trace));
   try {
     cluster.dcs().linger(plan.linger_max);
+    if (plan.adopted) adopt_database(cluster);
     cluster.start_all();
     Nemesis nemesis(cluster, plan);
     // Half of the runs have faults from the beginning. The others have them only after the cluster

@@ -205,6 +205,7 @@ bool give_fault(SwarmPlan& plan, std::string_view name) {
   if (name == "site") cluster.synchronous_mode.clear();
   cluster.standby = name == "site";
   if (!cluster.standby) plan.weights.change_site = 0;
+  if (cluster.standby) plan.adopted = false;
   return true;
 }
 
@@ -284,6 +285,7 @@ SwarmPlan draw_plan(std::uint64_t seed, std::optional<std::size_t> nodes, Plant 
     if (own.chance(kind.permille) && may_have(cluster, kind.name))
       set_weight(w, kind.name, static_cast<unsigned>(own.between(1, kind.weight_max)));
   }
+  plan.adopted = !cluster.standby && Rng(seed).fork("adopted").chance(300);
   if (planted.faults.size() > 0) {
     cluster.wait_for_all_standbys = cluster.standby = false;
     w.change_site = 0;
@@ -302,13 +304,14 @@ std::string SwarmPlan::text() const {
   for (const auto& [name, weight] : weight_names)
     if (weights.*weight > 0) faults += fmt::format(" {} {}", name, weights.*weight);
   return fmt::format(
-      "seed {} plant {}: {} nodes, ttl {} loop_wait {} retry_timeout {}, failsafe {}, start "
+      "seed {} plant {}: {} nodes{}, ttl {} loop_wait {} retry_timeout {}, failsafe {}, start "
       "timeout {}s, synchronous {}, commits wait for {} every {} ms, drift {} and {} ppm, linger "
       "{:.1f}s; faults "
       "for {:.0f}s, gap {:.1f}s, length {:.1f}s:{}",
       c.seed,
       to_text(plant),
       c.nodes,
+      adopted ? " with an adopted database" : "",
       in_seconds(c.timing.ttl),
       in_seconds(c.timing.loop_wait),
       in_seconds(c.timing.retry_timeout),

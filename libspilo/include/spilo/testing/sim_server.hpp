@@ -159,6 +159,10 @@ class SimServer {
   std::uint64_t period() const noexcept { return writable_announced_ ? period_ : 0; }
   NodeView view() const;
 
+  // ---- what a person has set up before the first start of an agent ----
+  void install(SystemId system_id);  // a new database that is shut down
+  void install_copy_of(const SimServer& primary);
+
   // ---- clients ----
   // Commits a row if the server is writable. If the commit is acknowledged, the ServerWatcher is
   // told.

@@ -105,6 +105,7 @@ struct SwarmPlan {
   Duration fault_length_max{};
   Duration linger_max{};  // sessions can live up to this much longer than promised
   Plant plant = Plant::none;
+  bool adopted = false;      // the first node has a database before any agent starts
   std::string text() const;  // one line for display
 };
 
