@@ -190,6 +190,22 @@ TEST_CASE("machine: an agent that starts after a restore does not switch synchro
   CHECK(machine.facts().cluster->config->quorum_mode);
 }
 
+TEST_CASE("machine: an agent that starts after a restore keeps the stricter synchronous settings") {
+  const auto lax = *json::parse(R"({"synchronous_mode": true})");
+  const auto strict = *json::parse(
+      R"({"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2})");
+  for (const auto& [saved, stored] : {std::pair(lax, strict), std::pair(strict, lax)}) {
+    auto c = healthy();
+    c.node().remembered.newest_grant = c.cluster().term.number + 1;
+    c.id.last_config = saved;
+    c.config() = *parse_dynamic_config(stored);
+    ha::Machine machine(c.id);
+    look(machine, c, t0);
+    CHECK(machine.facts().cluster->config->synchronous_mode_strict);
+    CHECK(machine.facts().cluster->config->synchronous_node_count == 2);
+  }
+}
+
 TEST_CASE("machine: an agent that starts keeps the configuration that a Patroni leader has used") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;

@@ -14,14 +14,18 @@ bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& kno
       view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
 }
 
-// Returns this node's saved configuration, but with synchronous_mode on if the store has it on.
-// This node may have been down while the mode was switched on.
+// Returns this node's saved configuration, with the store's settings for synchronous replication where
+// those are stricter. This node may have been down while they were changed.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
   auto config = parse_dynamic_config(saved);
-  if (!config || config->synchronous_mode || !view.config || !view.config->synchronous_mode)
-    return config;
-  if (const auto* mode = view.config->document.find("synchronous_mode"))
-    saved.set("synchronous_mode", *mode);
+  if (!config || !view.config || !view.config->synchronous_mode) return config;
+  const auto take = [&](const char* key) {
+    if (const auto* value = view.config->document.find(key)) saved.set(key, *value);
+  };
+  if (!config->synchronous_mode) take("synchronous_mode");
+  if (view.config->synchronous_mode_strict) take("synchronous_mode_strict");
+  if (view.config->synchronous_node_count > config->synchronous_node_count)
+    take("synchronous_node_count");
   return parse_dynamic_config(saved);
 }
 
