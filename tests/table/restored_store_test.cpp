@@ -178,6 +178,14 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "leader-of-before",
        {"read-cluster"}},
+      {"a replica asks for an operator if the holder of an imported lock stays away",
+       [](Case& c) {
+         store_restored(c);
+         c.cluster().leader->session = SessionId{};
+         c.memory.restored_at = t0 - c.config().timing.ttl;
+       },
+       "lock-imported",
+       {}},
       {"a replica does not follow the leader of a restored store before a longer lease has expired",
        [](Case& c) {
          c.node().upstream = "10.0.0.3:5432";

@@ -468,6 +468,7 @@ std::span<const RuleEntry> race_rules() noexcept;
 // that a person has edited, and data that were replaced by older ones.
 bool lock_of_before(Plan& plan);
 bool older_data(Plan& plan);
+bool lock_imported(Plan& plan);
 bool leader_of_before(Plan& plan);
 bool lock_renamed(Plan& plan);
 // Kills the primary if `older` is true, if it was started without an agent, or if its WAL ends before

@@ -128,17 +128,21 @@ bool lock_renamed(Plan& plan) {
       held.holder.str());
 }
 
+bool lock_imported(Plan& plan) {
+  if (!plan.leader_other || !plan.restored || plan.writable) return false;
+  return plan.cluster->leader->session.empty() &&
+         plan.now >= plan.mem.restored_at + plan.longest_lease() &&
+         plan.say(
+             "the lock of {0} was imported from a backup, and never expires. Start {0}. If it is "
+             "gone for good, delete the key `leader` in the store",
+             plan.cluster->leader->holder.str());
+}
+
 // A restored store names the node that led at the time of the backup. If a newer leader still runs,
 // it takes the lock again immediately. So wait for a new grant, for at most one ttl, before
 // following the old leader.
 bool leader_of_before(Plan& plan) {
   if (!plan.leader_other || !plan.restored || plan.writable) return false;
-  if (plan.cluster->leader->session.empty() &&
-      plan.now >= plan.mem.restored_at + plan.longest_lease())
-    return plan.say(
-        "the lock of {0} was imported from a backup, and never expires. Start {0}. If it is gone "
-        "for good, delete the key `leader` in the store",
-        plan.cluster->leader->holder.str());
   // If the store does not answer at that time, the last read does not tell whether the old leader has
   // renewed its lease.
   const auto until = plan.mem.restored_at + plan.longest_lease();

@@ -528,6 +528,12 @@ constexpr std::array lock_table = {
     RuleEntry{"replace-old-grant",
               "A running primary takes the lock back from a store that has forgotten its grant.",
               replace_old_grant},
+    RuleEntry{
+        "lock-imported",
+        "A lock that was imported without its session never expires. If its holder is gone, an "
+        "operator must delete it.",
+        lock_imported,
+        Outcome::needs_operator},
     RuleEntry{"leader-of-before",
               "A restored store may name an old leader. Replicas follow it only after a new grant "
               "of the lock.",
