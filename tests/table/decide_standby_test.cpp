@@ -458,3 +458,25 @@ TEST_CASE("decide: the only copy of a standby cluster is kept while it is rewoun
   REQUIRE(rejoin != nullptr);
   CHECK(rejoin->task.only_copy);
 }
+
+TEST_CASE("decide: a member of a standby cluster compares data from before a loss of the store") {
+  const auto started_alone = [](Case& c, const char* origin) {
+    standby(c);
+    c.node().upstream.clear();
+    c.node().streaming = false;
+    c.cluster().losses = {{TimelineId{1}, Lsn{900}}};
+    c.cluster().term.follows_outside = true;
+    c.cluster().term.origin = "new";
+    c.node().remembered.origin = c.memory.remembered.origin = origin;
+  };
+  check({
+      {"a member with data from before the loss compares them before it connects",
+       [&](Case& c) { started_alone(c, "old"); },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a member with data from after the loss connects at once",
+       [&](Case& c) { started_alone(c, "new"); },
+       "follow",
+       {"start-task follow upstream=n2"}},
+  });
+}

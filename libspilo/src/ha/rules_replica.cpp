@@ -56,21 +56,19 @@ bool has_upstream(const Plan& plan) {
 bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   const auto& node = *plan.node;
   const auto& term = plan.cluster->term;
-  // Compare this server's history with the leader's in two cases only. If commits wait for
-  // standbys, this server could confirm commits that it lacks. If the store has ever lost all its
-  // data, this server may have commits that the leader lacks.
-  // In a standby cluster the leader never runs as a primary, so no comparison would begin.
-  const bool matters =
-      plan.synchronous || (!plan.cluster->losses.empty() && plan.standby == nullptr);
-  if (!matters || !plan.leader_other || upstream.conn_url.empty()) return false;
+  if (!plan.leader_other || upstream.conn_url.empty()) return false;
+  // The stream would overwrite the last WAL segment of data from before a loss of the store.
+  const bool store_was_lost = !plan.cluster->losses.empty();
+  const auto& origin = plan.mem.remembered.origin;
+  if (store_was_lost && !origin.empty() && origin != term.origin && node.upstream.empty())
+    return true;
+  // Otherwise compare the histories in two cases only. If commits wait for standbys, this server could
+  // confirm commits that it lacks. If the store has ever lost all its data, this server may have
+  // commits that the leader lacks. The members of a standby cluster have no commits of their own.
+  if (!plan.synchronous && (!store_was_lost || plan.standby != nullptr)) return false;
   // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
   // hold back only a standby that commits wait for.
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
-  // The stream would overwrite the last WAL segment of data from before a loss of the store.
-  const auto& origin = plan.mem.remembered.origin;
-  const bool before_loss =
-      !plan.cluster->losses.empty() && !origin.empty() && origin != term.origin;
-  if (before_loss && plan.standby == nullptr && node.upstream.empty()) return true;
   if (!node.problem.empty()) return waited_for;
   // If a person has promoted the leader, `term` has no position.
   if (plan.paused && (!waited_for || term.lsn == Lsn{})) return false;
@@ -97,9 +95,11 @@ bool match_history(Plan& plan) {
   const auto* leader = plan.leader_member();
   // Wait until the leader runs as a primary. During its promotion it is still on the old timeline,
   // so a comparison would find no difference.
-  if (leader == nullptr || leader->state != "running" || leader->role != "primary")
-    return plan.say("waiting for {}, the leader, to run as a primary, to compare histories",
-                    plan.cluster->leader->holder.str());
+  const std::string_view role = plan.standby != nullptr ? "standby_leader" : "primary";
+  if (leader == nullptr || leader->state != "running" || leader->role != role)
+    return plan.say("waiting for {}, the leader, to run as a {}, to compare histories",
+                    plan.cluster->leader->holder.str(),
+                    plan.standby != nullptr ? "standby" : "primary");
   // A query may hold up the replay for hours, while commits wait for a standby. The rejoin ends it.
   const auto stands = plan.mem.replay_stands_since;
   const bool held_up = plan.synchronous && !plan.id.tags.nosync && !plan.paused &&

@@ -160,7 +160,8 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     co_return Error(errc::unavailable, "rejoin: the WAL position of this server is not known yet");
   auto facts = co_await rejoin_facts(task, live);
   if (facts.has_error()) co_return facts.error().in("rejoin");
-  if (unmatched && (!facts->upstream_problem.empty() || facts->upstream_in_recovery))
+  const bool promotes = facts->upstream_in_recovery && !facts->standby_cluster;
+  if (unmatched && (!facts->upstream_problem.empty() || promotes))
     co_return Error(errc::unavailable,
                     fmt::format("rejoin: the timeline history of {} is not known yet {}",
                                 task.upstream.name.str(),
