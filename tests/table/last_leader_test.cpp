@@ -379,6 +379,34 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
+      {"in pause a promoted replica does not take the lock of a leader that is still a primary",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a restored primary that lacks commits of the last leader does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.cluster().status.optime = Lsn{64 << 20};
+       },
+       "adopt-primary",
+       {}},
       {"a former leader waits for promises if failsafe lists its name with another address",
        [&](Case& c) {
          all_answer(c);

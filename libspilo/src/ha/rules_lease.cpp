@@ -385,6 +385,31 @@ bool may_be_clone(Plan& plan) {
   return false;
 }
 
+// Returns true if this primary must leave the free lock to another node that has led in this pause.
+// A person may have promoted this server beside that leader, or restored it from a backup. The end of
+// that leader's key proves nothing, because its server continues without the lock.
+bool leaves_lock_to_paused(Plan& plan) {
+  const auto& grant = plan.cluster->term;
+  // If the grant has our address, the last leader was only renamed.
+  if (grant.holder.empty() || grant.holder == plan.id.node || grant.released ||
+      has_granted_address(plan))
+    return false;
+  if (race_outlived(plan) || last_primary_may_answer(plan)) return true;
+  if (plan.request.leader.empty() && plan.request.candidate == plan.id.node) return false;
+  const auto end = plan.cluster->status.optime;
+  const auto required = plan.synchronous ? end : plan.within_lag_of(end);
+  // Before the server tells its history, it is unknown where its timeline began.
+  const bool has_all = std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
+    return line.timeline >= plan.cluster->newest_timeline() && line.switch_lsn >= required;
+  });
+  return !has_all &&
+         plan.say(
+             "not taking the lock: this primary may lack commits of {}, the last leader. To keep "
+             "them, stop this PostgreSQL. To give them up, run `spiloctl failover --candidate {}`",
+             grant.holder.str(),
+             plan.id.node.str());
+}
+
 // Decides what happens to a primary that the agent finds without a lock at its start: the node
 // takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
 // store does not know the cluster yet.
@@ -417,6 +442,7 @@ bool adopt_primary(Plan& plan) {
           "two",
           to_int(plan.node->timeline),
           to_int(plan.cluster_timeline()));
+    if (leaves_lock_to_paused(plan)) return true;
     plan.take_lock();
     return plan.say("taking the lock for the primary that runs here, paused");
   }
