@@ -347,6 +347,17 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
+      {"in pause a copy of the leader's files at another address does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
+         c.node().remembered.led_server.clear();
+       },
+       "adopt-primary",
+       {}},
       {"in pause a clone's primary at another address does not take the lock",
        [&](Case& c) {
          c.i_lead();

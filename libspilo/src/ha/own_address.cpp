@@ -27,7 +27,8 @@ std::string conn_url(const Identity& identity, const Facts& facts) {
   // publish it: the members would take its agent for the agent of that server.
   const auto& node = *facts.node;
   const bool has_led = facts.lock_granted != dcs::Version{} ||
-                       (node.accepts_writes() && node.problem.empty() && !node.never_led);
+                       (node.accepts_writes() && node.problem.empty() && !node.never_led &&
+                        !node.remembered.led_server.empty());
   return has_led && term.holder == identity.node && !term.conn_url.empty() ? term.conn_url
                                                                            : identity.conn_url;
 }

@@ -345,6 +345,13 @@ bool has_granted_address(const Plan& plan) {
   return address.empty() || address == conn_url(plan.id, plan.f);
 }
 
+// Whether this primary is probably not the server that has led. A copy of the leader's files has no
+// valid note of that server, so `never_led` is false there. Then the address decides.
+bool is_new_server(const Plan& plan) {
+  return plan.node->never_led ||
+         (plan.node->remembered.led_server.empty() && !has_granted_address(plan));
+}
+
 // Returns true if this primary must not take the lock of a paused leader, because it may be a copy of
 // that leader. A service starts such a server when a clone of the leader's machine boots.
 bool may_be_clone(Plan& plan) {
@@ -353,9 +360,9 @@ bool may_be_clone(Plan& plan) {
     return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
   // A server that hangs or refuses the agent's login does not tell whether it has led.
   const bool unproven =
-      plan.node->never_led || !plan.node->accepts_writes() || !plan.node->problem.empty();
+      is_new_server(plan) || !plan.node->accepts_writes() || !plan.node->problem.empty();
   const bool by_name = grant.holder == plan.id.node && !grant.released &&
-                       (plan.paused ? unproven : plan.node->never_led);
+                       (plan.paused ? unproven : is_new_server(plan));
   const bool here = has_granted_address(plan);
   const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
   if (by_name && plan.paused && !here && !named)
@@ -477,7 +484,7 @@ bool adopt_primary(Plan& plan) {
       return plan.say("waiting for PostgreSQL's WAL position before taking the lock again");
     // During a pause a person may have restarted the leader's server, and the others have waited.
     // A server at another address may be a clone of a leader that is cut off.
-    const bool has_led = !plan.node->never_led ||
+    const bool has_led = !is_new_server(plan) ||
                          (plan.cluster->status.paused == plan.id.node && has_granted_address(plan));
     if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
         has_led) {
