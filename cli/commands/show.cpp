@@ -35,6 +35,22 @@ std::string leader_without_lock(Cluster& cluster, const ClusterView& view, Forma
   return {};
 }
 
+// During a pause nothing stops a second primary, and the table shows it as a replica. Returns a warning
+// for each such member.
+std::string second_primaries(const ClusterView& view, Format format) {
+  std::string out;
+  const bool has_room = format == Format::pretty || format == Format::topology;
+  if (!has_room || !view.leader || !view.config || !view.config->pause) return out;
+  for (const auto& member : view.members)
+    if (member.name != view.leader->holder && member.name != view.term.holder &&
+        member.role == "primary" && member.state == "running")
+      out += fmt::format(
+          " {} runs as a primary beside the leader. After `spiloctl resume` it becomes a replica, "
+          "and loses its own commits.\n",
+          member.name.str());
+  return out;
+}
+
 // Prints every cluster once. Returns the dcs::Index that each cluster had, for wait_for_change().
 std::vector<dcs::Index> show_all(App& app,
                                  const std::vector<std::unique_ptr<Cluster>>& clusters,
@@ -51,6 +67,7 @@ std::vector<dcs::Index> show_all(App& app,
     text += render_members(picture.document,
                            picture.view.initialize,
                            ListOptions{options.format, options.extended, app.clock().wall_now()});
+    if (!app.options().compat) text += second_primaries(picture.view, options.format);
     if (picture.view.members.empty() && picture.view.left.empty() && !app.options().compat)
       hints +=
           fmt::format("No node of cluster {} has reported to {}. {}\n",

@@ -48,6 +48,16 @@ TEST_CASE("the list of members says that a leader without the lock still leads")
   CHECK_FALSE(has(ran.out, "No member leads"));
 }
 
+TEST_CASE("the list of members warns of a second primary during a pause") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"pause":true})");
+  CHECK_FALSE(has(world.ctl({"list"}).out, "runs as a primary"));
+  world.put("members/n2", R"({"state":"running","role":"primary"})");
+  CHECK(has(world.ctl({"list"}).out, " n2 runs as a primary beside the leader."));
+  CHECK_FALSE(has(world.ctl({"list", "-f", "json"}).out, "runs as a primary"));
+}
+
 TEST_CASE("a failover that may still be carried out stays, and can be flushed") {
   CliWorld world;
   StubApi api(waits_by("race-by-request"));
