@@ -117,6 +117,20 @@ TEST_CASE("machine: a damaged configuration gives one warning") {
   CHECK_FALSE(warns());
 }
 
+TEST_CASE("machine: without a usable `config`, the key `sync` overrides a saved configuration") {
+  for (const auto version : {dcs::Version{}, dcs::Version{70, 70}}) {
+    auto c = healthy();
+    c.id.last_config = json::Value::object().set("ttl", 10);
+    c.cluster().config.reset();
+    c.cluster().config_version = version;
+    c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n3")}, .version = {9, 9}};
+    ha::Machine machine(c.id);
+    machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+    REQUIRE(machine.facts().cluster->config);
+    CHECK(machine.facts().cluster->config->synchronous_mode);
+  }
+}
+
 TEST_CASE("machine: a configuration that arrives while PostgreSQL cannot reload is applied later") {
   for (const auto busy : {NodeView::Process::hung, NodeView::Process::starting}) {
     auto c = healthy();

@@ -385,6 +385,10 @@ void keep_config(Plan& plan) {
   const bool readable = cluster.config && cluster.unusable_config.is_null();
   if (stored && !(untold && readable && plan.f.store_answers)) return;
   if (untold) document.set("failsafe_mode", true);
+  // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
+  const auto own = parse_dynamic_config(document);
+  if (!stored && plan.synchronous && own && !own->synchronous_mode)
+    document.set("synchronous_mode", plan.config.quorum_mode ? "quorum" : "on");
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 

@@ -208,14 +208,10 @@ void AddEvent::operator()(ClusterRead& event) {
   // An agent that has just started uses its saved copy. For an emptied store, see local_config().
   if (!view.config && view.term.version != dcs::Version{})
     view.config = parse_dynamic_config(id_.last_config);
-  // This node may have been down while synchronous mode was switched on. Leaders write `sync` only in
-  // this mode.
-  if (f_.config_damaged && view.config && !view.config->synchronous_mode &&
-      !view.sync.leader.empty()) {
-    view.config->synchronous_mode = true;
-    view.config->quorum_mode = view.sync.quorum > 0;
+  // This node may have been down while synchronous mode was switched on.
+  const bool not_from_store = f_.config_damaged || view.config_version == dcs::Version{};
+  if (not_from_store && view.config && take_mode_from(view.sync, *view.config))
     m_.config_applied = dcs::Version{};
-  }
   if (!f_.cluster) f_.term_at_start = view.term.number;
   m_.newest_grant = std::max(m_.newest_grant, view.term.number);
   const auto paused = [this] {

@@ -359,6 +359,13 @@ bool opens_for_writes(const Task& task) noexcept {
          (task.kind == TaskKind::start && task.as_primary);
 }
 
+bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
+  if (config.synchronous_mode || sync.leader.empty()) return false;
+  config.synchronous_mode = true;
+  config.quorum_mode = sync.quorum > 0;
+  return true;
+}
+
 bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& home, Lsn end) {
   if (plan.id.plant.no_data_check) return true;
   const auto& replayed = plan.cluster->status.replayed;

@@ -19,11 +19,8 @@ DynamicConfig local_config(const Identity& identity, const StoreFacts& facts) {
     config.quorum_mode = last->quorum_mode;
     config.synchronous_mode_strict = last->synchronous_mode_strict;
     config.synchronous_node_count = last->synchronous_node_count;
-  } else if (!stored && facts.cluster && !facts.cluster->sync.leader.empty()) {
-    // This node has never read a usable configuration. Leaders write `sync` only in synchronous mode.
-    config.synchronous_mode = true;
-    config.quorum_mode = facts.cluster->sync.quorum > 0;
   }
+  if (!stored && facts.cluster) take_mode_from(facts.cluster->sync, config);
   return config;
 }
 

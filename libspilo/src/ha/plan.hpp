@@ -275,6 +275,9 @@ const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory
 // that run at different rates, and for the duration of a hard stop. The server must also have ended
 // before a watchdog device resets the machine.
 Duration lease_margin(const Identity& identity, const Facts& facts) noexcept;
+// For a `config` that is not from the store. Switches synchronous mode on if `sync` exists, because
+// leaders write this key only in that mode. Returns true if it has changed `config`.
+bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept;
 
 // Asks all members in `who` for their state. An earlier answer counts if its question was sent at
 // `since` or later.
