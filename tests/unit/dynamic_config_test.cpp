@@ -131,6 +131,10 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
       {R"({"synchronous_node_count":0})",
        "synchronous_node_count",
        "must be at least 1 nodes, but is 0; 1 is used"},
+      {R"({"synchronous_mode":true,"synchronous_node_count":2,"postgresql":{"use_slots":false}})",
+       "synchronous_node_count",
+       "is not reliable with use_slots: false, because PostgreSQL can count two connections of one "
+       "standby as two standbys"},
       {R"({"primary_start_timeout":-1})",
        "primary_start_timeout",
        "must be at least 0 seconds, but is -1; 300 is used"},

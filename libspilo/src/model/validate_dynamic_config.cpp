@@ -84,6 +84,10 @@ void check_numbers(Checker& check, const DynamicConfig& counts) {
   check.whole("maximum_lag_on_syncnode", counts.maximum_lag_on_syncnode);
   check.whole("max_timelines_history", counts.max_timelines_history);
   check.whole("synchronous_node_count", counts.synchronous_node_count);
+  if (counts.synchronous_mode && counts.synchronous_node_count > 1 && !counts.use_slots)
+    check.adjust("synchronous_node_count",
+                 "is not reliable with use_slots: false, because PostgreSQL can count two "
+                 "connections of one standby as two standbys");
   for (const char* key : {"primary_start_timeout", "master_start_timeout"})
     check.time(key, {}, counts.primary_start_timeout);
   for (const char* key : {"primary_stop_timeout", "master_stop_timeout"})
