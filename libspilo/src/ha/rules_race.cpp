@@ -285,6 +285,10 @@ bool acquire_lock(Plan& plan) {
   if (doubts_sync(plan)) return true;
   int behind_us = 0;   // voters that certainly are not ahead of us
   std::string silent;  // the voters that give no vote, and why
+  for (const auto* peer : of_keyless.answers)
+    if (peer->answered && sync.names(peer->node))
+      silent += fmt::format(" {} does not reach the store, so its answer does not count.",
+                            peer->node.str());
   for (const auto* peer : probes.answers) {
     if (peer->reachable && !peer->in_recovery) {
       compared_since = plan.now;
