@@ -235,6 +235,17 @@ TEST_CASE(
   CHECK(client.returns());
 }
 
+TEST_CASE("synchronous commits: an operator's `*` is reported as a name that must be replaced") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.controller->configure(synchronous(false));
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE(node.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
+  REQUIRE_OK(node.sql("ALTER SYSTEM SET synchronous_standby_names = '*'"));
+  REQUIRE_OK(node.sql("SELECT pg_reload_conf()"));
+  CHECK(node.observe_until([](const NodeView& view) { return view.sync_names.same(one("*")); }));
+}
+
 TEST_CASE("synchronous commits: the agent soon accepts names that an operator has set") {
   Bench bench;
   Node node(bench, "n1");

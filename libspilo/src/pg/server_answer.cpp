@@ -259,6 +259,11 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.synchronous_commit = synchronous_commit;
   // Keep the synchronous standbys that an earlier agent has set.
   if (!configuration.knows_sync_names() && !replica) configuration.use_sync_names(view.sync_names);
+  // A person has set a list with `*`. Report it like the name of an unknown server, so that the agent
+  // replaces it even if commits are to wait for no standby.
+  if (dynamic.synchronous_mode && !replica && view.sync_names.count == 0 &&
+      !rows.text(0, Column::sync_names).empty())
+    view.sync_names = {.count = 1, .names = {NodeName("*")}};
   if (const auto parsed = json::parse(rows.text(0, Column::slots)); parsed.has_value()) {
     if (const auto* slots = parsed->as_object())
       for (const auto& [name, about] : *slots) {
