@@ -434,7 +434,9 @@ void PauseChecker::after_step(NodeId node,
       truth_.unfenced.erase(name);
     return;
   }
-  paused_.insert(name);
+  // The lease applies until the store has recorded the pause. Without its lock, a leader can't record it.
+  const bool has_lock = facts.cluster->leader || facts.cluster->status.paused.str() == name;
+  if (has_lock || !machine.memory().was_primary) paused_.insert(name);
   truth_.unfenced.insert(name);
   const bool primary = facts.node && facts.node->accepts_writes();
   for (const auto& effect : decision.effects) {
