@@ -3,9 +3,14 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/deferred.hpp>
+#include <boost/asio/experimental/parallel_group.hpp>
+#include <boost/asio/use_awaitable.hpp>
 #include <charconv>
 #include <chrono>
 #include <utility>
+#include <vector>
 
 #include "answer_due.hpp"
 #include "background.hpp"
@@ -41,6 +46,14 @@ Result<bool> judge(const UpstreamState& state, const NodeName& member, const Sys
   return Error(errc::conflict,
                fmt::format("its address leads to the standby with the slot {}", state.slot));
 }
+
+struct FirstConnection {
+  boost::asio::cancellation_type operator()(
+      const std::exception_ptr& failure, const Result<std::unique_ptr<Connection>>& opened) const {
+    return !failure && opened.has_value() ? boost::asio::cancellation_type::terminal
+                                          : boost::asio::cancellation_type::none;
+  }
+};
 
 }  // namespace
 
@@ -97,30 +110,43 @@ Result<std::string> OtherServers::conninfo_for(Command& command,
   return conninfo_text(pairs);
 }
 
-// Tries the hosts of a list in turn. libpq would stay with a host that never answers, so each host
-// gets its share of the time.
+// Connects to all hosts of a list at once. libpq would stay with a host that never answers. A share
+// of the time for each host would be too short for a login at a distant site.
 Async<std::unique_ptr<Connection>> OtherServers::open_one_of(ConnectParams params,
                                                              TimePoint deadline) const {
+  namespace asio = boost::asio;
   const auto* host = params.find("host");
   const auto* port = params.find("port");
   std::string hosts = host != nullptr ? *host : std::string();
   std::string ports = port != nullptr ? *port : std::string();
-  // A server that refuses the login has answered. A later host that is down must not hide this.
-  std::optional<Error> refusal;
-  for (auto left = std::ranges::count(hosts, ',') + 1;; --left) {
+  if (hosts.find(',') == std::string::npos)
+    co_return co_await Connection::open(clock_, std::move(params), deadline);
+  const auto executor = co_await asio::this_coro::executor;
+  using Attempt = decltype(asio::co_spawn(
+      executor, Connection::open(clock_, params, deadline), asio::deferred));
+  std::vector<Attempt> attempts;
+  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
     auto one = params;
-    if (host != nullptr) one.set("host", hosts.substr(0, hosts.find(',')));
+    one.set("host", hosts.substr(0, hosts.find(',')));
     if (port != nullptr) one.set("port", ports.substr(0, ports.find(',')));
-    const auto until = clock_.now() + (deadline - clock_.now()) / left;
-    auto opened = co_await Connection::open(clock_, std::move(one), until);
-    if (opened.has_error() && !refusal && !sqlstate_in(opened.error().detail()).empty())
-      refusal = opened.error();
-    if (opened.has_error() && left == 1 && refusal) co_return *refusal;
-    if (opened.has_value() || left == 1) co_return std::move(opened);
+    attempts.push_back(asio::co_spawn(
+        executor, Connection::open(clock_, std::move(one), deadline), asio::deferred));
     hosts.erase(0, hosts.find(',') + 1);
     // One port can apply to all hosts.
     if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
   }
+  auto group = asio::experimental::make_parallel_group(std::move(attempts));
+  auto outcome = co_await group.async_wait(FirstConnection(), asio::use_awaitable);
+  auto& failures = std::get<1>(outcome);
+  auto& opened = std::get<2>(outcome);
+  std::optional<Error> problem;
+  for (std::size_t i = 0; i < opened.size(); ++i) {
+    if (failures[i]) continue;  // the attempt was cancelled
+    if (opened[i].has_value()) co_return std::move(opened[i]);
+    // A server that refuses the login has answered. A host that is down must not hide this.
+    if (!problem || sqlstate_in(problem->detail()).empty()) problem = opened[i].error();
+  }
+  co_return problem.value_or(Error(errc::cancelled, "connect to PostgreSQL"));
 }
 
 // If several hosts are configured for the external server, connects to the one that is a primary. If

@@ -88,7 +88,9 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     // A replica does not need the upstream's answer, because it can serve reads without an
     // upstream. The upstream's machine might be gone for good.
     const bool needs_answer = was_primary || facts.unfinished_rewind;
-    const auto deadline = answer_due(needs_answer ? Duration(5s) : Duration());
+    // A running replica can wait longer for an external server, which may be far away.
+    const bool waits = needs_answer || (task.upstream.remote && live != nullptr);
+    const auto deadline = answer_due(waits ? Duration(5s) : Duration());
     auto state = co_await others.ask(task.upstream, deadline);
     if (state.has_error() && needs_answer) co_return state.error();
     if (state.has_error()) {
@@ -306,7 +308,8 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       // Do not stop a standby if its upstream can't be reached: there would be no server to compare
       // with or to copy from. Clients read from the standby, and it might soon have to become the
       // leader.
-      const auto answers = co_await others.ask(task.upstream, answer_due());
+      const auto due = answer_due(task.upstream.remote ? Duration(5s) : Duration());
+      const auto answers = co_await others.ask(task.upstream, due);
       // Do not return errc::timed_out: callers take it to mean that a server is slow to start.
       if (answers.has_error()) {
         co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
