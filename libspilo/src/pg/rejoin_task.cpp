@@ -179,7 +179,8 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     if (way.has_error()) co_return way.error();
     if (*way == GiveWay::same)
       co_return Error(errc::conflict, decide_give_way(histories, task.upstream.name.str()).why);
-    if (*way == GiveWay::parted && incomplete) co_return still_replays;
+    // The rest of our WAL may have commits that the external server lacks.
+    if ((*way == GiveWay::parted || *way == GiveWay::follow) && incomplete) co_return still_replays;
     if (*way == GiveWay::parted) co_return true;
     if (*way != GiveWay::follow) co_return false;  // wait for its promotion
     co_return co_await must_stop_to_follow(task);
