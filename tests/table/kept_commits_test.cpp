@@ -95,3 +95,20 @@ TEST_CASE("decide: a new standby cluster may lack commits of the site that it re
   REQUIRE_MESSAGE(lock != nullptr, decision.summary);
   CHECK(lock->losses == std::vector<LogPosition>{{c.node().timeline, c.node().last_lsn()}});
 }
+
+TEST_CASE("decide: a restarted agent keeps a timeline that its standby cluster has forgotten") {
+  auto c = healthy();
+  c.stopped();
+  c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
+  c.cluster().term.follows_outside = true;
+  c.cluster().term.timeline = TimelineId{1};
+  c.cluster().members[1].role = "standby_leader";
+  c.cluster().losses = {{TimelineId{1}, Lsn{100}}};
+  c.memory.remembered.origin = c.cluster().term.origin;
+  c.node().timeline = TimelineId{3};
+  c.node().streaming = false;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* rejoin = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
+  CHECK(rejoin->task.losses == c.cluster().losses);
+}

@@ -586,8 +586,11 @@ void Plan::start(Task task) {
     task.from_before_loss = mem.remembered.origin != cluster->term.origin;
     // Each new standby cluster has `losses`. They say nothing about a timeline that this site has
     // begun since.
-    const bool counts = task.from_before_loss ||
-                        (!task.upstream.remote && (standby == nullptr || mem.store_went_back));
+    // A demotion records that timeline in `term`. A newer one may be from a promotion that a restored
+    // store has forgotten, and a restarted agent no longer knows of the restore.
+    const bool forgotten = mem.store_went_back || node->timeline > cluster->term.timeline;
+    const bool counts =
+        task.from_before_loss || (!task.upstream.remote && (standby == nullptr || forgotten));
     if (counts) task.losses = losses_before_leader(*this);
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
