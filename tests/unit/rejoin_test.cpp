@@ -423,6 +423,17 @@ const std::vector<RejoinRow> rows = {
        f.from_before_loss = f.was_member = true;
      },
      RejoinStep::keep},
+    {"a backup has continued a timeline that this member has left after the time of the backup",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2000, 2);
+       f.local.state = "shut down in recovery";
+       f.local_history = f.upstream_history;
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_history.clear();
+       f.losses = {{TimelineId{1}, Lsn{0x800}}};
+       f.from_before_loss = f.was_member = true;
+     },
+     RejoinStep::keep},
     {"a member of such a cluster whose WAL is gone",
      [](RejoinFacts& f) {
        as_standby(f, 0x2000, 2);

@@ -372,9 +372,16 @@ bool may_be_begun_twice(const RejoinFacts& facts) {
 // the end of our WAL. A later position of the upstream does not show that it has our WAL.
 bool may_be_continued_twice(const RejoinFacts& facts) {
   const auto end = local_end(facts);
+  const auto parted = find_divergence(
+      end.timeline, facts.local_history, facts.upstream_timeline, facts.upstream_history);
+  // This server may have left the last common timeline since, after a failover in the old cluster.
+  const auto goes_past = [&](const LogPosition& lost) {
+    if (lost.timeline == end.timeline) return lost.lsn < end.end || facts.end_unknown;
+    return parted && parted->timeline == lost.timeline && lost.lsn < parted->at;
+  };
   return facts.from_before_loss && facts.was_member && !facts.same_log &&
          std::ranges::any_of(facts.losses, [&](const LogPosition& lost) {
-           return lost.timeline == end.timeline && (lost.lsn < end.end || facts.end_unknown) &&
+           return goes_past(lost) &&
                   std::ranges::none_of(facts.upstream_history, [&](const TimelineEnd& line) {
                     return line.timeline == lost.timeline && line.end <= lost.lsn;
                   });
