@@ -297,4 +297,12 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   CHECK_FALSE(exists(wal + "000000010000000000000004"));
   CHECK_FALSE(exists(wal + "000000010000000000000005"));
   CHECK(exists(wal + "000000020000000000000004"));
+
+  // The last page has only the last 16 bytes of a long record. This is no switch of the segment.
+  auto tail = put("000000010000000000000003", 0x300000, 2);
+  tail.replace(page_size + 24, page_size - 24, page_size - 24, '\0');
+  tail[page_size + 2] = 1;
+  tail[page_size + 16] = 16;
+  REQUIRE(write_file(wal + "000000010000000000000003", tail, 0600).has_value());
+  CHECK(log_end(directory.path(), control) == Lsn{0x302028});
 }

@@ -78,6 +78,16 @@ std::vector<Segment> segments_of(const std::string& directory,
   return out;
 }
 
+// Whether the record that ends with the first `rest` bytes of this page can be a switch to the next
+// segment. A switch is only a header, so its length is at a known place on the previous page.
+bool may_end_switch(const Segment& segment, std::uint64_t number, std::size_t rest) {
+  if (rest >= record_header || rest != aligned(rest)) return false;
+  if (number == 0) return true;
+  const auto begin = number * segment.page_size - (record_header - rest);
+  const auto length = read_at(segment.path, begin, sizeof(std::uint32_t));
+  return length.empty() || at<std::uint32_t>(length, 0) == record_header;
+}
+
 // Returns the end of the last record that begins on this page.
 std::uint64_t end_on_page(const Segment& segment, std::uint64_t number, std::uint64_t segment_end) {
   const auto begin = segment.begin + number * segment.page_size;
@@ -87,10 +97,9 @@ std::uint64_t end_on_page(const Segment& segment, std::uint64_t number, std::uin
   if ((at<std::uint16_t>(page, 2) & begins_with_rest) != 0) {
     const auto rest = at<std::uint32_t>(page, 16);
     next += aligned(rest);
-    // The header of this record is split between two pages, so the type of the record is not known
-    // here. If no other record follows, this one might be a switch to the next segment.
+    // If no other record follows, this one might be a switch to the next segment.
     const bool is_last = next + sizeof(rest) > page.size() || at<std::uint32_t>(page, next) == 0;
-    if (rest < record_header && is_last) return segment_end;
+    if (is_last && may_end_switch(segment, number, rest)) return segment_end;
   }
   while (next < page.size()) {
     const auto length = at<std::uint32_t>(page, next);
