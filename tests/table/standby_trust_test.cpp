@@ -75,6 +75,16 @@ TEST_CASE("decide: a standby counts by its data, not by its name") {
        {"write status={\"optime\":1000,\"slots\":{\"n1\":1000,\"n2\":1000,\"n3\":1000},"
         "\"retain_slots\":[\"n1\",\"n2\",\"n3\"],\"replayed\":{\"n1\":950,\"n2\":950}} fenced",
         R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
+      {"a leader keeps its own position in `status` when it has no standby any more",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "");
+         c.node().wal_senders.clear();
+         c.memory.status_written =
+             ClusterStatus{.replayed = {{NodeName("n1"), Lsn{950}}, {NodeName("n2"), Lsn{950}}}};
+       },
+       "keep-lock",
+       {"write status={\"optime\":1000,\"slots\":{\"n1\":1000,\"n2\":1000,\"n3\":1000},"
+        "\"retain_slots\":[\"n1\",\"n2\",\"n3\"],\"replayed\":{\"n1\":950}} fenced"}},
       {"with quorum commit `sync` is emptied if the data of one of two voters were replaced",
        [&](Case& c) {
          leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");

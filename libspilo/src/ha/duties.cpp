@@ -165,8 +165,11 @@ std::map<NodeName, Lsn> replayed_by_standbys(const Plan& plan) {
   Lsn most{};
   // Keep the positions of members that do not stream from here yet. This node may have received a
   // part of a record, which its promotion removed. So no position is beyond the end of its log.
+  // This node's own position stays when its last standby leaves `sync`: that standby still has the
+  // commits, and older data of this node must not replace them.
   for (const auto& [name, position] : plan.mem.status_written.replayed)
-    if (sync.names(name)) out[name] = std::min(position, plan.node->last_lsn());
+    if (sync.names(name) || name == plan.id.node)
+      out[name] = std::min(position, plan.node->last_lsn());
   for (const auto& voter : sync.voters)
     for (const auto& sender : plan.node->wal_senders)
       if (same_nodes({voter}, {NodeName(sender.application_name)}) && sender.replay_lsn != Lsn{})
