@@ -54,6 +54,15 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
        },
        "acquire-lock",
        {}},
+      {"the last leader does not lead again while a member tagged nofailover has more of its log",
+       [&](Case& c) {
+         alone(c, "n1");
+         c.cluster().status.optime = Lsn{900};
+         c.cluster().term.reserved = c.node().timeline;
+         c.answered("n3", 1100).nofailover = true;
+       },
+       "acquire-lock",
+       {}},
       {"the last leader leads again if a member only has a part of a record that recovery removed",
        [&](Case& c) {
          alone(c, "n1");

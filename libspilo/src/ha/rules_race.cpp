@@ -328,9 +328,18 @@ bool acquire_lock(Plan& plan) {
     if (sync.names(peer->node) && is_behind(plan, *peer) && !peer->has_more &&
         has_its_commits(plan, peer->node, peer->home, peer->lsn))
       ++behind_us;
+    const auto known = plan.f.known_members.find(peer->node);
+    const auto own_history = known != plan.f.known_members.end() ? known->second.own_history : "";
+    const bool by_hand = own_history == Member::by_hand;
+    const bool keeps = !own_history.empty() && !by_hand && plan.standby == nullptr &&
+                       !plan.restored && !plan.store_is_blank();
+    // A primary sends only WAL that it has on its disk. So if a member has more of the log that this
+    // node wrote, this node's data were replaced by older ones.
+    const bool has_more = !keeps && has_our_log(plan, *peer) && is_ahead(plan, *peer);
     if (peer->nofailover || peer->watchdog_failed) {
+      if (!keeps && has_our_log(plan, *peer) && waits_for_own_log(plan, *peer)) return true;
       const bool newer = std::tie(peer->timeline, peer->lsn) > std::tie(plan.node->timeline, mine);
-      if (!newer || !all_data_count) continue;
+      if (!has_more && (!newer || !all_data_count)) continue;
       return plan.say(
           "not racing: {} has newer data than this node, but must not lead. Remove its tag "
           "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
@@ -341,19 +350,11 @@ bool acquire_lock(Plan& plan) {
     if (timelines_count && peer->timeline != TimelineId{} &&
         peer->timeline < std::max(plan.node->timeline, plan.cluster_timeline()))
       continue;
-    // A primary sends only WAL that it has on its disk. So if a member has more of the log that this
-    // node wrote, this node's data were replaced by older ones.
-    const bool has_more = has_our_log(plan, *peer) && is_ahead(plan, *peer);
     if (!can_race(plan, *peer) && !has_more) continue;
     // Ignore a timeline that a person has begun, not a leader.
-    const auto known = plan.f.known_members.find(peer->node);
-    const bool by_hand =
-        known != plan.f.known_members.end() && known->second.own_history == Member::by_hand;
     if (by_hand && plan.is_forgotten(peer->timeline)) continue;
     // Ignore a member with data that the last leader lacked: its position is of another history.
-    const bool keeps =
-        known != plan.f.known_members.end() && !known->second.own_history.empty() && !by_hand;
-    if (keeps && plan.standby == nullptr && !plan.restored && !plan.store_is_blank()) continue;
+    if (keeps) continue;
     // In a standby cluster, ignore the leader that is to be replaced. It is often ahead of this
     // node, because it still receives WAL from the external server.
     if (plan.standby != nullptr && peer->node == plan.request.leader) continue;
