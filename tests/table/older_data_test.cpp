@@ -97,6 +97,15 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
        [&](Case& c) { restarted(c, 999); },
        "lock-of-before",
        {"release-lock "}},
+      {"a leader that was renamed since its promotion notices older data",
+       [&](Case& c) {
+         restarted(c, 999);
+         c.cluster().history->back().new_leader = "n0";
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "lock-of-before",
+       {"release-lock "}},
       {"a restarted leader releases its lock if its data are on an older timeline",
        [&](Case& c) {
          restarted(c, 5000);

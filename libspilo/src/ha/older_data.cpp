@@ -17,8 +17,12 @@ LogPosition last_led(const Plan& plan) {
   // No promotion begins timeline 1, so a primary on it has written `status` itself.
   const auto& history = cluster.history;
   const bool first = cluster.term.lsn == Lsn{} || plan.node->role == NodeView::Role::primary;
+  // The name in `history` is outdated if the leader was renamed. But a primary on the last timeline in
+  // `history` has written `status`, too.
+  const bool on_last =
+      plan.node->role == NodeView::Role::primary && plan.node->timeline == cluster.timeline();
   const bool was_promoted = history && !history->empty()
-                                ? history->back().new_leader == plan.id.node.str()
+                                ? history->back().new_leader == plan.id.node.str() || on_last
                                 : plan.node->timeline == TimelineId{1} && first;
   const LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}),
                            cluster.status.optime};
