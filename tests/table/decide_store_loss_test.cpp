@@ -433,6 +433,15 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        },
        "acquire-lock",
        {"probe n2", "probe n3"}},
+      {"a replica does not follow a member that keeps data that the leader lacks",
+       [](Case& c) {
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.memory.source_lags_since = t0 - 1h;
+         for (auto& member : c.cluster().members)
+           if (member.name == NodeName("n3")) member.own_history = "timeline 1";
+       },
+       "secondary",
+       {}},
       {"a server with data that one leader lacked is compared with the next leader",
        [](Case& c) {
          has_own_history(c);

@@ -409,12 +409,15 @@ void tell_losses(Plan& plan);
 // is.
 std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan);
 
+// Whether this node's data are from before a loss of the store, and have not followed a leader since.
+bool is_from_before_loss(const Plan& plan);
+
 // The server that a replica on this node follows: the member in its tag replicatefrom if that
 // runs, else the leader. The leader of a standby cluster follows the external server.
 Upstream upstream_of(const Plan& plan);
 // The member that the replica `node` with these tags follows instead of the leader. Null: its tag
 // replicatefrom names no member, or the server of that member is down or is copied anew, perhaps for
-// hours.
+// hours. A member that keeps data that the leader lacks is no source either.
 const Member* source_of(const ClusterView& cluster, const NodeName& node, const Tags& tags);
 // Members can follow each other in a circle by their tags replicatefrom. Then the first of them by
 // name follows the leader, so that all of them get WAL. Returns whether `node` is that member.

@@ -58,14 +58,11 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   const auto& term = plan.cluster->term;
   if (!plan.leader_other || upstream.conn_url.empty()) return false;
   // The stream would overwrite the last WAL segment of data from before a loss of the store.
-  const bool store_was_lost = !plan.cluster->losses.empty();
-  const auto& origin = plan.mem.remembered.origin;
-  if (store_was_lost && !origin.empty() && origin != term.origin && node.upstream.empty())
-    return true;
+  if (is_from_before_loss(plan) && !follows(plan, leader_of(plan))) return true;
   // Otherwise compare the histories in two cases only. If commits wait for standbys, this server could
   // confirm commits that it lacks. If the store has ever lost all its data, this server may have
   // commits that the leader lacks. The members of a standby cluster have no commits of their own.
-  if (!plan.synchronous && (!store_was_lost || plan.standby != nullptr)) return false;
+  if (!plan.synchronous && (plan.cluster->losses.empty() || plan.standby != nullptr)) return false;
   // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
   // hold back only a standby that commits wait for.
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);

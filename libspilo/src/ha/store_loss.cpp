@@ -67,6 +67,11 @@ bool has_left_leader(Plan& plan) {
 
 }  // namespace
 
+bool is_from_before_loss(const Plan& plan) {
+  const auto& origin = plan.mem.remembered.origin;
+  return !plan.cluster->losses.empty() && !origin.empty() && origin != plan.cluster->term.origin;
+}
+
 void remember_cluster(Plan& plan) {
   if (plan.cluster == nullptr || plan.node == nullptr) return;
   // The next data may come from a backup, see may_be_backup(). An observation from before the end of
@@ -129,7 +134,10 @@ void remember_cluster(Plan& plan) {
   const auto reached = std::max(plan.node->flushed, plan.node->replayed);
   // In a standby cluster, only a stream shows that this server has the cluster's history. A server with
   // kept data streams for a moment, too.
-  const bool proven = shares_history(plan) &&
+  // A stream from another replica proves nothing, because that replica may have the same old data.
+  const bool cascades = plan.leader_other && !last.origin.empty() &&
+                        !plan.cluster->losses.empty() && !follows(plan, leader_of(plan));
+  const bool proven = shares_history(plan) && !cascades &&
                       (plan.standby == nullptr || (plan.node->streaming && !plan.mem.own_history));
   // The first leader of a standby cluster in this store may get its WAL only from an archive.
   const bool first =

@@ -96,6 +96,8 @@ Upstream upstream_of(const Plan& plan) {
     outside.own_history = plan.cluster->term.own_history && !outside.conn_url.empty();
     return outside;
   }
+  // Only the leader can show whether data from before a loss of the store belong to its history.
+  if (is_from_before_loss(plan)) return leader_of(plan);
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags)) return at(source);
   return leader_of(plan);
 }
@@ -130,7 +132,7 @@ const Member* source_of(const ClusterView& cluster, const NodeName& node, const 
   // receiver reconnects only every five seconds.
   const bool runs =
       source != nullptr && (source->state == "running" || source->state == "restarting");
-  return runs ? source : nullptr;
+  return runs && source->own_history.empty() ? source : nullptr;
 }
 
 }  // namespace spilo::ha
