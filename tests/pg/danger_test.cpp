@@ -476,6 +476,7 @@ TEST_CASE("only the remains of our own copies are removed") {
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   const auto foreign = {b.options.data_dir + ".old-before-upgrade",
                         b.options.data_dir + ".old-2025",
+                        b.options.data_dir + ".old-1764035161",
                         b.options.data_dir + ".new"};
   for (const auto& path : foreign) {
     fs::create_directory(path);
@@ -496,6 +497,7 @@ TEST_CASE("only the remains of our own copies are removed") {
       bench.io, [] { return false; }, 300ms);
   CHECK(slurp(b.options.data_dir + ".old-before-upgrade/precious") == "data");
   CHECK(slurp(b.options.data_dir + ".old-2025/precious") == "data");
+  CHECK(slurp(b.options.data_dir + ".old-1764035161/precious") == "data");
   CHECK(slurp(only_sibling(b, ".found-") + "/precious") == "data");
   CHECK_FALSE(fs::exists(b.options.data_dir + ".new"));
   CHECK_FALSE(fs::exists(b.options.data_dir + ".copying"));

@@ -177,7 +177,7 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
   if (mark.has_error() && !mark.error().is(errc::not_found)) co_return mark.error();
   std::string before;
   if (!method.keep_data && exists(places_.data_dir()) && ::rmdir(places_.data_dir().c_str()) != 0) {
-    auto moved = data_.move_aside(places_.data_dir(), "old");
+    auto moved = data_.move_aside(places_.data_dir(), replaced_kind);
     if (moved.has_error()) co_return moved.error();
     before = *moved;
     copy_.note_replaced();

@@ -14,6 +14,10 @@
 
 namespace spilo::pg {
 
+// The kind of the directories that the agent removes once a new copy streams: see move_aside(). A
+// person who saves a data directory may call it `D.old-SECONDS`, so the name must differ from that.
+inline constexpr const char* replaced_kind = "old-spilo";
+
 class DataDirectory {
  public:
   DataDirectory(const Places& places, Clock& clock, Logger log)

@@ -138,10 +138,10 @@ Result<void> NewCopy::swap_in() {
                        " came with the copy, but this agent needs that name itself: rename it on "
                        "the server that was copied");
     has_replaced_ = true;
-    return data_.exchange_contents(data_.free_name("old"), true);
+    return data_.exchange_contents(data_.free_name(replaced_kind), true);
   }
   if (exists(places_.data_dir()) && ::rmdir(places_.data_dir().c_str()) != 0) {
-    auto moved = data_.move_aside(places_.data_dir(), "old");
+    auto moved = data_.move_aside(places_.data_dir(), replaced_kind);
     if (moved.has_error()) return moved.error();
     has_replaced_ = true;
   }
@@ -236,7 +236,7 @@ void NewCopy::give_up_interrupted() {
   const auto mark = read_file(places_.copying_marker());
   if (mark.has_error() || !mark->starts_with(copy_building)) return;
   end_writers_of(places_.new_dir());
-  const auto moved = data_.move_aside(places_.new_dir(), "old");
+  const auto moved = data_.move_aside(places_.new_dir(), replaced_kind);
   if (moved.has_error()) return log_.warning("{}", moved.error().text());
   ::unlink(places_.copying_marker().c_str());
   background_.spawn(data_.remove_places(places_in(*mark)), "remove an interrupted copy");
@@ -246,10 +246,16 @@ void NewCopy::remove_replaced(const SystemId& cluster) {
   if (!has_replaced_ || removing_) return;
   give_up_interrupted();
   const auto parent = parent_of(places_.beside());
-  const auto prefix = places_.beside().substr(places_.beside().find_last_of('/') + 1) + ".old-";
+  const auto base = places_.beside().substr(places_.beside().find_last_of('/') + 1);
+  const auto has_kind = [&base](const std::string& name, std::string_view kind) {
+    const auto prefix = fmt::format("{}.{}-", base, kind);
+    return name.starts_with(prefix) && is_stamp(name.substr(prefix.size()));
+  };
   std::string found;
   for (const auto& name : names_in(parent)) {
-    if (!name.starts_with(prefix) || !is_stamp(name.substr(prefix.size()))) continue;
+    // The first release used the kind "old". Only in the agent's own folder does this prove anything.
+    if (!has_kind(name, replaced_kind) && (places_.inside().empty() || !has_kind(name, "old")))
+      continue;
     auto path = parent + "/" + name;
     // Do not remove a directory that has another cluster's data, or in which a server runs.
     const auto control = read_control_file(path);

@@ -68,7 +68,7 @@ Async<void> PgController::Impl::make_restored() {
     // interrupted. No member is left from which they could be completed. So move them aside and
     // remove their marker.
     if (::rmdir(options.data_dir.c_str()) != 0) {
-      const auto moved = data.move_aside(options.data_dir, "old");
+      const auto moved = data.move_aside(options.data_dir, replaced_kind);
       if (moved.has_error()) co_return moved.error();
     }
     ::unlink(places.rewinding_marker().c_str());

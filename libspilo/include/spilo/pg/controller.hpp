@@ -22,7 +22,7 @@ namespace spilo::pg {
 // Beside the data directory D the controller uses these files and directories. They are all on the
 // same file system as D:
 //   D.new            a copy or a new cluster that is not complete yet
-//   D.old-*          the replaced data directory, until the server streams with the new one
+//   D.old-spilo-*    the replaced data directory, until the server streams with the new one
 //   D.before-rewind  the original files that pg_rewind changes, to restore them if it fails
 //   D.failed-*       a cluster whose creation failed
 //   D.creating, D.copying, D.promoting, D.rewinding
