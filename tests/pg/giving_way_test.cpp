@@ -3,6 +3,7 @@
 #include "../../libspilo/src/pg/giving_way.hpp"
 
 #include <boost/asio/co_spawn.hpp>
+#include <boost/asio/ip/tcp.hpp>
 #include <optional>
 
 #include "pg/parts.hpp"
@@ -167,6 +168,16 @@ TEST_CASE("a replica of a site that was promoted shows that this site leads") {
   CHECK_FALSE(leads());
   REQUIRE_OK(leader.perform(ha::TaskKind::promote));
   CHECK(replica.observe_until([&](const NodeView&) { return leads(); }));
+
+  // All hosts of a list are asked at once. So a silent one does not use up a part of the time.
+  const boost::asio::ip::tcp::acceptor silent(bench.io,
+                                              {boost::asio::ip::address_v4::loopback(), 0});
+  const auto list =
+      "host=127.0.0.1,127.0.0.1 port=" + std::to_string(silent.local_endpoint().port()) + "," +
+      std::to_string(leader.options.port);
+  const auto found = run(bench.io, ours.controller->leads(list, bench.clock.now() + 1h));
+  REQUIRE_OK(found);
+  CHECK(*found);
 
   // A host that is down does not hide a primary that refuses the account for replication.
   REQUIRE_OK(replica.stop());
