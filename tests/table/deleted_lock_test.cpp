@@ -93,7 +93,7 @@ TEST_CASE("decide: a Patroni leader that steps down is not reported as a deleted
   c.cluster().term.holder = NodeName();
   c.memory.lease_may_last = t0 + 5s;
   const auto summary = [&c] { return ha::decide(c.id, c.facts, c.memory).summary; };
-  CHECK(summary().find("a person has deleted") != std::string::npos);
+  CHECK(summary().find("was deleted before its lease expired") != std::string::npos);
   c.facts.last_primary_asked_at = TimePoint{};
   CHECK(summary().starts_with("no node leads; asking the last leader"));
 }

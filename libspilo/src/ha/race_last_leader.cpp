@@ -262,9 +262,10 @@ bool race_deleted(Plan& plan) {
   if (runs_patroni && !answered)
     return plan.say("no node leads; asking the last leader's PostgreSQL whether it takes writes");
   return plan.say(
-      "not racing: a person has deleted the lock of {} or ended its session before the lease "
-      "expired. {} does not run as a standby and may still lead for {:.1f}s. Deleting keys does "
-      "not speed up "
+      "not racing: the lock of {} was deleted before its lease expired, by its agent or by a "
+      "person. "
+      "{} does not run as a standby and may still lead for {:.1f}s. Deleting keys does not speed "
+      "up "
       "a failover. Use `spiloctl failover --candidate {}`: it takes effect as soon as that is safe",
       last_leader(plan).str(),
       last_leader(plan).str(),
