@@ -374,6 +374,28 @@ TEST_CASE("machine: an older version of config shows a restore to an agent that 
   CHECK(machine.memory().restored_at != TimePoint{});
 }
 
+TEST_CASE("machine: a backup from the time of Patroni is recognised, although it has no term") {
+  auto c = healthy();
+  c.id.last_config = json::Value::object();
+  c.id.last_config.set("standby_cluster", json::Value::object().set("host", "other"));
+  c.node().remembered.newest_grant = 2;
+  c.node().remembered.led_itself = false;
+  c.node().remembered.status = {11, 12};
+  c.cluster().term = Term{};
+  c.cluster().status.optime = Lsn{100};
+  c.cluster().status_version = {11, 11};
+  ha::Machine machine(c.id);
+  SUBCASE("the agent starts after the restore") {}
+  SUBCASE("the agent starts on the empty store") {
+    const auto backup = std::exchange(c.cluster(), ClusterView{});
+    look(machine, c, t0);
+    c.cluster() = backup;
+  }
+  look(machine, c, t0 + 1s);
+  CHECK(machine.memory().restored_at != TimePoint{});
+  CHECK(machine.facts().cluster->config->standby_cluster);
+}
+
 TEST_CASE("machine: a lock without a session shows that the keys were imported") {
   auto c = healthy();
   c.lead("n2", "");

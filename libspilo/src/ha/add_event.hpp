@@ -87,7 +87,6 @@ class AddEvent {
   bool note_restored(const ClusterView& view);
   void hear_of_restore(const ClusterView& view);
   void keep_configuration(ClusterView& view, bool restored_now) const;
-  static bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept;
   void compare_with_last_run(const ClusterMemory& kept);
   void note_grant(const ClusterView& view);
   void note_lease(const ClusterView& view);

@@ -14,6 +14,25 @@ bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& kno
       view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
 }
 
+// Whether a key has an older version than before. A missing key has not.
+bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept {
+  if (now == dcs::Version{} || before == dcs::Version{}) return false;
+  return now.era < before.era || (now.era == before.era && now.count < before.count);
+}
+
+bool has_older_keys(const ClusterView& view, const ClusterMemory& kept) {
+  return went_back(view.sync.version, kept.sync) || went_back(view.status_version, kept.status) ||
+         went_back(view.config_version, kept.config);
+}
+
+// True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This node
+// has read a grant since, and newer versions of the other keys. An emptied store has no `status`.
+bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
+  const bool imported = view.leader && view.leader->session.empty();
+  return view.term.version == dcs::Version{} && kept.newest_grant != 0 &&
+         view.status.optime != Lsn{} && (imported || has_older_keys(view, kept));
+}
+
 // Returns this node's saved configuration, with the store's settings for synchronous replication where
 // those are stricter. This node may have been down while they were changed.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
@@ -319,8 +338,10 @@ bool AddEvent::note_restored(const ClusterView& view) {
   // Each new grant has a higher number than all earlier ones, even in an emptied store. So if the
   // store shows another grant than before, and its number is not new, the grant comes from a backup.
   const auto number = view.term.number;
+  const bool was_empty = f_.cluster->status_version == dcs::Version{};
   const bool old_grant =
-      number != 0 && number != f_.cluster->term.number && number <= m_.newest_grant;
+      (number != 0 && number != f_.cluster->term.number && number <= m_.newest_grant) ||
+      (was_empty && is_from_patroni(view, m_.remembered));
   // No agent writes a leader key without a session. It was imported, or a person has written it.
   const bool imported = view.leader && view.leader->session.empty() &&
                         (!f_.cluster->leader || f_.cluster->leader->version != leader);
@@ -390,11 +411,6 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.unusable_config = json::Value();
 }
 
-bool AddEvent::went_back(const dcs::Version& now, const dcs::Version& before) noexcept {
-  if (now == dcs::Version{} || before == dcs::Version{}) return false;
-  return now.era < before.era || (now.era == before.era && now.count < before.count);
-}
-
 // Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
 // this agent has stored in the data directory which grant and which versions of `sync` and `status` it
 // read last. If the store now has an older grant or version, it was restored. A store that has lost everything
@@ -408,9 +424,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // nodes have.
   if (view.term.version == dcs::Version{}) f_.led_itself = kept.led_itself;
   const auto number = view.term.number;
-  const bool went_back_since = went_back(view.sync.version, kept.sync) ||
-                               went_back(view.status_version, kept.status) ||
-                               went_back(view.config_version, kept.config);
+  const bool went_back_since = has_older_keys(view, kept);
   // Keys that were exported and imported have new versions, but no session any more.
   const bool imported = view.leader && view.leader->session.empty();
   const bool older =
@@ -420,7 +434,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   const bool standby = view.config && view.config->standby_cluster && (was_standby || !last);
   if (led_after_loss(view, kept.losses)) return;
   m_.newest_grant = std::max(m_.newest_grant, kept.newest_grant);
-  if (standby || view.term.version == dcs::Version{}) return;
+  if (standby || (view.term.version == dcs::Version{} && !is_from_patroni(view, kept))) return;
   // A standby leader takes the lock at once, so the store soon has our numbers again. But a demotion
   // would have recorded the timeline on which this site had a primary of its own.
   const bool forgot_promotion = kept.led_itself && view.term.follows_outside && f_.node &&
