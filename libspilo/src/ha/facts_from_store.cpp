@@ -141,6 +141,12 @@ void AddEvent::operator()(ClusterRead& event) {
   if (view.leader && view.leader->holder != id_.node && replica &&
       !(f_.task && creates_cluster(f_.task->task)))
     m_.bootstrapped_here = false;
+  // A person has written another name into the leader key. The key still has the session of the last
+  // grant's holder, so that node is still the leader. Its own agent deletes the key: see lock_renamed().
+  if (view.leader && !view.leader->session.empty() && view.term.holder != id_.node)
+    if (const auto* owner = view.member(view.term.holder);
+        owner != nullptr && owner->session == view.leader->session)
+      view.leader->holder = owner->name;
   f_.config_damaged = !view.config && view.config_version != dcs::Version{};
   // A lost store often starts empty, and gets its backup later: see keep_configuration().
   if (f_.cluster && f_.cluster->term.version != dcs::Version{} &&
