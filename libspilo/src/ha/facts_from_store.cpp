@@ -413,7 +413,9 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
   if (changed || !config) return;
-  view.config = before.config ? config : with_mode_of(view, config->document);
+  // A member with synchronous_mode has reported the restore. This node may have missed that setting.
+  const bool may_be_old = !before.config || (restored_now && view.sync.restored);
+  view.config = may_be_old ? with_mode_of(view, config->document) : config;
   view.unusable_config = json::Value();
 }
 
