@@ -626,3 +626,15 @@ TEST_CASE("decide: the data directory stores which server last had a lease") {
   c.facts.session_valid_until = t0 - 1ms;
   CHECK(noted() == "first");
 }
+
+TEST_CASE("decide: the timeline of a second primary in a pause does not count for the cluster") {
+  auto c = healthy();
+  c.config().pause = true;
+  c.cluster().term.reserved = TimelineId{2};
+  c.node().role = NodeView::Role::primary;
+  c.node().timeline = TimelineId{3};
+  const auto own = ha::decide(c.id, c.facts, c.memory).memory.own_history;
+  CHECK((own && own->promoted_by_hand()));
+  c.cluster().members[1].role = "replica";
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
+}

@@ -85,8 +85,12 @@ void remember_cluster(Plan& plan) {
   const auto& kept = plan.node->remembered;
   // No grant of the lock has begun this timeline. So a person has promoted the server while its agent
   // did not run, or has promoted its upstream. The timeline must not keep other members from leading.
-  if (plan.leader_other && !plan.paused && !plan.restored && !plan.mem.store_went_back &&
-      !plan.mem.own_history && plan.f.node_current() && kept.newest_grant != 0 &&
+  // During a pause this is certain only beside a leader that runs as a primary, too. It then also
+  // applies to data without notes, such as a backup that a person has recovered.
+  const auto* leader = plan.leader_member();
+  const bool second = plan.node->accepts_writes() && leader != nullptr && leader->role == "primary";
+  if (plan.leader_other && (plan.paused ? second : kept.newest_grant != 0) && !plan.restored &&
+      !plan.mem.store_went_back && !plan.mem.own_history && plan.f.node_current() &&
       plan.is_forgotten(plan.node->timeline) &&
       (plan.node->role == NodeView::Role::primary || has_left_leader(plan)))
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
