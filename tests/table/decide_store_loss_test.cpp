@@ -638,3 +638,17 @@ TEST_CASE("decide: the timeline of a second primary in a pause does not count fo
   c.cluster().members[1].role = "replica";
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
 }
+
+TEST_CASE("decide: a primary that leads throughout a loss of the store keeps the origin") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.last_term = c.cluster().term;
+  c.memory.last_term.origin = "old";
+  c.cluster().leader.reset();
+  c.cluster().term = Term{};
+  c.memory.reclaim_until = t0 + 5s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* lock = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(lock != nullptr, decision.summary);
+  CHECK(lock->next.origin == "old");
+}

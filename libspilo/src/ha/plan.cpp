@@ -411,7 +411,10 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // Each grant gets a higher number than all earlier ones, even if the store has forgotten some
   // grants.
   order.next.number = std::max(term.number, mem.newest_grant) + 1;
-  order.next.origin = term.origin.empty() ? f.session.str() : term.origin;
+  // A primary that led until the store lost its keys continues the same history.
+  const auto& before = mem.last_term.origin;
+  const bool continues = writable && mem.was_primary && !before.empty();
+  order.next.origin = !term.origin.empty() ? term.origin : continues ? before : f.session.str();
   order.next.conn_url = conn_url(id, f);
   order.next.system_id = is_valid(node->system_id) ? node->system_id : term.system_id;
   // Members that are still on the timeline before an unfinished promotion may lead, too.

@@ -182,6 +182,7 @@ struct Term {
   Duration ttl{};
   // The session of the first grant after the store was created or had lost all keys. Positions can't
   // identify a loss: two restores of one backup begin the same timeline at the same position.
+  // A primary that leads throughout such a loss keeps the old value.
   std::string origin;
 
   // True if `node` released the lock, and no node has got it since.
