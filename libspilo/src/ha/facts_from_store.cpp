@@ -14,7 +14,7 @@ bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& kno
       view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
 }
 
-// Whether a key has an older version than before. A missing key has not.
+// Whether a key has an older version than before. Returns false for a missing key.
 bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept {
   if (now == dcs::Version{} || before == dcs::Version{}) return false;
   return now.era < before.era || (now.era == before.era && now.count < before.count);
@@ -413,7 +413,8 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
   if (changed || !config) return;
-  // A member with synchronous_mode has reported the restore. This node may have missed that setting.
+  // Another member has reported the restore in `sync`. This node may have missed that synchronous mode
+  // was switched on.
   const bool may_be_old = !before.config || (restored_now && view.sync.restored);
   view.config = may_be_old ? with_mode_of(view, config->document) : config;
   view.unusable_config = json::Value();

@@ -393,8 +393,8 @@ bool may_be_clone(Plan& plan) {
 }
 
 // Returns true if this primary must leave the free lock to another node that has led in this pause.
-// A person may have promoted this server beside that leader, or restored it from a backup. The end of
-// that leader's key proves nothing, because its server continues without the lock.
+// A person may have promoted this server beside that leader, or restored it from a backup. The
+// leader's server can still run after its lock has expired.
 bool leaves_lock_to_paused(Plan& plan) {
   const auto& grant = plan.cluster->term;
   // If the grant has our address, the last leader was only renamed.

@@ -253,7 +253,7 @@ void NewCopy::remove_replaced(const SystemId& cluster) {
   };
   std::string found;
   for (const auto& name : names_in(parent)) {
-    // The first release used the kind "old". Only in the agent's own folder does this prove anything.
+    // The first release used the kind "old". Remove such a directory only in the agent's own folder.
     if (!has_kind(name, replaced_kind) && (places_.inside().empty() || !has_kind(name, "old")))
       continue;
     auto path = parent + "/" + name;
