@@ -212,6 +212,17 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-lock",
        {}},
+      {"a standby does not enter `sync` without the commits that another server has confirmed",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         warned(c);
+         streams(c, "n2", 950);
+         c.memory.sync_floor_due = ha::decide(c.id, c.facts, c.memory).memory.sync_floor_due;
+         c.memory.shared_names.clear();
+       },
+       "keep-lock",
+       {}},
       {"`sync` is emptied if another server streams in place of a voter",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

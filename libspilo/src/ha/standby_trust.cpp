@@ -162,6 +162,12 @@ void watch_standbys(Plan& plan) {
     return;
   }
   find_shared_names(plan);
+  // In strict mode commits can go on waiting for a shared name. The other server then confirms commits
+  // that the member lacks. So the member is complete only at the position that the log has when the
+  // name is trusted again.
+  if (std::ranges::any_of(plan.node->sync_names.names,
+                          [&](const NodeName& name) { return shares_name(plan, name); }))
+    plan.mem.sync_floor_due = true;
   for (const auto& [name, until] : plan.mem.shared_names)
     plan.mem.sync_problem += fmt::format(
         "{}another server streams under the name of {}, which is therefore no "
