@@ -206,6 +206,19 @@ TEST_CASE("machine: an agent that starts after a restore keeps the stricter sync
   }
 }
 
+TEST_CASE("machine: after a restore a member's late write does not switch synchronous_mode off") {
+  auto c = healthy();
+  c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.id.last_config = json::Value::object().set("synchronous_mode", true);
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.config() = *parse_dynamic_config(json::Value::object().set("ttl", 60));
+  c.cluster().config_version = {900, 900};
+  look(machine, c, t0 + 1s);
+  CHECK(machine.facts().cluster->config->timing.ttl == 60s);
+  CHECK(machine.facts().cluster->config->synchronous_mode);
+}
+
 TEST_CASE("machine: an agent that starts keeps the configuration that a Patroni leader has used") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;

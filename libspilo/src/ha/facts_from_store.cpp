@@ -412,6 +412,15 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.status.optime = std::max(view.status.optime, status.optime);
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
+  // The change may also be from a member that missed the start of synchronous mode, and has written its
+  // own configuration back. So keep the stricter settings, and write them again.
+  if (changed && view.config && m_.restored_config != dcs::Version{}) {
+    auto stricter = with_mode_of(before, view.config->document);
+    if (stricter && stricter->document != view.config->document) {
+      view.config = std::move(stricter);
+      m_.restored_config = view.config_version;
+    }
+  }
   if (changed || !config) return;
   // Another member has reported the restore in `sync`. This node may have missed that synchronous mode
   // was switched on.
