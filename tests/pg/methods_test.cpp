@@ -464,6 +464,32 @@ TEST_CASE("an unfinished restore in place is not used, and is repeated") {
   CHECK(b.observe_until([](const NodeView& view) { return view.streaming; }));
 }
 
+TEST_CASE("data that come into the data directory during a copy are kept") {
+  Bench bench;
+  Source source(bench);
+  Node b(bench, "n2");
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
+  REQUIRE_OK(b.stop());
+  const auto& dir = b.options.data_dir;
+  const auto away = bench.directory / "away";
+  std::ofstream(dir + "/precious") << "data";
+  std::filesystem::rename(dir, away);
+  const auto moves_back = "mv -T " + away + " " + dir + "\n";
+  SUBCASE("the copy succeeds beside the data directory") {
+    const auto copies = "pg_basebackup -D $datadir -d \"$connstring\" -c fast\n";
+    b.options.replica_methods = {method("copy", script(bench, "copy.sh", copies + moves_back))};
+  }
+  SUBCASE("a volume hides the agent's files, and the program fails") {
+    const auto hides = "rm " + dir + ".rewinding\n" + moves_back + "false";
+    b.options.replica_methods = {in_place("restore", script(bench, "restore.sh", hides))};
+  }
+  b.agent();
+  const auto copied = b.perform(ha::TaskKind::clone, source.a);
+  REQUIRE(copied.has_error());
+  CHECK(copied.error().is(errc::conflict));
+  CHECK(slurp(dir + "/precious") == "data");
+}
+
 TEST_CASE("a program that outlives its agent does not write into the next data directory") {
   Bench bench;
   Source source(bench);

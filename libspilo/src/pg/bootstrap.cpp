@@ -66,6 +66,8 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   const auto possible = data.may_replace();
   if (possible.has_error()) co_return possible.error();
   bootstrapping = true;
+  has_created = false;
+  const auto began = clock.wall_now();
   auto done = co_await bootstrap_steps(task);
   bootstrapping = false;
   if (done.has_value()) co_return done;
@@ -73,7 +75,11 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   // completes this. It needs the marker file, which says that the cluster is incomplete.
   if (data.exchanging()) co_return done;
   const bool begun_in_place = options.bootstrap_method.no_params && exists(options.data_dir);
-  if (begun_in_place || exists(options.data_dir + "/PG_VERSION")) {
+  // A volume may have been mounted meanwhile, or a person may have moved the data back.
+  const bool came_back =
+      !has_created && (!options.bootstrap_method.no_params || !exists(places.creating_marker()) ||
+                       copy.has_older_cluster(began));
+  if (!came_back && (begun_in_place || exists(options.data_dir + "/PG_VERSION"))) {
     auto killed = postmaster.kill_now();
     if (killed.has_error()) log.error("{}", killed.error().text());
     postmaster.ended(postmaster.pid());
@@ -138,6 +144,9 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   if (control.has_error())
     co_return control.error().in(fmt::format("what {} made is not usable",
                                              restored ? options.bootstrap_method.name : "initdb"));
+  if (!in_place && exists(options.data_dir + "/PG_VERSION"))
+    co_return Error(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
+  has_created = true;
   marked = write_file(places.creating_marker(), creating_mark(control->system_id), 0600);
   if (marked.has_error()) co_return marked.error();
   const auto let_in =

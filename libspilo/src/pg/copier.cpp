@@ -116,6 +116,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
     if (co_await cancelled()) break;
+    if (problem.is(errc::conflict)) break;  // the next method would replace data that came back
     if (&method != &methods.back()) log_.warning("{}; trying the next method", problem.text());
   }
   co_return problem;
@@ -185,8 +186,16 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
   auto marked = copy_.mark_writing(method.name);
   if (marked.has_error()) co_return marked.error();
   const bool keeps = method.keep_data;
+  const auto began = clock_.wall_now();
   auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.data_dir());
   data_.note_new_files();
+  // A volume that was mounted meanwhile hides the marker. The files on this volume are not ours.
+  if (!exists(places_.rewinding_marker()))
+    co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
+  if (made.has_error() && !keeps && copy_.has_older_cluster(began)) {
+    const auto found = data_.move_aside(places_.data_dir(), "found");
+    if (found.has_error()) co_return found.error();
+  }
   if (made.has_value()) {
     const auto control = read_control_file(places_.data_dir());
     if (control.has_error()) made = control.error().in("the copy is not usable");

@@ -299,6 +299,7 @@ struct PgController::Impl {
   ReplayWatch replay;
   PendingRestart pending;
 
+  bool has_created = false;  // the data directory has the files of the running creation
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
 

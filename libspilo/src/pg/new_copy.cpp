@@ -219,6 +219,18 @@ void NewCopy::put_back(const std::string& before, const std::string& mark) {
   sync_directory(parent_of(places_.data_dir()));
 }
 
+bool NewCopy::has_older_cluster(WallTime began) const {
+  guard::DirectoryId id;
+  const auto global = places_.data_dir() + "/global";
+  if (!exists(global + "/pg_control")) return false;
+  if (guard::directory_id(global.c_str(), id) != 0) return true;
+  // Some file systems do not tell the creation time. If that counted as older, the files of each failed
+  // attempt would be kept.
+  if (id.born_ns == 0) return false;
+  // A file system's clock is coarse.
+  return std::chrono::nanoseconds(id.born_ns) + std::chrono::seconds(1) < began.time_since_epoch();
+}
+
 bool NewCopy::half_written() const {
   const auto mark = read_file(places_.rewinding_marker());
   if (mark.has_error() || !mark->ends_with(writing)) return false;

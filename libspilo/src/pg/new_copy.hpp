@@ -44,6 +44,9 @@ class NewCopy {
   // program's files to new_dir, as an interrupted copy, and moves the old files from `before` back.
   // `mark`: what the marker said about the old files; empty if they were complete.
   void put_back(const std::string& before, const std::string& mark);
+  // True if the data directory has a cluster that may have existed before `began`. Then a volume was
+  // mounted, or a person has moved the data there, while a program ran.
+  bool has_older_cluster(WallTime began) const;
   // True if a configured program has written only a part of the data directory. The directory can
   // then be replaced. This is never true for files that pg_rewind has left.
   bool half_written() const;
