@@ -480,10 +480,12 @@ bool promote(Plan& plan) {
   // PostgreSQL chooses the number of the new timeline itself. Set a minimum only if the reserved
   // number is higher than PostgreSQL's choice.
   const bool raised = to_int(reserved) > to_int(plan.node->timeline) + 1;
+  // A logical reader may have WAL that this server lacks, and skips all commits before its position.
+  const bool has_readers = plan.config.synchronous_mode || !plan.config.logical_slots.empty();
   Task task{.kind = TaskKind::promote,
             .timeline_min = raised ? reserved : TimelineId{},
             .reason = "we hold the lock",
-            .others_may_be_ahead = plan.config.synchronous_mode && !plan.mem.had_whole_log};
+            .others_may_be_ahead = has_readers && !plan.mem.had_whole_log};
   const auto& term = plan.cluster->term;
   if (term.follows_outside && !term.own_history && plan.outside == nullptr)
     task.upstream = remote_of(plan.mem.outside);

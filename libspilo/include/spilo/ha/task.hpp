@@ -113,7 +113,7 @@ struct Task {
   // For tasks that start a replica: the newest timeline of the cluster according to the store. Zero:
   // unknown.
   TimelineId newest_timeline{};
-  // For promote: commits will wait for standbys, and some may have more WAL than this server.
+  // For promote: a synchronous standby or a logical reader may have more WAL than this server.
   bool others_may_be_ahead = false;
   // For rejoin: these data have not kept up with a leader since the store has last lost everything.
   bool from_before_loss = false;
