@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <chrono>
+#include <cstdio>
 #include <string_view>
 #include <utility>
 
@@ -36,6 +37,18 @@ bool rewind_refuses(std::string_view name) {
                             "help"})
     if (name == taken) return true;
   return false;
+}
+
+// pg_rewind also copies the source's list of files that wait for the archive. The source archives them
+// itself. An archive that refuses a second copy would block this server's archiver for ever.
+void mark_archived(const std::string& data_dir) {
+  constexpr std::string_view ready = ".ready";
+  const auto status = data_dir + "/pg_wal/archive_status/";
+  for (const auto& name : names_in(status)) {
+    if (!name.ends_with(ready)) continue;
+    const auto path = status + name.substr(0, name.size() - ready.size());
+    std::rename((path + ".ready").c_str(), (path + ".done").c_str());
+  }
 }
 
 }  // namespace
@@ -95,6 +108,9 @@ Async<void> Rewinder::rewind(ha::Task task) {
     const auto fetched = co_await upstream_log_.fetch_since(upstream, begin);
     if (fetched.has_error()) co_return fetched.error();
   }
+  // With `always` a standby archives all its WAL itself.
+  const auto mode = co_await configuration_.in_files("archive_mode");
+  if (mode.has_value() && *mode == "on") mark_archived(places_.data_dir());
   auto unmarked = data_.mark_rewinding(false);
   if (unmarked.has_error() || !kept) co_return unmarked;
   const auto removed = co_await kept_files_.remove();
