@@ -103,7 +103,8 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
   if (archiver.has_error()) co_return archiver.error();
   if (archiver->empty()) co_return Result<void>{};
   // The archive might refuse a file only because it already has it. So try the next file, but give
-  // up after three refusals in a row.
+  // up after three refusals in a row. Kept files are all tried: the same refused ones would come first
+  // each time.
   constexpr int refusals_max = 3;
   int refusals = 0;
   Result<void> out;
@@ -131,7 +132,7 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
                             file,
                             outcome->how(),
                             outcome->last_words()));
-    if (++refusals == refusals_max) break;
+    if (++refusals == refusals_max && !kept) break;
   }
   co_return out;
 }
