@@ -311,3 +311,20 @@ TEST_CASE("a new leader stores its position before its name") {
   c.memory.status_written.optime = Lsn{1000};
   CHECK(writes(ha::InFlight::history));
 }
+
+TEST_CASE("decide: a former leader writes no WAL at its start if its data may be older") {
+  const auto keeps_log_end = [](std::uint64_t end) {
+    auto c = healthy();
+    c.i_lead();
+    c.nobody_leads();
+    c.crashed();
+    c.node().flushed = Lsn{end};
+    c.cluster().status.optime = Lsn{1000};
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    REQUIRE(start != nullptr);
+    return start->task.keeps_log_end;
+  };
+  CHECK(keeps_log_end(999));
+  CHECK_FALSE(keeps_log_end(1000));
+}

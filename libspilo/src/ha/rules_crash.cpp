@@ -325,7 +325,9 @@ bool start_server(Plan& plan) {
                                                 : "no node leads yet",
                   .hands_over_by_archive = plan.lock_mine && plan.standby != nullptr &&
                                            plan.cluster->term.follows_outside &&
-                                           plan.node->role == NodeView::Role::primary});
+                                           plan.node->role == NodeView::Role::primary,
+                  .keeps_log_end = !plan.mem.older_data.empty() ||
+                                   plan.node->last_lsn() < plan.cluster->status.optime});
   return plan.say("{}",
                   plan.lock_mine ? "starting as readonly because i had the session lock"
                   : plan.leader_other

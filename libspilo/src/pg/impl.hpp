@@ -203,8 +203,8 @@ struct PgController::Impl {
   bool wal_gone = false;       // the upstream of this rejoin has removed WAL that this node needs
   bool needs_archive = false;  // the same, but the archive may still have this WAL
   bool cannot_replay = false;  // for a minute now, WAL from the upstream was not replayed
-  Async<void> recover_single_user();
-  Command single_user_server();
+  Async<void> recover_single_user(bool archive_mode = true);
+  Command single_user_server(bool archive_mode);
   Async<void> run_recovery(Command server);
   Async<void> recover_standby();
   // Archives the WAL of a former primary before it is removed.

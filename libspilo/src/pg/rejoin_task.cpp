@@ -533,7 +533,7 @@ Async<void> PgController::Impl::recover_standby() {
 
 // Runs crash recovery in a single-user server without input, so that no client can reach the server
 // while it is a primary.
-Async<void> PgController::Impl::recover_single_user() {
+Async<void> PgController::Impl::recover_single_user(bool archive_mode) {
   say("crash recovery");
   configuration.put_back_files();  // an earlier agent may have ended during the second attempt
   std::optional<Following> none;
@@ -543,7 +543,7 @@ Async<void> PgController::Impl::recover_single_user() {
   const auto signalled = co_await writer.write(std::move(signals), TimePoint::max());
   if (signalled.has_error()) co_return signalled.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "crash recovery");
-  const auto command = single_user_server();
+  const auto command = single_user_server(archive_mode);
   const auto recovered = co_await run_recovery(command);
   const bool called_off = co_await cancelled();
   auto before = configuration.accepted_settings();
@@ -555,7 +555,7 @@ Async<void> PgController::Impl::recover_single_user() {
   if (moved.has_error()) co_return recovered;
   auto again = co_await configuration.write_beside(none, TimePoint::max(), &*before);
   configuration.swap(*before);
-  const auto command_before = single_user_server();
+  const auto command_before = single_user_server(archive_mode);
   configuration.swap(*before);
   if (co_await cancelled()) again = Error(errc::cancelled, "crash recovery");
   if (again.has_value()) again = co_await run_recovery(command_before);
@@ -567,7 +567,7 @@ Async<void> PgController::Impl::recover_single_user() {
   co_return again;
 }
 
-Command PgController::Impl::single_user_server() {
+Command PgController::Impl::single_user_server(bool archive_mode) {
   Command command(programs.path("postgres"));
   command.arg("--single");
   auto raised = configuration.raised_parameters(true);
@@ -575,7 +575,8 @@ Command PgController::Impl::single_user_server() {
   for (auto& argument : postmaster_arguments(
            configuration.settings(), programs.major(), configuration.place(), raised))
     command.arg(std::move(argument));
-  command.arg("--archive_mode=on").arg("--archive_command=false");
+  command.arg(archive_mode ? "--archive_mode=on" : "--archive_mode=off");
+  command.arg("--archive_command=false");
   // The checkpoint at the end of the recovery must not remove the old WAL, which pg_rewind needs.
   command.arg("--wal_keep_size=1000000000").arg("template1");
   postmaster.accept_stale_file(command);

@@ -37,7 +37,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   std::optional<Following> wanted;
   wanted = *made;
-  if (task.upstream.conn_url.empty()) {
+  if (task.upstream.conn_url.empty() && !task.keeps_log_end) {
     const auto ready = co_await recover_for_standby();
     if (ready.has_error()) co_return ready;
   }
@@ -67,7 +67,9 @@ Async<void> PgController::Impl::recover_for_standby() {
   if (needed.has_error() || !*needed) co_return Result<void>{};
   log.info(
       "recovering PostgreSQL first: a transaction with many subtransactions may have been open");
-  co_return co_await recover_single_user();
+  // With archive_mode, the shutdown begins a new WAL segment. A snapshot that is younger than the last
+  // heartbeat would then seem to be ahead of the replicas.
+  co_return co_await recover_single_user(false);
 }
 
 // Whether the WAL archive has this timeline. If the archive does not answer within `limit`, the

@@ -120,6 +120,9 @@ struct Task {
   // For start: archive the shutdown checkpoint first. The store has recorded the demotion, so this
   // server never continues its timeline as a primary.
   bool hands_over_by_archive = false;
+  // For start: write no WAL, because the data may be older than those of other members. A longer log
+  // would hide this.
+  bool keeps_log_end = false;
   bool operator==(const Task&) const = default;
 };
 
