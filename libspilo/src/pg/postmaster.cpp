@@ -264,7 +264,7 @@ void Postmaster::end_moved() {
 }
 
 // PostgreSQL's children change their command line, so only the postmaster still shows the path with
-// which it was started.
+// which it was started. If it got the path from PGDATA, only its file postmaster.pid shows it.
 void Postmaster::find_moved() {
   const std::string end(1, '\0');
   const auto started_here = end + "-D" + end + places_.data_dir() + end;
@@ -277,7 +277,13 @@ void Postmaster::find_moved() {
         !guard::is_server_process(pid, home))
       continue;
     const auto words = read_file(process + "/cmdline");
-    if (words.has_error() || words->find(started_here) == std::string::npos) continue;
+    const auto noted = read_file(process + "/cwd/postmaster.pid");
+    const bool by_option = words.has_value() && words->find(started_here) != std::string::npos;
+    const bool by_file =
+        noted.has_value() &&
+        (noted->find("\n" + places_.given_data_dir() + "\n") != std::string::npos ||
+         noted->find("\n" + places_.data_dir() + "\n") != std::string::npos);
+    if (!by_option && !by_file) continue;
     // `postgres -C` never enters the data directory, and a postmaster does so a moment after its
     // start. Until then it may share its working directory with unrelated processes.
     if (guard::postmaster_pid((process + "/cwd").c_str()) != pid) continue;
