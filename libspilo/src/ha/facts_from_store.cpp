@@ -33,6 +33,20 @@ bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
          view.status.optime != Lsn{} && (imported || has_older_keys(view, kept));
 }
 
+// Whether a person has written another name into the leader key. The holder of the last grant is then
+// still the leader. Its own agent deletes the key: see lock_renamed().
+bool is_renamed(const ClusterView& view) {
+  const auto& term = view.term;
+  if (!view.leader || view.leader->session.empty() || term.holder.empty()) return false;
+  const auto* owner = view.member(term.holder);
+  if (owner != nullptr && owner->session == view.leader->session) return true;
+  // In a pause such a key stays, and the leader's member key can get another session: after a restart
+  // of its agent, or a change of the ttl. A replica of libspilo gets the lock only together with `term`.
+  const auto* named = view.member(view.leader->holder);
+  return !term.released && view.status.paused == term.holder && named != nullptr &&
+         !named->home.empty() && named->role == "replica" && named->session != view.leader->session;
+}
+
 // Returns this node's saved configuration, with the store's settings for synchronous replication where
 // those are stricter. This node may have been down while they were changed.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
@@ -141,12 +155,7 @@ void AddEvent::operator()(ClusterRead& event) {
   if (view.leader && view.leader->holder != id_.node && replica &&
       !(f_.task && creates_cluster(f_.task->task)))
     m_.bootstrapped_here = false;
-  // A person has written another name into the leader key. The key still has the session of the last
-  // grant's holder, so that node is still the leader. Its own agent deletes the key: see lock_renamed().
-  if (view.leader && !view.leader->session.empty() && view.term.holder != id_.node)
-    if (const auto* owner = view.member(view.term.holder);
-        owner != nullptr && owner->session == view.leader->session)
-      view.leader->holder = owner->name;
+  if (view.term.holder != id_.node && is_renamed(view)) view.leader->holder = view.term.holder;
   f_.config_damaged = !view.config && view.config_version != dcs::Version{};
   // A lost store often starts empty, and gets its backup later: see keep_configuration().
   if (f_.cluster && f_.cluster->term.version != dcs::Version{} &&
