@@ -291,11 +291,11 @@ TEST_CASE("sqlite: the log of the database does not grow without end") {
   TempDir folder;
   SqliteSubject subject(folder);
   auto& store = subject.client(Scope("demo"));
-  const std::string large(200'000, 'v');
   std::uintmax_t largest = 0;
   for (int i = 0; i < 150; ++i) {
     dcs::Transaction change;
-    change.put("config", large + fmt::format("{}", i));
+    // SQLite does not write pages that stay the same, so change every byte.
+    change.put("config", std::string(200'000, static_cast<char>('a' + i % 26)));
     REQUIRE(run(subject.context(), store.commit(std::move(change), subject.clock().now() + 60s))
                 .has_value());
     largest = std::max(largest, std::filesystem::file_size(subject.file() + "-wal"));
@@ -304,4 +304,5 @@ TEST_CASE("sqlite: the log of the database does not grow without end") {
   // until the checkpoint is complete.
   CHECK(largest > 3'000'000);
   CHECK(largest < 15'000'000);
+  CHECK(std::filesystem::file_size(subject.file()) > 200'000);  // the log was copied
 }

@@ -65,8 +65,11 @@ class Log {
 // connection of its own. Failures are ignored, because the next checkpoint copies the rest.
 void copy_log(const std::string& file) {
   sqlite3* db = nullptr;
+  // A connection opens the log only with its first read. Before that, a checkpoint does nothing and
+  // reports success.
   if (sqlite3_open_v2(file.c_str(), &db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX, nullptr) ==
-      SQLITE_OK)
+          SQLITE_OK &&
+      sqlite3_exec(db, "PRAGMA application_id", nullptr, nullptr, nullptr) == SQLITE_OK)
     sqlite3_wal_checkpoint_v2(db, nullptr, SQLITE_CHECKPOINT_PASSIVE, nullptr, nullptr);
   sqlite3_close(db);
 }
