@@ -356,6 +356,10 @@ Attempt<T> StoreFile::attempt(std::string_view what, Work work) {
     if (failure.code() != SQLITE_FULL && failure.code() != SQLITE_TOOBIG) tables_.reset();
     return Result<T>(std::move(error));
   } catch (const Error& error) {  // from finish()
+    // A full disk fails only in COMMIT. Warn once: reads are refused from now on, so no other message
+    // names the cause.
+    if (!cannot_write_ && what == "renew")
+      log_.warning("{}. No node can take over until this file can be written", error.text());
     cannot_write_ = cannot_write_ || what == "renew";
     tables_.reset();
     return Result<T>(error);
