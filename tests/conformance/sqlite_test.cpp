@@ -287,6 +287,18 @@ TEST_CASE("sqlite: renewals of other sessions do not return from changed_since")
   CHECK(renewals > 5);
 }
 
+TEST_CASE("sqlite: the path may be a symbolic link") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  std::filesystem::create_symlink("elsewhere.db", subject.file());
+  auto& store = subject.client(Scope("demo"));
+  dcs::Transaction change;
+  change.put("config", "{}");
+  CHECK(run(subject.context(), store.commit(std::move(change), subject.clock().now() + 60s))
+            .has_value());
+  CHECK(std::filesystem::exists(folder / "elsewhere.db-wal"));
+}
+
 TEST_CASE("sqlite: the log of the database does not grow without end") {
   TempDir folder;
   SqliteSubject subject(folder);

@@ -9,6 +9,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <cstdio>
+#include <filesystem>
 #include <random>
 #include <utility>
 
@@ -69,6 +70,17 @@ Async<bool> receive(Wake::Signal& signal) {
   if (state.cancelled() != asio::cancellation_type::none) co_return Error(errc::cancelled);
   if (ec) co_return Error(ec);
   co_return true;
+}
+
+// SQLite follows a symbolic link, and creates its log beside the target. The store must find that log.
+Options with_real_file(Options options) {
+  std::error_code failed;
+  const std::filesystem::path link = options.file;
+  const auto target = std::filesystem::read_symlink(link, failed);
+  if (failed) return options;
+  const auto real = std::filesystem::weakly_canonical(link.parent_path() / target, failed);
+  if (!failed) options.file = real.string();
+  return options;
 }
 
 }  // namespace
@@ -189,7 +201,8 @@ std::optional<Error> SqliteStore::Impl::refuse(const dcs::Transaction& transacti
 }
 
 SqliteStore::SqliteStore(asio::any_io_executor executor, Clock& clock, Options options)
-    : impl_(std::make_unique<Impl>(std::move(executor), clock, std::move(options))) {}
+    : impl_(
+          std::make_unique<Impl>(std::move(executor), clock, with_real_file(std::move(options)))) {}
 
 SqliteStore::~SqliteStore() = default;
 
