@@ -2,6 +2,8 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <fstream>
+#include <string>
 #include <string_view>
 #include <utility>
 #include <variant>
@@ -24,6 +26,18 @@ Scope scope_in_file(const config::StoreOptions& options) {
   return Scope(out);
 }
 
+// Whether this process has a boot-time clock of its own, as in some containers. The file has the ends
+// of all sessions on that clock.
+bool clock_is_shifted() {
+  std::ifstream offsets("/proc/self/timens_offsets");
+  std::string clock;
+  long long seconds = 0;
+  long long nanoseconds = 0;
+  while (offsets >> clock >> seconds >> nanoseconds)
+    if ((clock == "boottime" || clock == "7") && (seconds != 0 || nanoseconds != 0)) return true;
+  return false;
+}
+
 }  // namespace
 
 Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
@@ -39,6 +53,10 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
                  fmt::format("sqlite: there is no file {}. The first node of the cluster creates "
                              "it when it starts; is the path right?",
                              section.path));
+  if (clock_is_shifted())
+    request.log.warning(
+        "sqlite: this process runs in a time namespace with a shifted clock. All nodes must have "
+        "the same offset. Otherwise they take each other's sessions for expired");
   Options options;
   options.file = section.path;
   options.scope = scope_in_file(request.options);
