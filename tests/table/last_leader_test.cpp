@@ -415,6 +415,23 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
          c.node().timeline = TimelineId{3};
          c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
          c.cluster().status.optime = Lsn{64 << 20};
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica does not take the lock if a member has much more WAL",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.unreachable("n2");
+         c.answered("n3", 64 << 20);
        },
        "adopt-primary",
        {}},

@@ -392,6 +392,33 @@ bool may_be_clone(Plan& plan) {
   return false;
 }
 
+// Returns the position at which this primary has left the last leader's timeline. Zero: it has left an
+// older one, or the server has not told its history yet.
+Lsn left_leader_at(const Plan& plan) {
+  for (const auto& line : plan.node->history)
+    if (line.timeline >= plan.cluster->newest_timeline()) return line.switch_lsn;
+  return {};
+}
+
+// Whether this primary had the last leader's commits when it was promoted. That leader continues
+// without its lock during a pause, but then writes no `status`. So only the members show its position.
+bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
+  const auto left_at = left_leader_at(plan);
+  const auto& sync = plan.cluster->sync;
+  auto end = plan.cluster->status.optime;
+  int votes = sync.names(plan.id.node) ? 1 : 0;
+  for (const auto* peer : probes.answers) {
+    if (!peer->reachable || !peer->in_recovery) continue;
+    const bool on_last = peer->timeline == plan.cluster->newest_timeline();
+    if (!on_last && peer->timeline != plan.node->timeline) continue;
+    if (on_last && !plan.synchronous) end = std::max(end, peer->lsn);
+    if (sync.names(peer->node) && !peer->has_more && (!on_last || peer->lsn <= left_at)) ++votes;
+  }
+  if (left_at == Lsn{}) return false;
+  return plan.synchronous ? left_at >= end && votes > sync.quorum
+                          : left_at >= plan.within_lag_of(end);
+}
+
 // Returns true if this primary must leave the free lock to another node that has led in this pause.
 // A person may have promoted this server beside that leader, or restored it from a backup. The
 // leader's server can still run after its lock has expired.
@@ -401,15 +428,20 @@ bool leaves_lock_to_paused(Plan& plan) {
   if (grant.holder.empty() || grant.holder == plan.id.node || grant.released ||
       has_granted_address(plan))
     return false;
-  if (race_outlived(plan) || last_primary_may_answer(plan)) return true;
+  auto& count_from = plan.mem.positions_count_from;
+  if (race_outlived(plan)) {
+    count_from = TimePoint::max();
+    return true;
+  }
+  if (last_primary_may_answer(plan)) return true;
   if (plan.request.leader.empty() && plan.request.candidate == plan.id.node) return false;
-  const auto end = plan.cluster->status.optime;
-  const auto required = plan.synchronous ? end : plan.within_lag_of(end);
-  // Before the server tells its history, it is unknown where its timeline began.
-  const bool has_all = std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
-    return line.timeline >= plan.cluster->newest_timeline() && line.switch_lsn >= required;
-  });
-  return !has_all &&
+  // Only answers from after the end of the last leader's server show all its WAL.
+  count_from = std::min(count_from, plan.now);
+  const auto probes = probe(plan, other_members(plan), std::max(round_began(plan), count_from));
+  if (!probes.waiting_for.empty())
+    return plan.say("asking {} for its WAL position before taking the lock",
+                    probes.waiting_for.str());
+  return !had_commits_of_leader(plan, probes) &&
          plan.say(
              "not taking the lock: this primary may lack commits of {}, the last leader. To keep "
              "them, stop this PostgreSQL. To give them up, run `spiloctl failover --candidate {}`",
