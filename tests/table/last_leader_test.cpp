@@ -470,6 +470,24 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
   });
 }
 
+TEST_CASE("decide: a replica that a person has promoted beside a paused leader tells the members") {
+  auto c = healthy();
+  c.config().pause = true;
+  c.cluster().status.paused = NodeName("n2");
+  c.cluster().term.reserved = TimelineId{2};
+  c.node().role = NodeView::Role::primary;
+  c.node().timeline = TimelineId{3};
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  SUBCASE("the leader holds the lock") {}
+  SUBCASE("the leader's key has expired, and its server answers as a primary") {
+    c.nobody_leads();
+    c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+  }
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(decision.memory.own_history);
+  CHECK(decision.memory.own_history->promoted_by_hand());
+}
+
 TEST_CASE(
     "decide: a leader that releases the lock in pause stays named while it can be a primary") {
   auto c = healthy();

@@ -21,6 +21,10 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.restored_at = TimePoint{};
   m_.last_leader = NodeName();
   m_.promises.clear();  // they were given to earlier leaders
+  // This grant records the timeline of a primary that a person has promoted during a pause.
+  if (m_.own_history && m_.own_history->promoted_by_hand() && f_.node &&
+      f_.node->role == NodeView::Role::primary)
+    m_.own_history.reset();
   m_.last_term = event.term;
   m_.unlocked_since = TimePoint{};
   m_.reclaim_until = TimePoint{};

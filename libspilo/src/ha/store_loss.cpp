@@ -65,6 +65,28 @@ bool has_left_leader(Plan& plan) {
   return false;
 }
 
+// Whether a person has begun this server's timeline: by a promotion of this server or of its upstream,
+// or by the recovery of a backup. No grant of the lock has begun that timeline, and another node leads.
+// Such a timeline must not keep other members from leading.
+bool has_timeline_by_hand(Plan& plan) {
+  if (plan.restored || plan.mem.store_went_back || !plan.f.node_current() ||
+      !plan.is_forgotten(plan.node->timeline))
+    return false;
+  // The server of a paused leader continues without the lock.
+  const auto& paused = plan.cluster->status.paused;
+  const auto led_at = plan.f.last_primary_led_at;
+  const bool outlived = plan.unlocked && !paused.empty() && paused != plan.id.node &&
+                        led_at != TimePoint{} && led_at >= plan.mem.unlocked_since &&
+                        plan.f.last_primary_refusal.empty();
+  if (!plan.leader_other && !outlived) return false;
+  // Data without notes can't show that the store was restored. They count only as a second primary.
+  const auto* leader = plan.leader_member();
+  const bool second = plan.paused && plan.node->accepts_writes() &&
+                      (outlived || (leader != nullptr && leader->role == "primary"));
+  return (second || plan.node->remembered.newest_grant != 0) &&
+         (plan.node->role == NodeView::Role::primary || has_left_leader(plan));
+}
+
 }  // namespace
 
 bool is_from_before_loss(const Plan& plan) {
@@ -83,16 +105,7 @@ void remember_cluster(Plan& plan) {
   if (plan.node->data_dir != NodeView::DataDir::initialized) return;
   auto& seen = plan.mem.members_seen;
   const auto& kept = plan.node->remembered;
-  // No grant of the lock has begun this timeline. So a person has promoted the server while its agent
-  // did not run, or has promoted its upstream. The timeline must not keep other members from leading.
-  // During a pause this is certain only beside a leader that runs as a primary, too. It then also
-  // applies to data without notes, such as a backup that a person has recovered.
-  const auto* leader = plan.leader_member();
-  const bool second = plan.node->accepts_writes() && leader != nullptr && leader->role == "primary";
-  if (plan.leader_other && (plan.paused ? second : kept.newest_grant != 0) && !plan.restored &&
-      !plan.mem.store_went_back && !plan.mem.own_history && plan.f.node_current() &&
-      plan.is_forgotten(plan.node->timeline) &&
-      (plan.node->role == NodeView::Role::primary || has_left_leader(plan)))
+  if (!plan.mem.own_history && has_timeline_by_hand(plan))
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
   // A restarted agent has forgotten the last comparison. These data are from before the store was
   // lost, and end after the positions in `losses` and `status`. So the last leader may lack them.
