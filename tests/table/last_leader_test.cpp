@@ -98,6 +98,16 @@ TEST_CASE("decide: a leader that was lost in pause may go on without a lease") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a replica waits for a stopped leader whose agent does not know that the pause is over",
+       [&](Case& c) {
+         lost_in_pause(c);
+         std::erase_if(c.cluster().members, [](const Member& m) { return m.name.str() == "n2"; });
+         auto& peer = c.answered("n2", 0);
+         peer.reachable = false;
+         peer.named = true;
+       },
+       "race-paused",
+       {}},
       {"a replica leaves the lock to a leader that was lost in pause and came back for a moment",
        [&](Case& c) {
          all_answer(c);

@@ -297,7 +297,19 @@ bool race_paused(Plan& plan) {
                       std::max(plan.mem.unlocked_since, plan.f.last_primary_undenied_at);
   // The answer must have the leader's name, because the address might lead to another agent by now.
   const auto* denial = agents_denial(plan);
-  if (by_hand || denied || (denial != nullptr && denial->named)) return false;
+  // A person can start a stopped server as a primary again. Its agent ends that server only if it has
+  // read that the pause is over, and its member key shows this.
+  const auto* key = plan.cluster->member(last);
+  const bool resumed = key != nullptr && !key->pause;
+  if (by_hand || denied || (denial != nullptr && denial->named && (denial->reachable || resumed)))
+    return false;
+  if (denial != nullptr && denial->named)
+    return plan.say(
+        "not racing: the PostgreSQL of {} is down, but its agent does not know that the pause is "
+        "over, and would not end it after a start. If that server stays stopped, let this node "
+        "lead: `spiloctl failover --candidate {}`",
+        last.str(),
+        plan.id.node.str());
   const auto& instead = plan.f.last_primary_instead;
   return plan.say(
       "not racing: {} does not answer{}{}. It was paused when it was lost, so its PostgreSQL may "
