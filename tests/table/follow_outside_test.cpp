@@ -280,7 +280,7 @@ TEST_CASE("decide: only the leader follows an external server that may lack comm
     const auto decision = ha::decide(c.id, c.facts, c.memory);
     const auto* start = effect_of<ha::StartTask>(decision);
     REQUIRE(start != nullptr);
-    CHECK(start->task.follow == !may_lack);
+    CHECK_FALSE(start->task.follow);  // a restore of the external server is not recorded yet
   }
 }
 

@@ -281,11 +281,13 @@ bool start_server(Plan& plan) {
     if (leader != nullptr && !upstream.remote && leader->name == upstream.name &&
         leader->role != "primary" && leader->role != "promoted" && leader->role != "standby_leader")
       return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
-    // Another member may have commits that the external server lacks. With WAL of that server, this
-    // node would seem to be ahead of that member.
+    // Another member may have commits that the external server lacks, for example because that server
+    // was restored from a backup. With WAL of that server, this node would seem to be ahead of that
+    // member. But a backup needs this WAL to become consistent.
+    const bool needs_wal = plan.node->from_backup && !upstream.own_history;
     plan.start(Task{.kind = TaskKind::rejoin,
                     .upstream = upstream,
-                    .follow = !upstream.own_history || plan.lock_mine,
+                    .follow = !upstream.remote || plan.lock_mine || needs_wal,
                     .synchronous = plan.synchronous && upstream.name == leader_of(plan).name,
                     .reason = "the server was down"});
     return plan.say("starting as a secondary of {}", upstream.name.str());

@@ -492,6 +492,8 @@ Async<void> PgController::Impl::repair(ha::Task task,
           "{}; copying everything from {} instead", done.error().text(), task.upstream.name.str());
       co_return co_await clone(task);
     }
+    // The server may need more WAL of the source to become consistent, and no member may lead yet.
+    if (task.upstream.remote && !task.upstream.own_history) task.follow = true;
   }
   if (decision.step == RejoinStep::full_copy) co_return co_await clone(task);
   std::optional<Following> wanted;

@@ -156,7 +156,9 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   std::vector<std::string> more;
   // A standby cluster may get all its WAL from the archive.
-  const bool only_archive = dynamic.standby_cluster && (!wanted || wanted->conninfo.empty());
+  const bool will_stream = task.upstream.remote && !task.upstream.conn_url.empty();
+  const bool only_archive =
+      dynamic.standby_cluster && !will_stream && (!wanted || wanted->conninfo.empty());
   if (archive_hangs && !only_archive) {
     log.warning(
         "the WAL archive does not answer: starting PostgreSQL without restore_command until its "
