@@ -131,14 +131,20 @@ TEST_CASE("a standby gets the rest of the external server's WAL before its promo
   Node gone(bench, "n3");  // the failed leader: nothing listens at its port
   REQUIRE_OK(pair.b.perform(ha::TaskKind::follow, gone));
   REQUIRE(pair.b.observe_until([](const NodeView& v) { return !v.streaming; }));
+  Node lags(bench, "n4");  // a standby of the external site that answers, but lacks the rest
+  REQUIRE_OK(lags.perform(ha::TaskKind::clone, pair.a));
+  REQUIRE_OK(lags.perform(ha::TaskKind::follow, gone));
+  REQUIRE(lags.observe_until([](const NodeView& v) { return !v.streaming; }));
   REQUIRE_OK(pair.a.sql("INSERT INTO t VALUES (7)"));
   REQUIRE_OK(pair.a.stop());
   REQUIRE_OK(pair.a.perform(ha::TaskKind::start, gone));
   ha::Task task;
   task.kind = ha::TaskKind::promote;
   task.upstream.name = NodeName("site A");
-  task.upstream.conn_url =
-      fmt::format("host=127.0.0.1,127.0.0.1 port={},{}", gone.options.port, pair.a.options.port);
+  task.upstream.conn_url = fmt::format("host=127.0.0.1,127.0.0.1,127.0.0.1 port={},{},{}",
+                                       gone.options.port,
+                                       lags.options.port,
+                                       pair.a.options.port);
   task.upstream.remote = true;
   REQUIRE_OK(pair.b.perform(task));
   CHECK(pair.b.value("SELECT i FROM t") == "7");

@@ -9,6 +9,7 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <charconv>
 #include <chrono>
+#include <tuple>
 #include <utility>
 #include <vector>
 
@@ -45,6 +46,25 @@ Result<bool> judge(const UpstreamState& state, const NodeName& member, const Sys
   if (state.slot == codec::slot_name(member)) return false;
   return Error(errc::conflict,
                fmt::format("its address leads to the standby with the slot {}", state.slot));
+}
+
+// Returns `params` once for each host of its list.
+std::vector<ConnectParams> each_host(const ConnectParams& params) {
+  const auto* host = params.find("host");
+  const auto* port = params.find("port");
+  if (host == nullptr) return {params};
+  std::string hosts = *host;
+  std::string ports = port != nullptr ? *port : std::string();
+  std::vector<ConnectParams> out;
+  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
+    out.push_back(params);
+    out.back().set("host", hosts.substr(0, hosts.find(',')));
+    if (port != nullptr) out.back().set("port", ports.substr(0, ports.find(',')));
+    hosts.erase(0, hosts.find(',') + 1);
+    // One port can apply to all hosts.
+    if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
+  }
+  return out;
 }
 
 struct FirstConnection {
@@ -115,26 +135,15 @@ Result<std::string> OtherServers::conninfo_for(Command& command,
 Async<std::unique_ptr<Connection>> OtherServers::open_one_of(ConnectParams params,
                                                              TimePoint deadline) const {
   namespace asio = boost::asio;
-  const auto* host = params.find("host");
-  const auto* port = params.find("port");
-  std::string hosts = host != nullptr ? *host : std::string();
-  std::string ports = port != nullptr ? *port : std::string();
-  if (hosts.find(',') == std::string::npos)
-    co_return co_await Connection::open(clock_, std::move(params), deadline);
+  auto hosts = each_host(params);
+  if (hosts.size() == 1) co_return co_await Connection::open(clock_, std::move(params), deadline);
   const auto executor = co_await asio::this_coro::executor;
   using Attempt = decltype(asio::co_spawn(
       executor, Connection::open(clock_, params, deadline), asio::deferred));
   std::vector<Attempt> attempts;
-  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
-    auto one = params;
-    one.set("host", hosts.substr(0, hosts.find(',')));
-    if (port != nullptr) one.set("port", ports.substr(0, ports.find(',')));
+  for (auto& one : hosts)
     attempts.push_back(asio::co_spawn(
         executor, Connection::open(clock_, std::move(one), deadline), asio::deferred));
-    hosts.erase(0, hosts.find(',') + 1);
-    // One port can apply to all hosts.
-    if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
-  }
   auto group = asio::experimental::make_parallel_group(std::move(attempts));
   auto outcome = co_await group.async_wait(FirstConnection(), asio::use_awaitable);
   auto& failures = std::get<1>(outcome);
@@ -198,6 +207,43 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
     out.history = parse_timeline_history(history->text(0, 1));
   }
   co_return out;
+}
+
+// A demoted site has no primary, and its standbys can lag. So ask all hosts at once.
+Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
+                                                SystemId cluster,
+                                                TimePoint deadline) const {
+  namespace asio = boost::asio;
+  const auto hosts = each_host(params_for(upstream, options_.replication));
+  if (hosts.size() == 1) co_return upstream;
+  const auto executor = co_await asio::this_coro::executor;
+  using Question =
+      decltype(asio::co_spawn(executor, ask(upstream, deadline, false), asio::deferred));
+  std::vector<ha::Upstream> servers;
+  std::vector<Question> questions;
+  for (const auto& one : hosts) {
+    std::vector<Assignment> address;
+    for (const char* key : {"host", "port"}) address.emplace_back(key, *one.find(key));
+    servers.push_back(upstream);
+    servers.back().conn_url = conninfo_text(address);
+    questions.push_back(
+        asio::co_spawn(executor, ask(servers.back(), deadline, false), asio::deferred));
+  }
+  auto group = asio::experimental::make_parallel_group(std::move(questions));
+  auto outcome = co_await group.async_wait(asio::experimental::wait_for_all(), asio::use_awaitable);
+  const auto& failures = std::get<1>(outcome);
+  const auto& states = std::get<2>(outcome);
+  const auto position = [&](std::size_t i) {
+    return std::tuple(!states[i]->in_recovery, states[i]->timeline, states[i]->flush);
+  };
+  std::optional<std::size_t> best;
+  for (std::size_t i = 0; i < states.size(); ++i) {
+    if (failures[i] || states[i].has_error() || states[i]->system_id != cluster) continue;
+    if (!best || position(i) > position(*best)) best = i;
+  }
+  if (!best)
+    co_return Error(errc::unavailable, "none of its hosts answers with our cluster's data");
+  co_return servers[*best];
 }
 
 // The server may refuse a replication connection, because it has no free walsender, or because its

@@ -46,6 +46,11 @@ class OtherServers {
   Async<UpstreamState> ask(ha::Upstream upstream,
                            TimePoint deadline,
                            bool with_history = true) const;
+  // Returns `upstream` with only one of its hosts: a primary of `cluster`, or else the standby with the
+  // most WAL.
+  Async<ha::Upstream> furthest_host(ha::Upstream upstream,
+                                    SystemId cluster,
+                                    TimePoint deadline) const;
   // See Postgres::member_leads(). `other.name` is the member; empty: any server counts. If `cluster`
   // is an invalid id, a primary of any cluster counts. `cluster` is read after the server has
   // answered, so it must outlive the call.

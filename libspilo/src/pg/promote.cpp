@@ -23,6 +23,9 @@ pid_t to_pid(std::string_view text) {
 // previous leader may have failed before it passed this WAL on. The time is limited, because the
 // other site may be lost, or may still accept writes.
 Async<void> PgController::Impl::receive_rest(ha::Task task) {
+  auto source = co_await others.furthest_host(task.upstream, seen_system_id, clock.now() + 3s);
+  if (source.has_error()) co_return source.error();
+  task.upstream = std::move(*source);
   const auto state = co_await others.ask(task.upstream, clock.now() + 3s, false);
   if (state.has_error()) co_return state.error();
   if (state->system_id != seen_system_id)
