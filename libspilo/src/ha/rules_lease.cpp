@@ -392,8 +392,8 @@ bool may_be_clone(Plan& plan) {
   return false;
 }
 
-// Returns the position at which this primary has left the last leader's timeline. Zero: it has left an
-// older one, or the server has not told its history yet.
+// Returns the position at which this primary has left the last leader's timeline. Returns zero if
+// the server has left an older timeline, or if its history is unknown.
 Lsn left_leader_at(const Plan& plan) {
   for (const auto& line : plan.node->history)
     if (line.timeline >= plan.cluster->newest_timeline()) return line.switch_lsn;

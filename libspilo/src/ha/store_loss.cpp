@@ -79,7 +79,8 @@ bool has_timeline_by_hand(Plan& plan) {
                         led_at != TimePoint{} && led_at >= plan.mem.unlocked_since &&
                         plan.f.last_primary_refusal.empty();
   if (!plan.leader_other && !outlived) return false;
-  // Data without notes can't show that the store was restored. They count only as a second primary.
+  // A data directory without the agent's notes can't show a restore of the store. Its timeline counts as
+  // begun by hand only if it runs as a second primary during a pause.
   const auto* leader = plan.leader_member();
   const bool second = plan.paused && plan.node->accepts_writes() &&
                       (outlived || (leader != nullptr && leader->role == "primary"));

@@ -55,8 +55,8 @@ GiveWayDecision decide_give_way(const GiveWayFacts& facts, const std::string& na
   if (facts.outside_in_recovery)
     return answer(GiveWay::never,
                   fmt::format("{} is a standby whose history differs from ours after {}: name the "
-                              "primary of its site instead. If it only lags after a change of the "
-                              "leader here, try again",
+                              "primary of its site instead. If this cluster has just changed its "
+                              "leader, that standby may only lag: then try again",
                               name,
                               to_text(*parted)));
   out.parted = *parted;
