@@ -699,3 +699,18 @@ TEST_CASE("machine: a new leader knows how far the last leader and its standbys 
   CHECK(positions_after(1000, 950) ==
         Positions{{NodeName("n2"), Lsn{900}}, {NodeName("n3"), Lsn{900}}});
 }
+
+TEST_CASE("facts: a standby that a person has chosen must first get the earlier commits") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  ha::Machine machine(c.id);
+  c.node().observed_at = t0;
+  c.node().flushed = Lsn{900};
+  machine.step(t0, {}, ha::PostgresObserved{c.node()});
+  REQUIRE(machine.memory().sync_floor == Lsn{900});
+  c.node().observed_at = t0 + 1s;
+  c.node().flushed = Lsn{1000};
+  c.node().sync_names = parse_sync_names("n3");
+  machine.step(t0 + 1s, {}, ha::PostgresObserved{c.node()});
+  CHECK(machine.memory().sync_floor == Lsn{1000});
+}

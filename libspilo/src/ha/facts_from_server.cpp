@@ -63,6 +63,14 @@ void note_sync(SyncMemory& memory, const NodeView& view, bool settled) {
   // A server that refuses the agent's login does not tell which standbys commits wait for, or where
   // its log ends. Then keep the values that were noted before.
   const bool tells = view.accepts_writes() && view.problem.empty();
+  if (tells && !view.sync_names.same(memory.sync_in_force)) {
+    // A person may have changed the standbys, even to those that the agent would choose. The new
+    // standbys can lack earlier commits. The agent also sets the names itself: this removes the
+    // person's value from postgresql.auto.conf, and waits until all processes know the names.
+    if (!memory.sync_floor_due && !view.sync_names.same(memory.sync_asked))
+      memory.sync_names_unsure = true;
+    memory.sync_floor_due = true;
+  }
   if (tells) memory.sync_in_force = view.sync_names;
   if (view.has_started() && view.role == NodeView::Role::replica)
     memory.sync_in_force = SyncNames{};
