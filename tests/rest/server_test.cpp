@@ -3,6 +3,7 @@
 
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -206,6 +207,33 @@ TEST_CASE("rest server: limits on time") {
     CHECK(count(once, "HTTP/1.1") == 1);
     CHECK(f.handler.handled == 1);
   }
+}
+
+TEST_CASE("rest server: a change is not carried out after its client has given up") {
+  ServerFixture f;
+  const auto send = [&f] {
+    auto socket = f.connect();
+    asio::write(socket, asio::buffer(std::string("POST /a HTTP/1.0\r\n\r\n")));
+    socket.shutdown(tcp::socket::shutdown_send);
+    return socket;
+  };
+  const auto answer = [&f](tcp::socket& socket) {
+    std::string out;
+    bool done = false;
+    asio::async_read(socket, asio::dynamic_buffer(out), [&done](auto, auto) { done = true; });
+    REQUIRE(test::run_until(
+        f.io, [&done] { return done; }, 60s));
+    return out;
+  };
+  // The server does not run while this client waits for an answer, like a frozen agent.
+  auto late = send();
+  pollfd answered{late.native_handle(), POLLIN, 0};
+  REQUIRE(::poll(&answered, 1, 1100) == 0);
+  CHECK(has(answer(late), " 408 "));
+  CHECK(f.handler.handled == 0);
+  // This client has closed only its direction, as `nc` does.
+  auto prompt = send();
+  CHECK(has(answer(prompt), " 200 "));
 }
 
 TEST_CASE("rest server: the body of a refused request is not read") {

@@ -5,6 +5,9 @@
 
 #include <fmt/chrono.h>
 #include <fmt/format.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <boost/asio/redirect_error.hpp>
@@ -44,6 +47,17 @@ std::pair<int, std::string> refusal(const error_code& ec, const HttpServerOption
     return {413, fmt::format("the request's body is larger than {} bytes", options.body_bytes_max)};
   if (ec == http::error::bad_version) return {505, "only HTTP/1.0 and HTTP/1.1 are spoken here"};
   return {400, fmt::format("this is not an HTTP request: {}", ec.message())};
+}
+
+// Whether the client has given up: its request has waited for a second, and it has closed the
+// connection. The kernel accepts requests while the agent is frozen. Some clients close their direction
+// right after the request and still read the answer, so the close alone proves nothing.
+bool is_abandoned(asio::ip::tcp::socket& socket) {
+  constexpr std::uint32_t waited_ms = 1000;
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  return ::getsockopt(socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+         info.tcpi_state != TCP_ESTABLISHED && info.tcpi_last_data_recv >= waited_ms;
 }
 
 }  // namespace
@@ -262,6 +276,17 @@ asio::awaitable<bool> Session::serve_one() {
   complete = co_await read_body(incoming);
   if (!complete) co_return false;
   disarm();
+  // The client may have sent the request to another node since, and may have undone it.
+  const auto method = incoming.parser.get().method();
+  if (method != http::verb::get && !head_only && method != http::verb::options &&
+      is_abandoned(transport_->socket())) {
+    logger_.warning("restapi: ignoring {} {}, because its client at {} has given up waiting",
+                    std::string(incoming.parser.get().method_string()),
+                    std::string(incoming.parser.get().target()),
+                    peer_);
+    co_await refuse(408, "the request was not carried out: its client has closed the connection");
+    co_return false;
+  }
   std::string body = std::move(incoming.parser.get().body());
   Request request =
       incoming.request(peer_, transport_->tls(), client_certificate_, std::move(body));
