@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "pg/node.hpp"
+#include "spilo/guard/end_server.hpp"
 #include "spilo/pg/command.hpp"
 
 using namespace spilo;
@@ -488,6 +489,26 @@ TEST_CASE("data that come into the data directory during a copy are kept") {
   REQUIRE(copied.has_error());
   CHECK(copied.error().is(errc::conflict));
   CHECK(slurp(dir + "/precious") == "data");
+}
+
+TEST_CASE("data that come back while post_bootstrap runs are not taken for a failed creation") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  const auto& dir = node.options.data_dir;
+  const auto away = bench.directory / "away";
+  std::ofstream(dir + "/precious") << "data";
+  std::filesystem::rename(dir, away);
+  const auto exchanges = "mv " + dir + " " + dir + "-hidden\nmv " + away + " " + dir + "\nfalse\n";
+  const auto program = bench.directory / "after.sh";
+  std::ofstream(program) << "#!/bin/sh\n" << exchanges;
+  ::chmod(program.c_str(), 0700);
+  node.options.post_bootstrap = program;
+  node.agent();
+  CHECK(node.perform(ha::TaskKind::bootstrap).has_error());
+  CHECK(slurp(dir + "/precious") == "data");
+  CHECK_FALSE(guard::server_processes_exist((dir + "-hidden").c_str()));
 }
 
 TEST_CASE("a program that outlives its agent does not write into the next data directory") {

@@ -8,6 +8,7 @@
 #include <cstring>
 #include <utility>
 
+#include "files.hpp"
 #include "impl.hpp"
 
 namespace spilo::pg {
@@ -66,7 +67,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   const auto possible = data.may_replace();
   if (possible.has_error()) co_return possible.error();
   bootstrapping = true;
-  has_created = false;
+  created.clear();
   const auto began = clock.wall_now();
   auto done = co_await bootstrap_steps(task);
   bootstrapping = false;
@@ -75,20 +76,28 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   // completes this. It needs the marker file, which says that the cluster is incomplete.
   if (data.exchanging()) co_return done;
   const bool begun_in_place = options.bootstrap_method.no_params && exists(options.data_dir);
-  // A volume may have been mounted meanwhile, or a person may have moved the data back.
-  const bool came_back =
-      !has_created && (!options.bootstrap_method.no_params || !exists(places.creating_marker()) ||
-                       copy.has_older_cluster(began));
-  if (!came_back && (begun_in_place || exists(options.data_dir + "/PG_VERSION"))) {
+  // A volume may have been mounted meanwhile, or a person may have moved the data back. This can
+  // happen at any step, also during the hours of a recovery.
+  const auto present = identity_of(options.data_dir + "/global");
+  const bool came_back = created.empty() ? !options.bootstrap_method.no_params ||
+                                               !exists(places.creating_marker()) ||
+                                               copy.has_older_cluster(began)
+                                         : !present.empty() && present != created;
+  const bool is_ours = !came_back && (begun_in_place || exists(options.data_dir + "/PG_VERSION"));
+  // The server of the new cluster may also run in a directory that a volume has hidden.
+  if (is_ours || !created.empty()) {
     auto killed = postmaster.kill_now();
     if (killed.has_error()) log.error("{}", killed.error().text());
     postmaster.ended(postmaster.pid());
+  }
+  if (is_ours) {
     end_writers_of(options.data_dir);
     auto moved = data.move_aside(options.data_dir, "failed");
     if (moved.has_error()) co_return done;  // the marker stays: the cluster is incomplete
     // Failed attempts can repeat for hours, so keep only the directory of the latest one.
     const auto before = std::exchange(kept_failure, *moved);
     if (!before.empty()) {
+      log.info("removing {}, the files of the attempt before", before);
       auto removed = co_await data.remove(before);
       if (removed.has_error()) log.warning("{}", removed.error().text());
     }
@@ -144,9 +153,10 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   if (control.has_error())
     co_return control.error().in(fmt::format("what {} made is not usable",
                                              restored ? options.bootstrap_method.name : "initdb"));
-  if (!in_place && exists(options.data_dir + "/PG_VERSION"))
-    co_return Error(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
-  has_created = true;
+  // A volume that was mounted meanwhile hides the marker.
+  const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
+  if (in_place ? !exists(places.creating_marker()) : !has_no_data()) co_return came_back;
+  created = identity_of((in_place ? options.data_dir : places.new_dir()) + "/global");
   marked = write_file(places.creating_marker(), creating_mark(control->system_id), 0600);
   if (marked.has_error()) co_return marked.error();
   const auto let_in =
@@ -172,6 +182,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
   auto posted = co_await new_cluster.run_post_bootstrap();
   if (posted.has_error()) co_return posted.error();
+  if (identity_of(options.data_dir + "/global") != created) co_return came_back;
   ::unlink(places.creating_marker().c_str());
   sync_directory(parent_of(places.creating_marker()));
   co_return Result<void>{};

@@ -93,6 +93,7 @@ struct PgController::Impl {
   Async<NodeView> observe(TimePoint deadline);
   Async<NodeView> observe_now(TimePoint deadline);
   void look_at_directory(NodeView& view);
+  bool has_no_data();  // the data directory is missing, or has only files of the agent
   void look_at_control_file(NodeView& view);
   void look_for_server(NodeView& view);
   void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);
@@ -299,7 +300,7 @@ struct PgController::Impl {
   ReplayWatch replay;
   PendingRestart pending;
 
-  bool has_created = false;  // the data directory has the files of the running creation
+  std::string created;       // identifies the files of the running creation; empty until they exist
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
 

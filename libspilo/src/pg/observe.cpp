@@ -186,6 +186,12 @@ void PgController::Impl::look_at_directory(NodeView& view) {
   view.data_dir = NodeView::DataDir::initialized;
 }
 
+bool PgController::Impl::has_no_data() {
+  NodeView view;
+  look_at_directory(view);
+  return view.data_dir == NodeView::DataDir::empty;
+}
+
 namespace {
 
 void look_at_disks(const std::string& data_dir, NodeView& view) {
