@@ -100,15 +100,16 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     const auto room = co_await has_room_for_copy(task.upstream);
     if (room.has_error()) co_return room.error();
   }
-  const bool had_data = exists(options.data_dir + "/PG_VERSION");
+  const bool was_empty = has_no_data();
   auto copied = co_await copier.copy(task.upstream, std::move(methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
   if (copied.has_error()) co_return copied.error().in("copy from " + task.upstream.name.str());
   if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
   if (!*copied) {
-    // No rule has compared data that came into the directory during the copy.
-    if (!had_data && exists(options.data_dir + "/PG_VERSION"))
+    // No rule has compared data that came into the directory during the copy. They can lack
+    // PG_VERSION: `mv` puts them below a directory that exists, and `cp` may not have finished.
+    if (was_empty && !has_no_data())
       co_return Error(errc::conflict, "data_dir got data during the copy: the copy is not used");
     forget_cluster_memory(places.new_dir());
     // A restore tool may have left the file recovery.signal. The agent takes this file for a sign

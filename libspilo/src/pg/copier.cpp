@@ -102,6 +102,10 @@ std::vector<DirectoryMethod> copy_methods(const ha::Task& task,
 Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> methods) {
   const bool alone = upstream.conn_url.empty();
   Error problem(errc::invalid_argument, "a copy needs a member to copy from");
+  const auto has_data = [this] {
+    return exists(places_.data_dir() + "/PG_VERSION") && !data_.mixed_files();
+  };
+  const bool had_data = has_data();
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
     const bool in_place = works_in_place(method) && !method.command.empty();
@@ -116,7 +120,8 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
     if (co_await cancelled()) break;
-    if (problem.is(errc::conflict)) break;  // the next method would replace data that came back
+    // The next method would replace data that have come back.
+    if (problem.is(errc::conflict) || (!had_data && has_data())) break;
     if (&method != &methods.back()) log_.warning("{}; trying the next method", problem.text());
   }
   co_return problem;
@@ -187,11 +192,20 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
   if (marked.has_error()) co_return marked.error();
   const bool keeps = method.keep_data;
   const auto began = clock_.wall_now();
+  const bool was_mounted = is_mount_point(places_.data_dir());
   auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.data_dir());
   data_.note_new_files();
   // A volume that was mounted meanwhile hides the marker. The files on this volume are not ours.
   if (!exists(places_.rewinding_marker()))
     co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
+  // A volume at data_dir itself does not hide the marker, but the marker is not about its files.
+  if (made.has_error() && !keeps && !was_mounted && is_mount_point(places_.data_dir()) &&
+      copy_.has_older_cluster(began)) {
+    end_writers_of(places_.data_dir());
+    ::unlink(places_.rewinding_marker().c_str());
+    sync_directory(parent_of(places_.rewinding_marker()));
+    co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
+  }
   if (made.has_error() && !keeps && copy_.has_older_cluster(began)) {
     const auto found = data_.move_aside(places_.data_dir(), "found");
     if (found.has_error()) co_return found.error();
