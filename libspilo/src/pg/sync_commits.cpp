@@ -18,7 +18,7 @@ using namespace std::chrono_literals;
 SyncNames SyncCommits::names_of_standby() const {
   SyncNames names;
   const bool will_wait = dynamic_.quorum_mode || dynamic_.synchronous_mode_strict ||
-                         dynamic_.synchronous_node_count > 1;
+                         dynamic_.synchronous_node_count > 1 || standby_needs_names_;
   if (dynamic_.synchronous_mode && will_wait) names.count = 1;
   return names;
 }
@@ -48,7 +48,10 @@ Async<void> SyncCommits::set(SyncNames names,
   if (text.empty()) co_return Result<void>{};
   auto counts = co_await wait_until_they_count(text, waited_already, deadline);
   commits_wait_ = commits_wait_ || counts.has_value();
+  // A standby that accepts no connections can be promoted only if it was started with names.
+  if (standby && counts.has_error()) standby_needs_names_ = true;
   if (counts.has_error() || standby) co_return counts;
+  standby_needs_names_ = false;
   ++changes_;
   co_return co_await write_some_wal(deadline);
 }

@@ -59,7 +59,8 @@ class SyncCommits {
   Checkpoints& checkpoints_;
   Configuration& configuration_;
   Clock& clock_;
-  bool commits_wait_ = false;  // all processes of the server know that commits must wait
+  bool standby_needs_names_ = false;  // a standby could not show that commits would wait
+  bool commits_wait_ = false;         // all processes of the server know that commits must wait
   // Commits should wait for no standby any more, but perhaps the checkpointer does not know it yet.
   bool may_still_wait_ = false;
   bool looking_ = false;
