@@ -424,6 +424,16 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        "task-running",
        {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
         "them, repeat the command with --force"}},
+      {"promote-cluster cancels the leader's copy of the external server",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->task.force = true;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {"cancel-task"}},
       {"an operator may give up the own commits of a standby cluster",
        [&](Case& c) {
          asked(c);

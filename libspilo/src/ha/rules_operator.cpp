@@ -145,6 +145,21 @@ bool source_was_replaced(const Plan& plan) {
          running.leader == source.name && plan.cluster->leader->holder != source.name;
 }
 
+// Returns why the leader of a standby cluster must give up the copy of the external server that an
+// operator has requested. Empty: the copy goes on. That server may hang or be lost, and this node
+// keeps the lock during the copy. Its old data are kept until the copy is complete.
+std::string_view copy_blocks_cluster(const Plan& plan) {
+  const auto& task = plan.f.task->task;
+  if (task.kind != TaskKind::rejoin || !task.force || !task.upstream.remote || !plan.lock_held)
+    return {};
+  if (plan.standby == nullptr && !plan.paused) return "this cluster is to be promoted";
+  const auto& request = plan.request;
+  const bool fails_over = request.requested() && request.leader.empty() &&
+                          request.version != plan.mem.served_request &&
+                          request.candidate != plan.id.node;
+  return fails_over ? "an operator has requested a failover" : "";
+}
+
 bool task_running(Plan& plan) {
   if (!plan.f.task) return false;
   const auto& running = *plan.f.task;
@@ -155,6 +170,10 @@ bool task_running(Plan& plan) {
       plan.emit(CancelTask{running.id});
       return plan.say("cancelling {} to reinitialize", to_text(running.task.kind));
     }
+  if (const auto why = copy_blocks_cluster(plan); !why.empty()) {
+    plan.emit(CancelTask{running.id});
+    return plan.say("cancelling the copy from {}: {}", running.task.upstream.name.str(), why);
+  }
   if (source_was_replaced(plan)) {
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling {} from {}: {} leads now",
