@@ -40,14 +40,17 @@ TEST_CASE("without the name service an agent can change to a member that it has 
   FakeEtcd etcd(w.io);
   FlakyProxy first(w.io, etcd.url().port());
   FlakyProxy second(w.io, etcd.url().port());
-  auto& store =
-      w.store({net::Url("first.example", first.port()), net::Url("second.example", second.port())});
+  FlakyProxy third(w.io, etcd.url().port());  // a new client asks a majority of the members
+  auto& store = w.store({net::Url("first.example", first.port()),
+                         net::Url("second.example", second.port()),
+                         net::Url("third.example", third.port())});
   REQUIRE(w.read(store).has_value());
   REQUIRE(run_until(
       w.io, [] { return lookup_threads_ended >= 1; }, 30s));
   const SilentNames silence;
-  (first.requests() > 0 ? first : second).freeze();
-  const auto read = w.read(store, 10s);
+  for (auto* member : {&first, &second, &third})
+    if (member->requests() > 0) member->freeze();
+  const auto read = w.read(store, 15s);
   CHECK_MESSAGE(read.has_value(), read.error().text());
 }
 

@@ -89,6 +89,19 @@ TEST_CASE("a strange member behind a proxy does not replace our cluster") {
   CHECK(w.log.find("replaced or restored") == std::string::npos);
 }
 
+TEST_CASE("a new client uses the cluster to which most endpoints belong") {
+  for (std::size_t strange = 0; strange < 3; ++strange) {
+    EtcdWorld w;
+    FakeEtcd one(w.io);
+    FakeEtcd two(w.io);
+    FakeEtcd three(w.io);
+    FakeEtcd* const all[] = {&one, &two, &three};
+    all[strange]->cluster = "2";
+    all[strange]->revision = 1;
+    CHECK(w.read(w.store({one.url(), two.url(), three.url()}))->index().value == 100);
+  }
+}
+
 TEST_CASE("a commit is repeated only if it was certainly not done") {
   EtcdWorld w;
   FakeEtcd one(w.io);

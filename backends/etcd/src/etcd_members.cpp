@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
+#include <map>
 #include <optional>
 
 namespace spilo::etcd {
@@ -341,6 +342,7 @@ Result<Answer> Members::judge(const net::Url& url,
   if (document.has_error()) return document.error().in("etcd " + url.origin());
   auto value = wire::payload(*document);
   const auto header = wire::header_of(value);
+  if (verdict.survey) return Answer(std::move(value), header, sent);
   std::string reason;
   if (header.cluster_id == 0) {
     reason = "the answer has no cluster id in its header";
@@ -435,6 +437,48 @@ Async<Answer> Members::attempt(MemberPtr member,
   }
 }
 
+// Chooses the cluster to which most endpoints belong. A member that was set up again can be a cluster
+// of its own, so the first answer must not decide. An endpoint without a quorum does not count. Fails
+// if two clusters have the same number of endpoints.
+Async<void> Members::choose_cluster(TimePoint deadline) {
+  auto named = in_turn();
+  std::erase_if(named, [](const auto& each) { return !each->configured && !each->published; });
+  if (named.size() < 2) co_return boost::system::in_place_value;
+  const auto until = clock_.now() + (deadline - clock_.now()) / 2;
+  std::map<std::uint64_t, std::size_t> votes;
+  std::map<std::uint64_t, MemberPtr> first_of;  // the first member of each cluster that answered
+  std::string answers;
+  std::size_t most = 0;
+  for (std::size_t i = 0; i < named.size() && 2 * most <= named.size(); ++i) {
+    const auto share = net::ServerChoice::share_of(clock_.now(), until, named.size() - i);
+    const auto body = wire::count_request(options_.base);
+    Verdict verdict;
+    verdict.survey = true;
+    const auto answer =
+        co_await attempt(named[i], "kv/range", body, Kind::read, true, share, share, verdict);
+    if (answer.has_error() && answer.error().is(errc::cancelled)) co_return answer.error();
+    if (answer.has_error() || answer->header.cluster_id == 0) continue;
+    const auto cluster = answer->header.cluster_id;
+    most = std::max(most, ++votes[cluster]);
+    first_of.try_emplace(cluster, named[i]);
+    answers +=
+        fmt::format("{}{}: {:x}", answers.empty() ? "" : ", ", named[i]->url.origin(), cluster);
+  }
+  // Another call may have chosen in the meantime.
+  if (votes.empty() || seen_.cluster_id != 0) co_return boost::system::in_place_value;
+  const auto text = fmt::format(
+      "etcd: the endpoints belong to different clusters ({}). Stop the etcd that is not a member, "
+      "or "
+      "remove it from `hosts`",
+      answers);
+  std::erase_if(votes, [&](const auto& vote) { return vote.second < most; });
+  if (votes.size() > 1) co_return Error(errc::unavailable, text);
+  seen_.cluster_id = votes.begin()->first;
+  const auto before = std::exchange(current_, first_of.at(seen_.cluster_id));
+  if (before != current_ && before && on_leave) on_leave(before);
+  co_return boost::system::in_place_value;
+}
+
 Async<Answer> Members::call(
     std::string path, std::string body, Kind kind, bool linearizable, TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
@@ -453,6 +497,10 @@ Async<Answer> Members::call(
   auto pauses = backoff();
   bool replaced = false;
   for (;;) {
+    if (seen_.cluster_id == 0 && clock_.now() < deadline) {
+      const auto chosen = co_await choose_cluster(deadline);
+      if (chosen.has_error()) co_return chosen.error();
+    }
     std::size_t strangers = 0;
     std::optional<Error> shut_out;
     const auto round = in_turn();

@@ -101,6 +101,7 @@ class Members {
     bool answered = false;  // etcd itself has answered, so its reason counts
     bool stranger = false;  // the answer is stale, or from another cluster
     bool shut_out = false;  // refused before etcd read the call
+    bool survey = false;    // set by the caller: the answer only tells the member's cluster
   };
   Async<Answer> attempt(MemberPtr member,
                         std::string path,
@@ -124,6 +125,7 @@ class Members {
                        wire::Header floor,
                        TimePoint sent,
                        Verdict& verdict);
+  Async<void> choose_cluster(TimePoint deadline);
   void replace_cluster(const std::string& reason);
   void learn_soon() noexcept;
   Round in_turn() const;  // all members: first the current one, learners last
