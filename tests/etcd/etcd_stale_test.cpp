@@ -48,6 +48,7 @@ TEST_CASE("a member with an older term, an older revision or another cluster is 
   refused_for("stale: its term 5 is before 6");
   stale->term = 6;
   refused_for("stale: its revision 100 is before 200");
+  CHECK(w.read(store, 1s).error().detail().find("restart this agent") != std::string::npos);
   stale->revision = 300;
   stale->cluster = "2";
   refused_for("it belongs to cluster 2, not to 1");

@@ -489,10 +489,13 @@ Async<Answer> Members::call(
   bool tried = false;
   net::Attempts attempts(effect_of(kind));
   std::string first;  // the first reason often says more than the last one
+  std::string_view advice;
   const auto given_up = [&] {
-    if (first.empty() || first == last.detail()) return attempts.outcome(last);
+    const bool one = first.empty() || first == last.detail();
+    if (one && advice.empty()) return attempts.outcome(last);
+    const auto before = one ? std::string() : "; before that: " + first;
     return attempts.outcome(
-        Error(last.code(), fmt::format("{}; before that: {}", last.detail(), first)));
+        Error(last.code(), fmt::format("{}{}{}", last.detail(), before, advice)));
   };
   auto pauses = backoff();
   bool replaced = false;
@@ -519,6 +522,7 @@ Async<Answer> Members::call(
       if (answer.has_value()) {
         member->id = answer->header.member_id;
         if (linearizable) member->reported = false;
+        if (linearizable && kind == Kind::read) told_stale_ = false;
         // From now on all calls go to the member that answered. Move the watch there, too. If it
         // stayed at another member and that member fell silent, no call would notice it.
         const auto before = std::exchange(current_, member);
@@ -544,6 +548,15 @@ Async<Answer> Members::call(
       }
       if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
       if (verdict.stranger && (member->configured || member->published)) ++strangers;
+    }
+    // A restored or emptied etcd keeps its cluster id if its members have the same addresses as
+    // before. Its answers then only look stale, so name the cure here, too.
+    if (strangers > 0 && strangers < named && linearizable) {
+      advice =
+          ". If etcd was restored or emptied, start all its members, or restart this agent: it "
+          "waits "
+          "until all endpoints show the new history";
+      if (!std::exchange(told_stale_, true)) options_.logger.warning("{}{}", last.detail(), advice);
     }
     if (shut_out && strangers == 0) co_return attempts.outcome(*shut_out);
     const auto now = clock_.now();

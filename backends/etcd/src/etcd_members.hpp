@@ -158,6 +158,7 @@ class Members {
   TimePoint doubted_until_{};
   wire::Kind doubted_by_ = wire::Kind::read;  // the kind of call that raised this doubt
   bool told_stranger_ = false;  // the log has a warning of an answer from another cluster
+  bool told_stale_ = false;     // the log names the cure for the present stale answers
   std::uint64_t random_;
   Duration learn_every_ = std::chrono::minutes(5);
   TimePoint learn_at_{};     // earliest time of the next update of the list
