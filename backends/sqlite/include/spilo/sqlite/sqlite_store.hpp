@@ -50,7 +50,8 @@ class Options {
 // renew() and end_session() do not wait for the disk, because no session outlives the boot in which
 // it was opened. The store has a thread that waits for the disk: it only calls fdatasync() and
 // makes checkpoints. So a slow disk delays commits, but neither the event loop nor the renewals of
-// any process.
+// any process. Exception: the first write after a checkpoint waits for the disk once, because SQLite
+// begins its log again. A checkpoint follows each 4 MB of log.
 //
 // Errors besides those of dcs::Store:
 //   unavailable       another process kept the file locked until the deadline (if that process is
