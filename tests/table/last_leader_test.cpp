@@ -498,6 +498,25 @@ TEST_CASE("decide: a replica that a person has promoted beside a paused leader t
   CHECK(decision.memory.own_history->promoted_by_hand());
 }
 
+TEST_CASE("decide: a promoted replica that lacks commits of a stopped leader tells the members") {
+  auto c = healthy();
+  c.i_lead();
+  c.nobody_leads();
+  c.config().pause = true;
+  c.memory.was_primary = false;
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  c.cluster().term.reserved = TimelineId{2};
+  c.cluster().status.optime = Lsn{64 << 20};
+  c.node().timeline = TimelineId{3};
+  c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+  c.unreachable("n2");
+  c.unreachable("n3");
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(decision.memory.own_history);
+  CHECK(decision.memory.own_history->promoted_by_hand());
+}
+
 TEST_CASE(
     "decide: a leader that releases the lock in pause stays named while it can be a primary") {
   auto c = healthy();

@@ -32,7 +32,7 @@ bool newer_copy_left(Plan& plan) {
           peer->node.str(),
           to_int(newer),
           peer->node.str(),
-          peer->reachable ? ""
+          peer->reachable ? ". If a person has promoted that server by mistake, stop its agent"
                           : ". Its PostgreSQL does not run yet. If it can't be "
                             "started, stop its agent");
   return !probes.waiting_for.empty() &&

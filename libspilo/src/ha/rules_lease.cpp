@@ -441,12 +441,21 @@ bool leaves_lock_to_paused(Plan& plan) {
   if (!probes.waiting_for.empty())
     return plan.say("asking {} for its WAL position before taking the lock",
                     probes.waiting_for.str());
-  return !had_commits_of_leader(plan, probes) &&
-         plan.say(
-             "not taking the lock: this primary may lack commits of {}, the last leader. To keep "
-             "them, stop this PostgreSQL. To give them up, run `spiloctl failover --candidate {}`",
-             grant.holder.str(),
-             plan.id.node.str());
+  if (had_commits_of_leader(plan, probes)) return false;
+  // Without this mark the members take this server's timeline for one that the store has forgotten,
+  // and leave the lock to this node. A standby that has every acknowledged commit may still lead.
+  const auto& sync = plan.cluster->sync;
+  const bool complete = plan.synchronous && sync.quorum == 0 && sync.names(plan.id.node) &&
+                        has_all_commits(plan, plan.id.node);
+  if (!complete && !plan.mem.own_history && !plan.restored && !plan.mem.store_went_back &&
+      !plan.node->history.empty() && plan.is_forgotten(plan.node->timeline))
+    plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
+  return plan.say(
+      "not taking the lock: this primary may lack commits of {}, the last leader. To keep them "
+      "instead of this server's own commits, stop this PostgreSQL. To give them up, run `spiloctl "
+      "failover --candidate {}`",
+      grant.holder.str(),
+      plan.id.node.str());
 }
 
 // Decides what happens to a primary that the agent finds without a lock at its start: the node
