@@ -445,6 +445,22 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
+      {"in pause a promoted replica does not rely on status if the leader has run without the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.memory.led_beside_at = c.facts.now;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "adopt-primary",
+       {}},
       {"a former leader waits for promises if failsafe lists its name with another address",
        [&](Case& c) {
          all_answer(c);

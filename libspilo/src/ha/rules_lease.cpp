@@ -407,16 +407,20 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const auto& sync = plan.cluster->sync;
   auto end = plan.cluster->status.optime;
   int votes = sync.names(plan.id.node) ? 1 : 0;
+  // If that leader has run beside this primary without the lock, `status` does not show its end.
+  const auto beside = plan.mem.led_beside_at;
+  bool end_known = beside == TimePoint{} || beside < plan.mem.unlocked_since;
   for (const auto* peer : probes.answers) {
     if (!peer->reachable || !peer->in_recovery) continue;
     const bool on_last = peer->timeline == plan.cluster->newest_timeline();
     if (!on_last && peer->timeline != plan.node->timeline) continue;
+    end_known = end_known || on_last;
     if (on_last && !plan.synchronous) end = std::max(end, peer->lsn);
     if (sync.names(peer->node) && !peer->has_more && (!on_last || peer->lsn <= left_at)) ++votes;
   }
   if (left_at == Lsn{}) return false;
   return plan.synchronous ? left_at >= end && votes > sync.quorum
-                          : left_at >= plan.within_lag_of(end);
+                          : end_known && left_at >= plan.within_lag_of(end);
 }
 
 // Returns true if this primary must leave the free lock to another node that has led in this pause.
@@ -431,6 +435,7 @@ bool leaves_lock_to_paused(Plan& plan) {
   auto& count_from = plan.mem.positions_count_from;
   if (race_outlived(plan)) {
     count_from = TimePoint::max();
+    plan.mem.led_beside_at = plan.now;
     return true;
   }
   if (last_primary_may_answer(plan)) return true;

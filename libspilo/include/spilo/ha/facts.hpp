@@ -335,6 +335,8 @@ struct LockMemory {
   // WAL positions from before this time do not count in an election, because the last leader could
   // still acknowledge commits. TimePoint::max(): that leader may still do so.
   TimePoint positions_count_from{};
+  // When this primary last found the paused leader's server running beside it without the lock.
+  TimePoint led_beside_at{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
   // True if our server was writable while we held the lock or the promises of all members. It
   // becomes false when the server is seen down or running as a replica. But a primary that crashes
