@@ -477,6 +477,10 @@ bool older_data(Plan& plan);
 bool lock_imported(Plan& plan);
 bool leader_of_before(Plan& plan);
 bool lock_renamed(Plan& plan);
+// A rule in lock_rules(), and two conditions that it shares with the rules for the lease.
+bool adopt_primary(Plan& plan);
+bool role_is_assumed(const Plan& plan);
+bool was_paused(const Plan& plan);
 // Kills the primary if `older` is true, if it was started without an agent, or if its WAL ends before
 // the position in `status`. Otherwise stops it in order.
 void stop_or_kill(Plan& plan, std::string why, bool older = false);

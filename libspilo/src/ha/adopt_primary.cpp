@@ -1,0 +1,253 @@
+// The rule for a primary that runs without a lock and without a lease. It may be the last leader's
+// server, a copy of that server, or a replica that a person has promoted.
+#include "race.hpp"
+#include "spilo/model/keys.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// During a pause no server is stopped. So a primary that the new store does not know continues. It
+// takes the lock once all members have reported that they have no newer data, or if an operator
+// names it. The lock then brings the last configuration into the store, and with it the pause.
+bool adopt_paused(Plan& plan) {
+  const auto since = round_began(plan);
+  plan.wake_at(since + round_of(plan));
+  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  const auto probes = probe(plan, other_members(plan), since);
+  for (const auto* peer : probes.answers)
+    if (peer->reachable && !peer->in_recovery)
+      return plan.say(
+          "paused when last seen: PostgreSQL continues as a primary without the lock, because {} "
+          "runs as a primary, too. Stop one of the two",
+          peer->node.str());
+  if (probes.waiting_for.empty() && (named || !others_may_have_more(plan, since))) {
+    plan.take_lock();
+    return plan.say("taking the lock for the primary that runs here, paused when last seen");
+  }
+  return plan.say(
+      "paused when last seen: PostgreSQL continues as a primary without the lock, until all other "
+      "members have reported to this store that they have no newer data. If one of them is gone "
+      "for good: `spiloctl failover --candidate {}`",
+      plan.id.node.str());
+}
+
+// Whether the last grant of the lock has the address of this node's server, or no address.
+bool has_granted_address(const Plan& plan) {
+  const auto& address = plan.cluster->term.conn_url;
+  return address.empty() || address == conn_url(plan.id, plan.f);
+}
+
+// Whether this primary is probably not the server that has led. A copy of the leader's files has no
+// valid note of that server, so `never_led` is false there. Then the address decides.
+bool is_new_server(const Plan& plan) {
+  return plan.node->never_led ||
+         (plan.node->remembered.led_server.empty() && !has_granted_address(plan));
+}
+
+// Returns true if this primary must not take the lock of a paused leader, because it may be a copy of
+// that leader. A service starts such a server when a clone of the leader's machine boots.
+bool may_be_clone(Plan& plan) {
+  const auto& grant = plan.cluster->term;
+  if (plan.paused && plan.node->process == NodeView::Process::starting)
+    return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
+  // A server that hangs or refuses the agent's login does not tell whether it has led.
+  const bool unproven =
+      is_new_server(plan) || !plan.node->accepts_writes() || !plan.node->problem.empty();
+  const bool by_name = grant.holder == plan.id.node && !grant.released &&
+                       (plan.paused ? unproven : is_new_server(plan));
+  const bool here = has_granted_address(plan);
+  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  if (by_name && plan.paused && !here && !named)
+    return plan.say(
+        "not taking the lock: {0} has led at another address. If this machine is a clone, stop its "
+        "PostgreSQL. Otherwise run `spiloctl failover --candidate {0}`",
+        plan.id.node.str());
+  // A promotion by hand begins a new timeline. A primary on the last leader's timeline is a copy,
+  // unless that leader was only renamed.
+  const bool copy = !grant.holder.empty() && grant.holder != plan.id.node && !grant.released &&
+                    (unproven || !here) && plan.node->timeline == plan.cluster->newest_timeline();
+  if (copy && plan.paused && !named)
+    return plan.say(
+        "not taking the lock: this server may be a copy of {}, the last leader. If so, stop its "
+        "PostgreSQL. Otherwise run `spiloctl failover --candidate {}`",
+        grant.holder.str(),
+        plan.id.node.str());
+  const bool may_wait = plan.paused || (plan.cluster->status.paused == plan.id.node &&
+                                        plan.now < plan.mem.started_at + plan.t.retry_timeout);
+  if (by_name && may_wait && !plan.busy(InFlight::acquire) && others_stream_elsewhere(plan)) {
+    ask_again(plan, NodeName(), times::observe_changes);
+    return plan.say(
+        "not taking the lock: a member may stream from another server with the name {}. If this "
+        "machine is a clone, stop its PostgreSQL",
+        plan.id.node.str());
+  }
+  return false;
+}
+
+// Returns the position at which this primary has left the last leader's timeline. Returns zero if
+// the server has left an older timeline, or if its history is unknown.
+Lsn left_leader_at(const Plan& plan) {
+  for (const auto& line : plan.node->history)
+    if (line.timeline >= plan.cluster->newest_timeline()) return line.switch_lsn;
+  return {};
+}
+
+// Whether this primary had the last leader's commits when it was promoted. That leader continues
+// without its lock during a pause, but then writes no `status`. So only the members show its position.
+bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
+  const auto left_at = left_leader_at(plan);
+  const auto& sync = plan.cluster->sync;
+  auto end = plan.cluster->status.optime;
+  int votes = sync.names(plan.id.node) ? 1 : 0;
+  // If that leader has run beside this primary without the lock, `status` does not show its end.
+  const auto beside = plan.mem.led_beside_at;
+  bool end_known = beside == TimePoint{} || beside < plan.mem.unlocked_since;
+  for (const auto* peer : probes.answers) {
+    if (!peer->reachable || !peer->in_recovery) continue;
+    const bool on_last = peer->timeline == plan.cluster->newest_timeline();
+    if (!on_last && peer->timeline != plan.node->timeline) continue;
+    end_known = end_known || on_last;
+    if (on_last && !plan.synchronous) end = std::max(end, peer->lsn);
+    if (sync.names(peer->node) && !peer->has_more && (!on_last || peer->lsn <= left_at)) ++votes;
+  }
+  if (left_at == Lsn{}) return false;
+  return plan.synchronous ? left_at >= end && votes > sync.quorum
+                          : end_known && left_at >= plan.within_lag_of(end);
+}
+
+// Returns true if this primary must leave the free lock to another node that has led in this pause.
+// A person may have promoted this server beside that leader, or restored it from a backup. The
+// leader's server can still run after its lock has expired.
+bool leaves_lock_to_paused(Plan& plan) {
+  const auto& grant = plan.cluster->term;
+  // If the grant has our address, the last leader was only renamed.
+  if (grant.holder.empty() || grant.holder == plan.id.node || grant.released ||
+      has_granted_address(plan))
+    return false;
+  auto& count_from = plan.mem.positions_count_from;
+  if (race_outlived(plan)) {
+    count_from = TimePoint::max();
+    plan.mem.led_beside_at = plan.now;
+    return true;
+  }
+  if (last_primary_may_answer(plan)) return true;
+  if (plan.request.leader.empty() && plan.request.candidate == plan.id.node) return false;
+  // Only answers from after the end of the last leader's server show all its WAL.
+  count_from = std::min(count_from, plan.now);
+  const auto probes = probe(plan, other_members(plan), std::max(round_began(plan), count_from));
+  if (!probes.waiting_for.empty())
+    return plan.say("asking {} for its WAL position before taking the lock",
+                    probes.waiting_for.str());
+  if (had_commits_of_leader(plan, probes)) return false;
+  // Without this mark the members take this server's timeline for one that the store has forgotten,
+  // and leave the lock to this node. A standby that has every acknowledged commit may still lead.
+  const auto& sync = plan.cluster->sync;
+  const bool complete = plan.synchronous && sync.quorum == 0 && sync.names(plan.id.node) &&
+                        has_all_commits(plan, plan.id.node);
+  if (!complete && !plan.mem.own_history && !plan.restored && !plan.mem.store_went_back &&
+      !plan.node->history.empty() && plan.is_forgotten(plan.node->timeline))
+    plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
+  return plan.say(
+      "not taking the lock: this primary may lack commits of {}, the last leader. To keep them "
+      "instead of this server's own commits, stop this PostgreSQL. To give them up, run `spiloctl "
+      "failover --candidate {}`",
+      grant.holder.str(),
+      plan.id.node.str());
+}
+
+}  // namespace
+
+// Whether this server only counts as a primary because the disk has told a new agent nothing about it
+// yet. If the server led before, its lease ends it: see lease_over().
+bool role_is_assumed(const Plan& plan) {
+  return !plan.f.task && plan.node != nullptr && plan.node->postmaster_pid == 0 &&
+         plan.node->data_dir == NodeView::DataDir::unusable;
+}
+
+// Whether the store has no configuration, and the cluster was paused when this node last saw it. The
+// store was emptied, or the agents were configured to use another one.
+bool was_paused(const Plan& plan) {
+  return (plan.cluster == nullptr || !plan.cluster->config) && plan.paused_when_last_seen();
+}
+
+// Decides what happens to a primary that the agent finds without a lock at its start: the node
+// takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
+// store does not know the cluster yet.
+bool adopt_primary(Plan& plan) {
+  if (!plan.unlocked || !plan.writable || plan.mem.was_primary || plan.f.task) return false;
+  if (role_is_assumed(plan)) return false;
+  if (plan.mem.bootstrapped_here) {
+    plan.take_lock();
+    return plan.say("initialized a new cluster, taking the lock");
+  }
+  const bool foreign_claim =
+      plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
+  if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
+  if (!plan.cluster->initialize && is_valid(plan.node->system_id)) {
+    plan.emit_once(InFlight::initialize,
+                   WriteKey{.kind = InFlight::initialize,
+                            .key = keys::initialize,
+                            .value = plan.node->system_id.str(),
+                            .at = dcs::Version{}});
+    return plan.say("claiming the cluster for the primary that runs here already");
+  }
+  if (may_be_clone(plan)) return true;
+  if (plan.paused) {
+    // While the cluster is paused, a primary on an old timeline keeps running. But it must not take
+    // the lock, because the cluster has continued on a newer timeline.
+    if (plan.on_old_timeline())
+      return plan.say(
+          "paused: PostgreSQL continues as a primary without the lock, because its timeline {} is "
+          "older than the cluster's {}. If another server runs as a primary, too, stop one of the "
+          "two",
+          to_int(plan.node->timeline),
+          to_int(plan.cluster_timeline()));
+    if (leaves_lock_to_paused(plan)) return true;
+    plan.take_lock();
+    return plan.say("taking the lock for the primary that runs here, paused");
+  }
+  if (was_paused(plan)) return adopt_paused(plan);
+  if (plan.cluster->term.version == dcs::Version{} && !plan.timeline_too_old()) {
+    const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
+    for (const auto* peer : probes.answers)
+      if (peer->reachable && !peer->in_recovery) {
+        plan.kill("another primary runs");
+        return plan.say("ending PostgreSQL: {} runs as a primary too", peer->node.str());
+      }
+    if (!probes.waiting_for.empty())
+      return plan.say("asking {} before taking the lock", probes.waiting_for.str());
+    // Without a lease from the previous run of the agent, this might be an old primary that was
+    // started by hand or at boot. Another member might then have newer data, so ask all members
+    // first.
+    const bool led = plan.f.guard_deadline != TimePoint{};
+    if (led || !others_may_have_more(plan, plan.mem.started_at)) {
+      plan.take_lock();
+      return plan.say("taking the lock for the primary that runs here already");
+    }
+  }
+  // If the last grant of the lock was ours, no other node has led since, so this server should have
+  // the newest data. Once its WAL position confirms this, take the lock again instead of stopping
+  // the server.
+  const auto& term = plan.cluster->term;
+  const auto patience = plan.mem.started_at + plan.t.retry_timeout;
+  const bool in_time = plan.now < patience || plan.busy(InFlight::acquire);
+  if (term.holder == plan.id.node && !term.released && !term.follows_outside && in_time) {
+    plan.wake_at(patience);
+    if (!plan.node->accepts_writes())
+      return plan.say("waiting for PostgreSQL's WAL position before taking the lock again");
+    // During a pause a person may have restarted the leader's server, and the others have waited.
+    // A server at another address may be a clone of a leader that is cut off.
+    const bool has_led = !is_new_server(plan) ||
+                         (plan.cluster->status.paused == plan.id.node && has_granted_address(plan));
+    if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
+        has_led) {
+      plan.take_lock();
+      return plan.say("taking the lock for the primary that runs here; no other node has held it");
+    }
+  }
+  stop_or_kill(plan, "it missed its lease");
+  return plan.say(
+      "stopping PostgreSQL: it ran as a primary without the lock, and comes back as a replica");
+}
+
+}  // namespace spilo::ha
