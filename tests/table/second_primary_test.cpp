@@ -1,0 +1,281 @@
+// Table tests of a node's decisions beside the last leader's server: this node is a new machine with
+// that leader's name, a copy of it, or a replica that a person has promoted.
+#include <doctest/doctest.h>
+
+#include "last_leader_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("decide: a new machine with the last leader's name says nothing about the old server") {
+  const auto replaced = [](Case& c) {
+    all_answer(c);
+    c.answered("n2", 0).reachable = false;
+    c.facts.peers[NodeName("n2")].named = true;
+    c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+    auto& key = c.facts.known_members[NodeName("n2")];
+    key.conn_url = "postgres://10.0.0.9:5432/postgres";
+    key.role = "uninitialized";
+  };
+  check({
+      {"a replica asks the last leader's server at its old address if a new machine has the name",
+       [&](Case& c) {
+         replaced(c);
+         c.facts.last_primary_asked_at = TimePoint{};
+       },
+       "acquire-lock",
+       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
+      {"a node asks the last leader's server if the grant has its name but another address",
+       [&](Case& c) {
+         replaced(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.id.node;
+         c.facts.last_primary_asked_at = TimePoint{};
+       },
+       "acquire-lock",
+       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
+      {"a clone of the leader waits while a member has promised the first machine",
+       [&](Case& c) {
+         all_answer(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.id.node;
+         c.answered("n3", 1000).promised = true;
+       },
+       "acquire-lock",
+       {}},
+      {"a clone that an operator names also waits while a member has promised the first machine",
+       [&](Case& c) {
+         all_answer(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.id.node;
+         c.cluster().failover.candidate = c.id.node;
+         c.answered("n3", 1000).promised = true;
+       },
+       "race-by-request",
+       {}},
+      {"a clone of the leader asks at the address of the grant even if that is its own address",
+       [&](Case& c) {
+         replaced(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.id.node;
+         c.id.conn_url = c.cluster().term.conn_url;
+         c.facts.last_primary_asked_at = TimePoint{};
+       },
+       "acquire-lock",
+       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
+      {"a refusal at a clone's own address is not from its server if a member streams elsewhere",
+       [&](Case& c) {
+         replaced(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.id.node;
+         c.id.conn_url = c.cluster().term.conn_url;
+         c.facts.last_primary_led_at = c.facts.last_primary_asked_at = t0 - 50ms;
+         c.facts.last_primary_refusal = "no pg_hba.conf entry";
+         c.answered("n3", 1000).streaming = true;
+       },
+       "race-outlived",
+       {}},
+      {"a new machine with the name of a leader that was lost in pause waits for an operator",
+       [&](Case& c) {
+         replaced(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.cluster().status.paused = c.id.node;
+       },
+       "race-paused",
+       {}},
+      {"an old answer as a standby does not free the lock of a leader that was lost in pause",
+       [&](Case& c) {
+         replaced(c);
+         c.cluster().status.paused = NodeName("n2");
+         c.facts.last_primary_denied_at = c.memory.unlocked_since;
+         c.facts.last_primary_undenied_at = t0;
+       },
+       "race-paused",
+       {}},
+      {"a clone's primary does not take the lock of a paused leader from which a member streams",
+       [&](Case& c) {
+         replaced(c);
+         c.memory.last_leader = NodeName();
+         c.cluster().term.holder = c.cluster().status.paused = c.id.node;
+         c.facts.node->role = NodeView::Role::primary;
+         c.facts.node->never_led = true;
+         c.memory.started_at = t0;
+         c.answered("n3", 1000).streaming = true;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a copy of the leader's files at another address does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
+         c.node().remembered.led_server.clear();
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a clone's primary at another address does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
+         c.node().never_led = true;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a primary that still recovers does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.node().process = NodeView::Process::starting;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a copy of the leader with another name does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica does not take the lock of a leader that is still a primary",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a restored primary that lacks commits of the last leader does not take the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.cluster().status.optime = Lsn{64 << 20};
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica does not take the lock if a member has much more WAL",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.unreachable("n2");
+         c.answered("n3", 64 << 20);
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica does not rely on status if the leader has run without the lock",
+       [&](Case& c) {
+         c.i_lead();
+         c.nobody_leads();
+         c.config().pause = true;
+         c.memory.was_primary = false;
+         c.memory.led_beside_at = c.facts.now;
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.node().timeline = TimelineId{3};
+         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "adopt-primary",
+       {}},
+      {"a former leader waits for promises if failsafe lists its name with another address",
+       [&](Case& c) {
+         all_answer(c);
+         c.memory.last_term.number = 1;
+         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
+         c.answered("n3", 1000).promised = true;
+       },
+       "acquire-lock",
+       {}},
+      {"the agent of a new machine does not answer for the server of the last leader",
+       [&](Case& c) {
+         replaced(c);
+         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+         c.facts.last_primary_refusal = "too many connections";
+       },
+       "race-outlived",
+       {}},
+      {"a new machine with its name does not free the lock of a leader that was lost in pause",
+       [&](Case& c) {
+         replaced(c);
+         c.cluster().status.paused = NodeName("n2");
+       },
+       "race-paused",
+       {}},
+      {"a leader whose address has changed takes a new grant with this address",
+       [](Case& c) {
+         c.i_lead();
+         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
+         c.memory.last_term = c.cluster().term;
+       },
+       "note-timeline",
+       {"acquire-lock rebind term=3"}},
+  });
+}
+
+TEST_CASE("decide: a replica that a person has promoted beside a paused leader tells the members") {
+  auto c = healthy();
+  c.config().pause = true;
+  c.cluster().status.paused = NodeName("n2");
+  c.cluster().term.reserved = TimelineId{2};
+  c.node().role = NodeView::Role::primary;
+  c.node().timeline = TimelineId{3};
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  SUBCASE("the leader holds the lock") {}
+  SUBCASE("the leader's key has expired, and its server answers as a primary") {
+    c.nobody_leads();
+    c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+  }
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(decision.memory.own_history);
+  CHECK(decision.memory.own_history->promoted_by_hand());
+}
+
+TEST_CASE("decide: a promoted replica that lacks commits of a stopped leader tells the members") {
+  auto c = healthy();
+  c.i_lead();
+  c.nobody_leads();
+  c.config().pause = true;
+  c.memory.was_primary = false;
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  c.cluster().term.reserved = TimelineId{2};
+  c.cluster().status.optime = Lsn{64 << 20};
+  c.node().timeline = TimelineId{3};
+  c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+  c.unreachable("n2");
+  c.unreachable("n3");
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(decision.memory.own_history);
+  CHECK(decision.memory.own_history->promoted_by_hand());
+}

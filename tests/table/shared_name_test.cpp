@@ -1,0 +1,180 @@
+// Table tests of a leader's decisions while another server streams under the name of a member.
+#include <doctest/doctest.h>
+
+#include <string>
+
+#include "sync_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("decide: another server may use the name of a member") {
+  const std::string warning =
+      "warn Another server streams from here under the name of member n2, and can confirm commits "
+      "that n2 lacks. n2 is no synchronous standby until that server is gone or has another "
+      "application_name";
+  const std::string no_voters =
+      R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)";
+  const auto stranger = [](Case& c) -> WalSender& {
+    auto& sender = streams(c, "n2");
+    sender.slot = "site_b";
+    return sender;
+  };
+  const auto warned = [](Case& c) { c.memory.shared_names[NodeName("n2")] = t0 + 1s; };
+  check({
+      {"`sync` is emptied if another server streams under the name of a voter",
+       [&](Case& c) {
+         leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");
+         streams(c, "n2");
+         streams(c, "n3");
+         stranger(c);
+       },
+       "keep-lock",
+       {warning, no_voters}},
+      {"`sync` is emptied if another server under the name of a voter still catches up",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2");
+         stranger(c).state = "catchup";
+       },
+       "keep-lock",
+       {warning, no_voters}},
+      {"commits do not wait for a name that another server uses too",
+       [&](Case& c) {
+         leads(c, "quorum", "", 0, "ANY 1 (n2,n3)");
+         warned(c);
+         streams(c, "n2");
+         streams(c, "n3");
+         stranger(c);
+       },
+       "keep-lock",
+       {"set-sync-names 'ANY 1 (n3)'"}},
+      {"commits do not wait for a name that another server has used a moment ago",
+       [&](Case& c) {
+         leads(c, "on", "3", 0, "n3");
+         warned(c);
+         streams(c, "n2");
+         streams(c, "n3", 10);
+       },
+       "keep-lock",
+       {}},
+      {"in strict mode commits wait for a shared name but no standby enters `sync`",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         warned(c);
+         streams(c, "n2");
+         stranger(c);
+       },
+       "keep-lock",
+       {}},
+      {"a standby does not enter `sync` without the commits that another server has confirmed",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         warned(c);
+         streams(c, "n2", 950);
+         c.memory.sync_floor_due = ha::decide(c.id, c.facts, c.memory).memory.sync_floor_due;
+         c.memory.shared_names.clear();
+       },
+       "keep-lock",
+       {}},
+      {"`sync` is emptied if another server streams in place of a voter",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         stranger(c);
+       },
+       "keep-lock",
+       {warning, no_voters}},
+      {"`sync` is emptied if a copy of a voter uses its slot and the voter lacks confirmed WAL",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2");
+         c.cluster().members[1].home = "its@boot";
+         c.cluster().members[1].replication_state.clear();
+         c.answered("n2", 999);
+       },
+       "keep-lock",
+       {warning, no_voters}},
+      {"a voter stays in `sync` when it has lost its connection",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2");
+         c.cluster().sync.homes[NodeName("n2")] = "its";
+         c.cluster().members[1].home = "its@boot";
+         c.cluster().members[1].replication_state.clear();
+         c.answered("n2", 1000);
+       },
+       "keep-lock",
+       {}},
+      {"voters that connected before use_slots was switched on stay in `sync`",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2").slot.clear();
+         streams(c, "n3").slot.clear();
+         c.cluster().members[1].replication_state = "streaming";
+       },
+       "keep-lock",
+       {}},
+      {"`sync` is emptied if another server without a slot replaces a voter that has used its slot "
+       "[70324]",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         auto& sender = streams(c, "n2");
+         c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+         sender.slot.clear();
+       },
+       "keep-lock",
+       {warning, no_voters}},
+      {"commits wait for one more confirmation if `sync` can't be emptied although another server "
+       "uses a voter's name [70729]",
+       [&](Case& c) {
+         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
+         warned(c);
+         stranger(c);
+         c.facts.in_flight.insert(ha::InFlight::sync);
+       },
+       "keep-lock",
+       {"set-sync-names 'ANY 2 (n2)'"}},
+      {"commits wait for no further confirmation if `sync` is just being emptied",
+       [&](Case& c) {
+         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
+         warned(c);
+         stranger(c);
+         c.facts.in_flight.insert(ha::InFlight::sync);
+         c.memory.sync_floor_after = t0 - 100ms;
+       },
+       "keep-lock",
+       {}},
+      {"commits wait for the standbys alone once the other server has gone although the store is "
+       "down",
+       [&](Case& c) {
+         leads(c, "quorum", "23", 1, "ANY 3 (n2,n3)");
+         streams(c, "n2");
+         streams(c, "n3");
+         c.facts.store_answers = false;
+       },
+       "keep-lock",
+       {"set-sync-names 'ANY 2 (n2,n3)'"}},
+      {"a leader that relies on promises notices another server under the name of a voter",
+       [&](Case& c) {
+         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
+         stranger(c);
+         c.facts.store_answers = false;
+         c.facts.session_valid_until = t0 - 1s;
+         c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
+       },
+       "keep-without-store",
+       {warning, "set-sync-names 'ANY 2 (n2)'"}},
+      {"without slots another server under the name of a voter is found by its address",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.config().use_slots = false;
+         streams(c, "n2").slot.clear();
+         stranger(c).slot.clear();
+         c.node().wal_senders.back().client_addr = "10.0.0.9";
+       },
+       "keep-lock",
+       {warning, R"(write status={"optime":1000} fenced)", no_voters}},
+  });
+}
