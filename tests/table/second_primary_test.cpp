@@ -214,9 +214,26 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
          c.memory.last_term.number = 1;
          (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
          c.answered("n3", 1000).promised = true;
+         c.unreachable("n1");
        },
        "acquire-lock",
        {}},
+      {"a replaced machine waits while the new machine with its name has promised",
+       [&](Case& c) {
+         all_answer(c);
+         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
+         c.answered("n1", 1000).promised = true;
+       },
+       "acquire-lock",
+       {}},
+      {"a node with a new address takes the lock if nothing answers at its old one",
+       [&](Case& c) {
+         all_answer(c);
+         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
+         c.unreachable("n1");
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"the agent of a new machine does not answer for the server of the last leader",
        [&](Case& c) {
          replaced(c);

@@ -412,11 +412,22 @@ bool others_have_promised(Plan& plan) {
   const auto entry = plan.cluster->failsafe->find(plan.id.node);
   const bool replaced = entry != plan.cluster->failsafe->end() && entry->second != plan.id.api_url;
   if (!replaced && (plan.mem.last_term.number != 0 || has_followed)) return false;
-  const auto others = listed_in_failsafe(plan);
+  auto others = listed_in_failsafe(plan);
+  // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
+  if (replaced) {
+    auto& namesake = others.emplace_back();
+    namesake.name = plan.id.node;
+    namesake.api_url = entry->second;
+  }
   const auto probes = probe_now(plan, others);
   const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
   if (promised != probes.answers.end()) {
     ask_again(plan, (*promised)->node, times::observe_changes);  // the promise may end soon
+    if ((*promised)->node == plan.id.node)
+      return plan.say(
+          "not racing: a leader that does not reach the store relies on the failsafe promise of "
+          "the machine at {}, which has this node's name",
+          entry->second);
     return plan.say(
         "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
         (*promised)->node.str());
