@@ -434,6 +434,17 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "task-running",
        {"cancel-task"}},
+      {"promote-cluster cancels a long repair that the leader has begun by itself",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->started = t0 - 60s;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.node().process = NodeView::Process::stopped;
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {"cancel-task"}},
       {"an operator may give up the own commits of a standby cluster",
        [&](Case& c) {
          asked(c);

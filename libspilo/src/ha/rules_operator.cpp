@@ -145,14 +145,24 @@ bool source_was_replaced(const Plan& plan) {
          running.leader == source.name && plan.cluster->leader->holder != source.name;
 }
 
-// Returns why the leader of a standby cluster must give up the copy of the external server that an
-// operator has requested. Empty: the copy goes on. That server may hang or be lost, and this node
-// keeps the lock during the copy. Its old data are kept until the copy is complete.
+// Whether a rewind or a copy that the agent has begun by itself may be cancelled. A short one may
+// finish. So may a pg_rewind that has begun to change the only copy of the data: `problem` shows this.
+bool may_cancel_repair(const Plan& plan) {
+  const auto& running = *plan.f.task;
+  return plan.node->down() && plan.node->observed_at >= running.started + plan.t.retry_timeout &&
+         (!running.task.only_copy || plan.node->problem.empty());
+}
+
+// Returns why the leader of a standby cluster must give up its copy of the external server, or its
+// rewind. Empty: the task goes on. That server may hang or be lost, and this node keeps the lock
+// during the task.
 std::string_view copy_blocks_cluster(const Plan& plan) {
   const auto& task = plan.f.task->task;
-  if (task.kind != TaskKind::rejoin || !task.force || !task.upstream.remote || !plan.lock_held)
-    return {};
-  if (plan.standby == nullptr && !plan.paused) return "this cluster is to be promoted";
+  if (task.kind != TaskKind::rejoin || !task.upstream.remote || !plan.lock_held) return {};
+  if (plan.standby == nullptr && !plan.paused && (task.force || may_cancel_repair(plan)))
+    return "this cluster is to be promoted";
+  // While the cluster follows the external server, the agent would begin its own repair again.
+  if (!task.force) return {};
   const auto& request = plan.request;
   const bool fails_over = request.requested() && request.leader.empty() &&
                           request.version != plan.mem.served_request &&
