@@ -542,3 +542,13 @@ TEST_CASE("facts: a standby that a person has chosen must first get the earlier 
   machine.step(t0 + 1s, {}, ha::PostgresObserved{c.node()});
   CHECK(machine.memory().sync_floor == Lsn{1000});
 }
+
+TEST_CASE("facts: a replica reloads if a person has emptied its synchronous_standby_names") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  machine.step(t0, {}, ha::PostgresObserved{c.node()});
+  REQUIRE_FALSE(machine.memory().reload_due);
+  c.node().sync_names_emptied = true;
+  machine.step(t0 + 1s, {}, ha::PostgresObserved{c.node()});
+  CHECK(machine.memory().reload_due);
+}

@@ -175,6 +175,9 @@ void AddEvent::operator()(PostgresObserved& event) {
             view,
             view.observed_at >= f_.node_changed_at && !f_.in_flight.contains(InFlight::sync_names));
   note_confirmations(m_, view, f_.now);
+  // A reload removes a person's value from postgresql.auto.conf. Otherwise the promotion would
+  // remove it, and would have to wait for the checkpointer.
+  if (view.sync_names_emptied && !(f_.node && f_.node->sync_names_emptied)) m_.reload_due = true;
   f_.node = std::move(event.view);
   compare_with_last_run(f_.node->remembered);
 }

@@ -49,7 +49,7 @@ SELECT r.rec,
   w.pid, w.status, w.written_lsn, w.latest_end_lsn, w.received_tli,
   current_setting('primary_conninfo'), current_setting('primary_slot_name'),
   current_setting('restore_command'),
-  CASE WHEN NOT r.rec THEN current_setting('synchronous_standby_names') END,
+  current_setting('synchronous_standby_names'),
   (SELECT json_agg(json_build_object('a', application_name, 'u', usename, 'c', client_addr,
       's', state, 'y', sync_state, 'p', sync_priority, 'w', write_lsn, 'f', flush_lsn,
       'r', replay_lsn, 'l', slot_name))
@@ -254,7 +254,11 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.start_time = rows.text(0, Column::start_time);
   view.restore_command = rows.text(0, Column::restore_command);
   view.wal_senders = wal_senders(rows.text(0, Column::senders));
-  view.sync_names = parse_sync_names(rows.text(0, Column::sync_names));
+  view.sync_names = replica ? SyncNames{} : parse_sync_names(rows.text(0, Column::sync_names));
+  view.sync_names_emptied = replica && dynamic.synchronous_mode &&
+                            configuration.sync_names().count > 0 &&
+                            rows.text(0, Column::sync_names).empty();
+  if (view.sync_names_emptied) sync_commits.note_emptied();
   if (with_settings) synchronous_commit = rows.text(0, Column::synchronous_commit);
   view.synchronous_commit = synchronous_commit;
   // Keep the synchronous standbys that an earlier agent has set.

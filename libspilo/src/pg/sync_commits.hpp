@@ -45,6 +45,9 @@ class SyncCommits {
   void note_start();
   void note_reload();
   void note_drop();
+  // Call this if a standby runs with an empty synchronous_standby_names. Its checkpointer may have
+  // told all processes that commits need not wait.
+  void note_emptied() noexcept { commits_wait_ = false; }
 
  private:
   Async<bool> in_force(TimePoint deadline);

@@ -86,6 +86,8 @@ struct NodeView {
   std::vector<WalSender> wal_senders;
   SyncNames sync_names;            // the standbys that commits wait for
   std::string synchronous_commit;  // the setting synchronous_commit; empty: PostgreSQL's default
+  // True if synchronous_standby_names is empty on this replica, although the agent has set a value.
+  bool sync_names_emptied = false;
   // The physical slots by name. The value is restart_lsn: the slot keeps all WAL from this position
   // on.
   std::map<std::string, Lsn> slots;
