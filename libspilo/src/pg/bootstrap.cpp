@@ -32,7 +32,12 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   // Without the marker file, no creation was interrupted. If pg_control exists but can't be read
   // now, the next call tries again.
   if (mark.has_error() || (control.has_error() && exists(options.data_dir + "/PG_VERSION"))) return;
-  if (control.has_error() || *mark != creating_mark(control->system_id)) {
+  // A cluster from a backup has the system identifier of its original, whose data may have come back.
+  // So the second line identifies the files. The markers of older versions lack this line.
+  const auto files = identity_of(options.data_dir + "/global");
+  const bool is_ours = control.has_value() && (*mark == creating_mark(control->system_id) ||
+                                               *mark == creating_mark(control->system_id) + files);
+  if (!is_ours) {
     log.warning("the creation of a cluster was interrupted ({}) before it was in place",
                 places.creating_marker());
     ::unlink(places.creating_marker().c_str());
@@ -157,7 +162,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
   if (in_place ? !exists(places.creating_marker()) : !has_no_data()) co_return came_back;
   created = identity_of((in_place ? options.data_dir : places.new_dir()) + "/global");
-  marked = write_file(places.creating_marker(), creating_mark(control->system_id), 0600);
+  marked = write_file(places.creating_marker(), creating_mark(control->system_id) + created, 0600);
   if (marked.has_error()) co_return marked.error();
   const auto let_in =
       configuration.add_bootstrap_hba(in_place ? options.data_dir : places.new_dir());

@@ -102,6 +102,16 @@ bool PgController::Impl::is_backup() const {
 void PgController::Impl::set_aside_unfinished() {
   const auto mark = read_file(places.creating_marker());
   if (mark.has_error() || *mark != in_place_mark) return;
+  // The marker was written before the program began. So older data have come back since.
+  struct stat info {};
+  if (::stat(places.creating_marker().c_str(), &info) != 0) return;
+  if (copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec)))) {
+    log.warning("the creation of a cluster was interrupted, and {} has older data: using them",
+                options.data_dir);
+    end_writers_of(options.data_dir);
+    ::unlink(places.creating_marker().c_str());
+    return;
+  }
   log.warning("the creation of this cluster was interrupted ({}): it is set aside",
               places.creating_marker());
   const auto killed = postmaster.kill_now();
