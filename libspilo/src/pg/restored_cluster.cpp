@@ -282,6 +282,7 @@ Async<void> PgController::Impl::finish_restore(ha::Task task) {
 
 Async<void> PgController::Impl::wait_until_recovered() {
   const auto deadline = clock.now() + whole_recovery_limit;
+  const auto files = identity_of(options.data_dir + "/global");
   Duration pause = 5ms;
   for (;;) {
     if (co_await cancelled()) co_return Error(errc::cancelled, "recover the restored cluster");
@@ -293,6 +294,9 @@ Async<void> PgController::Impl::wait_until_recovered() {
                       "it said: {}",
                       Outcome(postmaster.exit_status(), {}).how(),
                       server_log.words()));
+    // After a mount or a move, the server runs on in a directory that data_dir no longer shows.
+    if (identity_of(options.data_dir + "/global") != files)
+      co_return Error(errc::conflict, "data_dir was replaced during the recovery of a backup");
     const auto file = read_postmaster_file(options.data_dir);
     // A hot standby also has the status "ready". So check in the control file that the recovery is
     // over.
