@@ -103,7 +103,8 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
   const bool alone = upstream.conn_url.empty();
   Error problem(errc::invalid_argument, "a copy needs a member to copy from");
   const auto has_data = [this] {
-    return exists(places_.data_dir() + "/PG_VERSION") && !data_.mixed_files();
+    return (exists(places_.data_dir() + "/PG_VERSION") && !data_.mixed_files()) ||
+           copy_.has_older_cluster_below(clock_.wall_now());
   };
   const bool had_data = has_data();
   for (const auto& method : methods) {
@@ -206,7 +207,8 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
     sync_directory(parent_of(places_.rewinding_marker()));
     co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
   }
-  if (made.has_error() && !keeps && copy_.has_older_cluster(began)) {
+  if (made.has_error() && !keeps &&
+      (copy_.has_older_cluster(began) || copy_.has_older_cluster_below(began))) {
     const auto found = data_.move_aside(places_.data_dir(), "found");
     if (found.has_error()) co_return found.error();
   }

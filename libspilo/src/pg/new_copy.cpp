@@ -219,9 +219,11 @@ void NewCopy::put_back(const std::string& before, const std::string& mark) {
   sync_directory(parent_of(places_.data_dir()));
 }
 
-bool NewCopy::has_older_cluster(WallTime began) const {
+namespace {
+
+bool is_older_cluster(const std::string& directory, WallTime began) {
   guard::DirectoryId id;
-  const auto global = places_.data_dir() + "/global";
+  const auto global = directory + "/global";
   if (!exists(global + "/pg_control")) return false;
   if (guard::directory_id(global.c_str(), id) != 0) return true;
   // Some file systems do not tell the creation time. If that counted as older, the files of each failed
@@ -229,6 +231,18 @@ bool NewCopy::has_older_cluster(WallTime began) const {
   if (id.born_ns == 0) return false;
   // A file system's clock is coarse.
   return std::chrono::nanoseconds(id.born_ns) + std::chrono::seconds(1) < began.time_since_epoch();
+}
+
+}  // namespace
+
+bool NewCopy::has_older_cluster(WallTime began) const {
+  return is_older_cluster(places_.data_dir(), began);
+}
+
+bool NewCopy::has_older_cluster_below(WallTime began) const {
+  return std::ranges::any_of(names_in(places_.data_dir()), [&](const auto& name) {
+    return is_older_cluster(places_.data_dir() + "/" + name, began);
+  });
 }
 
 bool NewCopy::half_written() const {

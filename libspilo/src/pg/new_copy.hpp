@@ -47,6 +47,9 @@ class NewCopy {
   // True if the data directory has a cluster that may have existed before `began`. Then a volume was
   // mounted, or a person has moved the data there, while a program ran.
   bool has_older_cluster(WallTime began) const;
+  // True if a directory directly below the data directory has such a cluster. `mv` puts data there
+  // if the data directory exists.
+  bool has_older_cluster_below(WallTime began) const;
   // True if a configured program has written only a part of the data directory. The directory can
   // then be replaced. This is never true for files that pg_rewind has left.
   bool half_written() const;
