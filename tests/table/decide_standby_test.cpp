@@ -445,6 +445,15 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "task-running",
        {"cancel-task"}},
+      {"a standby leader that was copied from an old backup is not promoted beside newer data",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.config() = DynamicConfig{};
+         for (auto& member : c.cluster().members)
+           if (member.name == NodeName("n2")) member.xlog_location = Lsn{100'000'000};
+       },
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
       {"an operator may give up the own commits of a standby cluster",
        [&](Case& c) {
          asked(c);

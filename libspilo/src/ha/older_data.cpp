@@ -45,6 +45,22 @@ bool was_replaced_by_copy(const Plan& plan) {
          !node.home.empty() && !same_data(before, node.home);
 }
 
+// Returns a member that has much more WAL than this leader of a standby cluster, which is to be
+// promoted. The leader keeps the lock during `reinit`, and its new copy can be an old backup.
+const Member* ahead_of_standby_leader(const Plan& plan) {
+  const auto& node = *plan.node;
+  if (plan.standby != nullptr || !plan.cluster->term.follows_outside ||
+      node.role != NodeView::Role::replica || !node.running() || node.replays ||
+      node.replays_own_log || node.last_lsn() == Lsn{})
+    return nullptr;
+  for (const auto& member : plan.cluster->members)
+    if (member.name != plan.id.node && member.state == "running" && !member.tags.nofailover &&
+        member.own_history.empty() && member.timeline >= node.timeline &&
+        node.last_lsn() < plan.within_lag_of(member.xlog_location))
+      return &member;
+  return nullptr;
+}
+
 }  // namespace
 
 bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) noexcept {
@@ -104,11 +120,23 @@ bool give_lock_up(Plan& plan, const std::string& why) {
 // purpose.
 bool older_data(Plan& plan) {
   const auto& node = *plan.node;
+  if (plan.standby != nullptr) plan.mem.behind_member_since = TimePoint{};
   if (!plan.lock_mine || plan.paused || plan.f.task) return false;
   if (node.down() && node.from_backup) {
     give_lock_up(plan, "the data of this node are from a backup");
     plan.mem.older_data.clear();  // an operator can choose these data: see waits_with_backup()
     return true;
+  }
+  if (const auto* member = ahead_of_standby_leader(plan)) {
+    // That member may be unable to lead. So the time is limited.
+    auto& since = plan.mem.behind_member_since;
+    if (since == TimePoint{}) since = plan.now;
+    if (plan.now < since + plan.t.retry_timeout) {
+      plan.wake_at(since + plan.t.retry_timeout);
+      give_lock_up(plan, member->name.str() + " has more WAL than this server");
+      plan.mem.older_data.clear();
+      return true;
+    }
   }
   const bool replica = was_set_back_to_replica(plan);
   if (node.role != NodeView::Role::primary && !replica) return false;
