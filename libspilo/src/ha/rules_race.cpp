@@ -167,7 +167,7 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
 // and this standby look just the same if the store was restored from a backup that was made when the
 // standby failed. So the node can't wait for the other members, and only says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
-  return plan.synchronous && !plan.mem.remembered.members.empty() &&
+  return plan.synchronous && !plan.has_whole_log() && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
          std::ranges::none_of(probes.answers, &PeerStatus::reachable);
 }
