@@ -468,8 +468,7 @@ Async<void> Members::choose_cluster(TimePoint deadline) {
   if (votes.empty() || seen_.cluster_id != 0) co_return boost::system::in_place_value;
   const auto text = fmt::format(
       "etcd: the endpoints belong to different clusters ({}). Stop the etcd that is not a member, "
-      "or "
-      "remove it from `hosts`",
+      "or remove it from `hosts`",
       answers);
   std::erase_if(votes, [&](const auto& vote) { return vote.second < most; });
   if (votes.size() > 1) co_return Error(errc::unavailable, text);
@@ -554,8 +553,7 @@ Async<Answer> Members::call(
     if (strangers > 0 && strangers < named && linearizable) {
       advice =
           ". If etcd was restored or emptied, start all its members, or restart this agent: it "
-          "waits "
-          "until all endpoints show the new history";
+          "waits until all endpoints show the new history";
       if (!std::exchange(told_stale_, true)) options_.logger.warning("{}{}", last.detail(), advice);
     }
     if (shut_out && strangers == 0) co_return attempts.outcome(*shut_out);

@@ -46,8 +46,7 @@ Async<void> PgController::Impl::start_server(bool as_primary,
         errc::command_failed,
         fmt::format("{} says that pg_rewind or a copy was interrupted, so these files "
                     "must not be started: rejoin or reinitialize this member. If you have put "
-                    "complete data "
-                    "there since, delete a marker that ends with .rewinding",
+                    "complete data there since, delete the file whose name ends with .rewinding",
                     exists(places.rewinding_marker()) ? places.rewinding_marker()
                                                       : options.data_dir + "/PG_VERSION"));
   const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
