@@ -90,6 +90,22 @@ TEST_CASE("a strange member behind a proxy does not replace our cluster") {
   CHECK(w.log.find("replaced or restored") == std::string::npos);
 }
 
+TEST_CASE("the only endpoint does not replace our cluster while a learned member is silent") {
+  EtcdWorld w;
+  FakeEtcd local(w.io);
+  FakeEtcd other(w.io);
+  auto& store = w.store({local.url()});
+  local.more =
+      R"(,"members":[{"ID":"2","name":"b","clientURLs":[")" + other.url().origin() + R"("]}])";
+  REQUIRE(w.read(store).has_value());
+  (void)w.changed(store, dcs::Index{100}, 500ms);  // reads the list of members
+  REQUIRE_FALSE(other.requests.empty());
+  local.cluster = "2";
+  other.status = 503;
+  CHECK(w.read(store, 1s).has_error());
+  CHECK(w.log.find("replaced or restored") == std::string::npos);
+}
+
 TEST_CASE("a new client uses the cluster to which most endpoints belong") {
   for (std::size_t strange = 0; strange < 3; ++strange) {
     EtcdWorld w;

@@ -118,6 +118,15 @@ void Members::learn_soon() noexcept {
   look_up_due_ = std::min(look_up_due_, learn_at_);
 }
 
+// True if another cluster is accepted only after this member has shown it, too. `hosts` may name only
+// the member on this machine. If that member was set up again, our cluster lives on in the members
+// from its own list. An address from that list that never answered may be unreachable by design.
+// SRV records name all members themselves.
+bool Members::is_witness(const Member& member) const noexcept {
+  if (member.configured || member.published) return true;
+  return options_.srv.empty() && member.listed && member.reached && !member.learner;
+}
+
 void Members::replace_cluster(const std::string& reason) {
   options_.logger.warning(
       "etcd: the cluster was replaced or restored: all endpoints say so, and our lease has "
@@ -506,8 +515,8 @@ Async<Answer> Members::call(
     std::size_t strangers = 0;
     std::optional<Error> shut_out;
     const auto round = in_turn();
-    const auto named = static_cast<std::size_t>(std::ranges::count_if(
-        round, [](const auto& member) { return member->configured || member->published; }));
+    const auto named = static_cast<std::size_t>(
+        std::ranges::count_if(round, [this](const auto& member) { return is_witness(*member); }));
     for (std::size_t i = 0; i < round.size(); ++i) {
       const auto state = co_await asio::this_coro::cancellation_state;
       if (state.cancelled() != asio::cancellation_type::none)
@@ -520,6 +529,7 @@ Async<Answer> Members::call(
           co_await attempt(member, path, body, kind, linearizable, share, deadline, verdict);
       if (answer.has_value()) {
         member->id = answer->header.member_id;
+        member->reached = true;
         if (linearizable) member->reported = false;
         if (linearizable && kind == Kind::read) told_stale_ = false;
         // From now on all calls go to the member that answered. Move the watch there, too. If it
@@ -546,7 +556,7 @@ Async<Answer> Members::call(
         continue;
       }
       if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
-      if (verdict.stranger && (member->configured || member->published)) ++strangers;
+      if (verdict.stranger && is_witness(*member)) ++strangers;
     }
     // A restored or emptied etcd keeps its cluster id if its members have the same addresses as
     // before. Its answers then only look stale, so name the cure here, too.

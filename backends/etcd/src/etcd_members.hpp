@@ -37,6 +37,7 @@ class Member {
   bool learner = false;
   bool greeted = false;   // it has been asked whether it is a learner
   bool silent = false;    // known only from the cluster's list, and did not answer
+  bool reached = false;   // it has answered this client at least once
   bool reported = false;  // the log has a warning that it failed; no quorum has answered since
   struct Refused {
     Error reason;
@@ -126,6 +127,7 @@ class Members {
                        TimePoint sent,
                        Verdict& verdict);
   Async<void> choose_cluster(TimePoint deadline);
+  bool is_witness(const Member& member) const noexcept;
   void replace_cluster(const std::string& reason);
   void learn_soon() noexcept;
   Round in_turn() const;  // all members: first the current one, learners last

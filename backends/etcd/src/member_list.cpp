@@ -188,6 +188,7 @@ asio::awaitable<void> Members::watch_another() {
     const auto answer = co_await http_.request(
         member->url, net::HttpRequest("GET", "/version"), clock_.now() + 500ms);
     if (answer.has_error() || !http_.is_connected(member->url)) continue;
+    member->reached = true;
     another_ = member;
     co_return;
   }
