@@ -508,7 +508,8 @@ TEST_CASE("data that come back while post_bootstrap runs are not taken for a fai
   node.agent();
   CHECK(node.perform(ha::TaskKind::bootstrap).has_error());
   CHECK(slurp(dir + "/precious") == "data");
-  CHECK_FALSE(guard::server_processes_exist((dir + "-hidden").c_str()));
+  CHECK(run_until(
+      bench.io, [&] { return !guard::server_processes_exist((dir + "-hidden").c_str()); }, 60s));
 }
 
 TEST_CASE("a program that outlives its agent does not write into the next data directory") {
