@@ -7,6 +7,22 @@
 using namespace spilo;
 using namespace spilo::tables;
 
+namespace {
+
+// The cluster is paused, and the lock of n2 has expired. A person has promoted n1 at position 1000.
+void promoted_in_pause(Case& c) {
+  c.i_lead();
+  c.nobody_leads();
+  c.config().pause = true;
+  c.memory.was_primary = false;
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  c.node().timeline = TimelineId{3};
+  c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+}
+
+}  // namespace
+
 TEST_CASE("decide: a new machine with the last leader's name says nothing about the old server") {
   const auto replaced = [](Case& c) {
     all_answer(c);
@@ -149,28 +165,14 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        {}},
       {"in pause a promoted replica does not take the lock of a leader that is still a primary",
        [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.cluster().term.holder = NodeName("n2");
-         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
-         c.node().timeline = TimelineId{3};
-         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         promoted_in_pause(c);
          c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
        },
        "adopt-primary",
        {}},
       {"in pause a restored primary that lacks commits of the last leader does not take the lock",
        [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.cluster().term.holder = NodeName("n2");
-         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
-         c.node().timeline = TimelineId{3};
-         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         promoted_in_pause(c);
          c.cluster().status.optime = Lsn{64 << 20};
          c.unreachable("n2");
          c.unreachable("n3");
@@ -179,14 +181,7 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        {}},
       {"in pause a promoted replica does not take the lock if a member has much more WAL",
        [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.cluster().term.holder = NodeName("n2");
-         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
-         c.node().timeline = TimelineId{3};
-         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+         promoted_in_pause(c);
          c.unreachable("n2");
          c.answered("n3", 64 << 20);
        },
@@ -194,15 +189,8 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        {}},
       {"in pause a promoted replica does not rely on status if the leader has run without the lock",
        [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
+         promoted_in_pause(c);
          c.memory.led_beside_at = c.facts.now;
-         c.cluster().term.holder = NodeName("n2");
-         c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
-         c.node().timeline = TimelineId{3};
-         c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
          c.unreachable("n2");
          c.unreachable("n3");
        },
@@ -280,16 +268,9 @@ TEST_CASE("decide: a replica that a person has promoted beside a paused leader t
 
 TEST_CASE("decide: a promoted replica that lacks commits of a stopped leader tells the members") {
   auto c = healthy();
-  c.i_lead();
-  c.nobody_leads();
-  c.config().pause = true;
-  c.memory.was_primary = false;
-  c.cluster().term.holder = NodeName("n2");
-  c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  promoted_in_pause(c);
   c.cluster().term.reserved = TimelineId{2};
   c.cluster().status.optime = Lsn{64 << 20};
-  c.node().timeline = TimelineId{3};
-  c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
   c.unreachable("n2");
   c.unreachable("n3");
   const auto decision = ha::decide(c.id, c.facts, c.memory);
