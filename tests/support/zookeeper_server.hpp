@@ -30,19 +30,20 @@ class ZookeeperMember {
                   std::uint16_t client_port,
                   const std::string& ensemble,
                   const std::string& more)
-      : port_(client_port), data_(dir / fmt::format("zk{}", id)) {
-    const auto& data = data_;
-    const auto file = dir / fmt::format("zk{}.cfg", id);
-    std::filesystem::create_directories(data);
-    std::ofstream(data + "/myid") << id << "\n";
-    std::ofstream(file) << fmt::format(
+      : port_(client_port),
+        data_(dir / fmt::format("zk{}", id)),
+        file_(data_ + ".cfg"),
+        ensemble_(ensemble) {
+    std::filesystem::create_directories(data_);
+    std::ofstream(data_ + "/myid") << id << "\n";
+    settings_ = fmt::format(
         "tickTime=500\ninitLimit=60\nsyncLimit=4\ndataDir={}\nclientPort={}\n"
         "clientPortAddress=127.0.0.1\nadmin.enableServer=false\nmaxClientCnxns=0\n"
-        "4lw.commands.whitelist=*\n{}{}",
-        data,
+        "4lw.commands.whitelist=*\n{}",
+        data_,
         client_port,
-        more,
-        ensemble);
+        more);
+    std::ofstream(file_) << settings_ << ensemble_;
     // SPILO_TEST_ZOOKEEPER can name a directory with the jars of another version, which needs the
     // same libraries. The zookeeper.jar in this directory refers to the installed
     // zookeeper-jute.jar. So the zookeeper-jute.jar in this directory must come first in the class
@@ -76,7 +77,7 @@ class ZookeeperMember {
                                  "-cp",
                                  jars,
                                  "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-                                 file},
+                                 file_},
         dir / fmt::format("zk{}.log", id));
   }
 
@@ -125,10 +126,18 @@ class ZookeeperMember {
     std::filesystem::remove_all(data_ + "/version-2");
     restart();
   }
+  // Restarts the server with its data, either as a member of its ensemble or as a single server.
+  void restart_as(bool member) {
+    std::ofstream(file_) << settings_ << (member ? ensemble_ : "");
+    restart();
+  }
 
  private:
   std::uint16_t port_;
   std::string data_;
+  std::string file_;
+  std::string ensemble_;
+  std::string settings_;
   std::unique_ptr<Process> process_;
 };
 

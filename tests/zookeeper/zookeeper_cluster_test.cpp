@@ -119,3 +119,39 @@ TEST_CASE(
   REQUIRE(renewed.has_error());
   CHECK_FALSE(renewed.error().is(errc::session_lost));
 }
+
+TEST_CASE("a server that has left the ensemble is not used until it has joined again" *
+          no_zookeeper) {
+  ZookeeperEnsemble ensemble(3);
+  ZookeeperWorld w;
+  auto& running = w.store({ZookeeperWorld::at(ensemble[0].port())});
+  REQUIRE(w.put(running, "config", "1").has_value());
+  ensemble[0].restart_as(false);
+
+  // The C client chooses a server at random. So start stores until one has met the standalone server.
+  const auto all = ZookeeperWorld::servers(ensemble);
+  auto& witness = w.store({all[1], all[2]});
+  REQUIRE(wait_until([&] { return w.put(witness, "config", "2", 15s).has_value(); }, 60s));
+  REQUIRE(wait_until(
+      [&] {
+        const auto seen = w.read(w.store(all));
+        w.forget_last();
+        REQUIRE_MESSAGE(seen.has_value(), seen.error().text());
+        REQUIRE(seen->find("config") != nullptr);
+        REQUIRE(seen->find("config")->value == "2");
+        return w.log.find("runs standalone") != std::string::npos;
+      },
+      60s));
+
+  // This store has seen the ensemble, and reaches only the standalone server now.
+  CHECK(wait_until(
+      [&] {
+        const auto put = w.put(running, "config", "3", 2s);
+        REQUIRE(put.has_error());
+        return put.error().text().find("has left the ensemble") != std::string::npos;
+      },
+      60s));
+
+  ensemble[0].restart_as(true);
+  CHECK(wait_until([&] { return w.put(running, "config", "4", 15s).has_value(); }, 60s));
+}

@@ -65,6 +65,12 @@ class ClosingServer {
     link->packet.resize(4);
     asio::async_read(link->socket, asio::buffer(link->packet), [=, this](auto ec, std::size_t) {
       if (ec) return;
+      if (link->packet == "srvr") {  // this connection belongs to no session
+        --connections;
+        boost::system::error_code ignored;
+        asio::write(link->socket, asio::buffer(std::string_view("Mode: standalone\n")), ignored);
+        return;
+      }
       link->packet.resize(static_cast<std::size_t>(number_at(link->packet, 0)));
       asio::async_read(
           link->socket, asio::buffer(link->packet), [=, this](auto failed, std::size_t) {

@@ -3,13 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <boost/asio/as_tuple.hpp>
 #include <boost/asio/ip/tcp.hpp>
+#include <boost/asio/read.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/asio/write.hpp>
-#include <string_view>
 #include <utility>
 
 #include "spilo/runtime/with_deadline.hpp"
@@ -43,6 +42,11 @@ std::string to_text(const std::vector<Server>& servers) {
   for (const auto& server : servers)
     out.append(out.empty() ? "" : ",").append(endpoint_text(server.host, server.port));
   return out;
+}
+
+TimePoint share_of(const Clock& clock, TimePoint deadline, std::size_t left) {
+  const auto now = clock.now();
+  return now + (deadline - now) / static_cast<std::int64_t>(left);
 }
 
 Names::Names(asio::any_io_executor executor, Clock& clock, Ask ask)
@@ -119,24 +123,35 @@ Async<std::vector<Server>> Names::addresses_of(std::vector<Server> servers, Time
 
 namespace {
 
-// Every server answers this command. If the command is not in its whitelist, the answer says so.
-constexpr std::string_view question = "ruok";
-
-Async<void> hear(asio::any_io_executor executor, tcp::endpoint server) {
+// The server closes the connection after its answer.
+Async<std::string> exchange(asio::any_io_executor executor,
+                            tcp::endpoint server,
+                            std::string command) {
   constexpr auto token = asio::as_tuple(asio::use_awaitable);
   co_await asio::this_coro::throw_if_cancelled(false);
   tcp::socket socket(executor);
   const auto [refused] = co_await socket.async_connect(server, token);
   if (refused) co_return Error(errc::unavailable, refused.message());
-  const auto [unsent, size] = co_await asio::async_write(socket, asio::buffer(question), token);
+  const auto [unsent, size] = co_await asio::async_write(socket, asio::buffer(command), token);
   if (unsent) co_return Error(errc::unavailable, unsent.message());
-  std::array<char, 1> answer{};
-  const auto [unheard, got] = co_await socket.async_read_some(asio::buffer(answer), token);
-  if (unheard) co_return Error(errc::unavailable, unheard.message());
-  co_return boost::system::in_place_value;
+  std::string answer(2048, '\0');
+  const auto [ended, got] = co_await asio::async_read(socket, asio::buffer(answer), token);
+  if (got == 0) co_return Error(errc::unavailable, ended.message());
+  answer.resize(got);
+  co_return answer;
 }
 
 }  // namespace
+
+Async<std::string> ask_server(asio::any_io_executor executor,
+                              Clock& clock,
+                              Server server,
+                              std::string command,
+                              TimePoint deadline) {
+  const tcp::endpoint endpoint(asio::ip::make_address(server.host), server.port);
+  co_return co_await with_deadline(
+      clock, deadline, exchange(executor, endpoint, std::move(command)), "no answer in time");
+}
 
 Async<void> hear_any(asio::any_io_executor executor,
                      Clock& clock,
@@ -144,12 +159,11 @@ Async<void> hear_any(asio::any_io_executor executor,
                      TimePoint deadline) {
   Error last(errc::unavailable, "no server is known");
   for (std::size_t i = 0; i < servers.size(); ++i) {
-    const auto now = clock.now();
-    const auto share = now + (deadline - now) / static_cast<std::int64_t>(servers.size() - i);
-    const tcp::endpoint server(asio::ip::make_address(servers[i].host), servers[i].port);
-    const auto heard =
-        co_await with_deadline(clock, share, hear(executor, server), "no answer in time");
-    if (heard.has_value() || heard.error().is(errc::cancelled)) co_return heard;
+    const auto share = share_of(clock, deadline, servers.size() - i);
+    // Every server answers this command. If it is not in the server's whitelist, the answer says so.
+    const auto heard = co_await ask_server(executor, clock, servers[i], "ruok", share);
+    if (heard.has_value()) co_return boost::system::in_place_value;
+    if (heard.error().is(errc::cancelled)) co_return heard.error();
     last = heard.error().in(endpoint_text(servers[i].host, servers[i].port));
   }
   co_return last;

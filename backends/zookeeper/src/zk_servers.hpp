@@ -50,6 +50,17 @@ class Names : public std::enable_shared_from_this<Names> {
 bool is_numeric(const std::vector<Server>& servers);      // true: no name has to be looked up
 std::string to_text(const std::vector<Server>& servers);  // "10.0.0.1:2181,[::1]:2181"
 
+// Returns the deadline for the first of `left` questions, which share the time until `deadline`.
+TimePoint share_of(const Clock& clock, TimePoint deadline, std::size_t left);
+
+// Sends a command of four letters on a connection of its own, and returns the answer. `server`: from
+// addresses_of().
+Async<std::string> ask_server(boost::asio::any_io_executor executor,
+                              Clock& clock,
+                              Server server,
+                              std::string command,
+                              TimePoint deadline);
+
 // Succeeds as soon as one of the servers answers anything. `servers`: from addresses_of(). The
 // question belongs to no session, so it extends none.
 Async<void> hear_any(boost::asio::any_io_executor executor,

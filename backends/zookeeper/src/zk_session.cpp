@@ -30,6 +30,11 @@ std::chrono::milliseconds ms(Duration time) {
   return std::chrono::ceil<std::chrono::milliseconds>(time);
 }
 
+// A question about a server's mode must leave most of the time to the operation that waits for it.
+TimePoint question_limit(const Clock& clock, TimePoint deadline) {
+  return std::min(clock.now() + 1s, share_of(clock, deadline, 4));
+}
+
 }  // namespace
 
 Error error_of(int rc, bool sent, bool is_write, std::string what) {
@@ -83,6 +88,7 @@ Session::Session(asio::any_io_executor executor, Clock& clock, Options options, 
       events_(std::move(events)),
       news_(executor, clock),
       names_(std::make_shared<Names>(executor, clock)),
+      ensemble_(executor, clock),
       timer_(executor) {}
 
 void Session::close_quietly() noexcept {
@@ -155,13 +161,20 @@ Async<void> Session::hear_a_server(TimePoint deadline) {
                               heard.error().detail()));
 }
 
+Async<std::vector<Server>> Session::usable_addresses(TimePoint deadline) {
+  const auto self = shared_from_this();
+  const auto all = co_await names_->addresses_of(options_.servers, deadline);
+  if (all.has_error()) co_return all.error();
+  co_return co_await ensemble_.usable(*all, question_limit(clock_, deadline));
+}
+
 Async<void> Session::start(int timeout_ms, TimePoint deadline) {
   const auto self = shared_from_this();
   if (exists() && clock_.now() >= valid_until_) {
     const auto heard = co_await hear_a_server(deadline);
     if (heard.has_error()) co_return heard.error();
   }
-  const auto addresses = co_await names_->addresses_of(options_.servers, deadline);
+  const auto addresses = co_await usable_addresses(deadline);
   looked_up_ = clock_.now();
   if (addresses.has_error()) co_return addresses.error();
   Link::Events events;
@@ -175,6 +188,8 @@ Async<void> Session::start(int timeout_ms, TimePoint deadline) {
   const auto opened = link->open(to_text(*addresses), timeout_ms, exists() ? &id_ : nullptr);
   if (opened.has_error()) co_return opened.error();
   link_ = std::move(link);
+  addresses_ = *addresses;
+  checked_ = 0;
   opened_ = clock_.now();
   co_return boost::system::in_place_value;
 }
@@ -190,13 +205,41 @@ Async<void> Session::open(TimePoint deadline) {
 }
 
 // Looks up the names of the servers again, because their addresses may have changed since the link
-// was opened.
+// was opened. A refused server may have joined the ensemble again, too.
 Async<void> Session::look_names_up_again(TimePoint deadline) {
   const auto self = shared_from_this();
   const auto link = link_;
   looked_up_ = clock_.now();
-  const auto addresses = co_await names_->addresses_of(options_.servers, deadline);
-  if (addresses.has_value() && !link->is_connected()) link->set_addresses(to_text(*addresses));
+  const auto addresses = co_await usable_addresses(deadline);
+  if (addresses.has_value() && link == link_ && !link->is_connected()) {
+    link->set_addresses(to_text(*addresses));
+    addresses_ = *addresses;
+  }
+  co_return boost::system::in_place_value;
+}
+
+// Drops the link if its present server has left the ensemble. The C client changes the server by
+// itself, so each new connection is checked before its first use.
+Async<void> Session::check_server(TimePoint deadline) {
+  const auto self = shared_from_this();
+  const auto link = link_;
+  const auto connection = link->connection();
+  const auto server = link->server();
+  busy_ = true;
+  const auto accepted =
+      co_await ensemble_.accepts(server, addresses_, question_limit(clock_, deadline));
+  busy_ = false;
+  news_.tell();
+  if (accepted.has_error() || link != link_) co_return boost::system::in_place_value;
+  if (*accepted) {
+    checked_ = connection;
+  } else {
+    options_.logger.warning(
+        "zookeeper: not using {}, because it has left the ensemble and runs standalone. Add the "
+        "lines `server.N` to its zoo.cfg again",
+        server);
+    drop_link();
+  }
   co_return boost::system::in_place_value;
 }
 
@@ -240,6 +283,10 @@ Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
       continue;
     }
     if (link_ && link_->is_connected()) {
+      if (link_->connection() != checked_ && !ensemble_.is_single_server()) {
+        co_await check_server(deadline);
+        continue;
+      }
       if (!doubtful_ || !exists()) co_return link_;
       co_await confirm(deadline);
       continue;
@@ -270,7 +317,8 @@ Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
     const auto patience = std::min({deadline, clock_.now() + lookup_pause, hopeless_at()});
     const auto told = co_await link->news().wait(patience);
     if (told.has_error()) last = told.error();
-    if (link == link_ && !link->is_connected() && !is_numeric(options_.servers) &&
+    if (link == link_ && !link->is_connected() &&
+        (!is_numeric(options_.servers) || ensemble_.has_refused()) &&
         clock_.now() >= looked_up_ + lookup_pause)
       co_await look_names_up_again(deadline);
   }

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "zk_ensemble.hpp"
 #include "zk_link.hpp"
 #include "zk_servers.hpp"
 
@@ -42,6 +43,8 @@ class Session : public std::enable_shared_from_this<Session> {
   Async<void> start(int timeout_ms, TimePoint deadline);
   Async<void> hear_a_server(TimePoint deadline);
   Async<void> look_names_up_again(TimePoint deadline);
+  Async<std::vector<Server>> usable_addresses(TimePoint deadline);
+  Async<void> check_server(TimePoint deadline);
   Async<void> confirm(TimePoint deadline);
   Async<dcs::Lease> begin(Duration ttl, TimePoint deadline);
   Async<dcs::Lease> keep(TimePoint deadline);
@@ -62,7 +65,10 @@ class Session : public std::enable_shared_from_this<Session> {
   Events events_;
   News news_;
   std::shared_ptr<Names> names_;
+  Ensemble ensemble_;
   std::shared_ptr<Link> link_;
+  std::vector<Server> addresses_;  // those that link_ has been given
+  std::uint64_t checked_ = 0;      // the last connection of link_ whose server has been checked
   // When link_ was opened.
   TimePoint opened_{};
   bool busy_ = false;  // an operation opens, replaces or ends the link
