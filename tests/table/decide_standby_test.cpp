@@ -407,6 +407,12 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
     i_lead_it(c);
     c.facts.requests = {{.id = 7, .kind = ha::OperatorRequest::Kind::reinitialize}};
   };
+  const auto behind_n2 = [&](Case& c) {
+    i_lead_it(c);
+    c.config() = DynamicConfig{};
+    for (auto& member : c.cluster().members)
+      if (member.name == NodeName("n2")) member.xlog_location = Lsn{100'000'000};
+  };
   check({
       {"the leader of a standby cluster copies the external server again when an operator asks for "
        "it",
@@ -446,14 +452,23 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        "task-running",
        {"cancel-task"}},
       {"a standby leader that was copied from an old backup is not promoted beside newer data",
+       behind_n2,
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
+      {"a standby leader with an old backup gives the lock away however long that takes",
        [&](Case& c) {
-         i_lead_it(c);
-         c.config() = DynamicConfig{};
-         for (auto& member : c.cluster().members)
-           if (member.name == NodeName("n2")) member.xlog_location = Lsn{100'000'000};
+         behind_n2(c);
+         c.memory.behind_member_since = TimePoint::max();
        },
        "older-data",
        {"release-lock ", "sync-slots 2"}},
+      {"a standby leader that is behind a member is not promoted while it replays its own WAL",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().replays = c.node().replays_own_log = true;
+       },
+       "older-data",
+       {"sync-slots 2"}},
       {"an operator may give up the own commits of a standby cluster",
        [&](Case& c) {
          asked(c);

@@ -50,8 +50,7 @@ bool was_replaced_by_copy(const Plan& plan) {
 const Member* ahead_of_standby_leader(const Plan& plan) {
   const auto& node = *plan.node;
   if (plan.standby != nullptr || !plan.cluster->term.follows_outside ||
-      node.role != NodeView::Role::replica || !node.running() || node.replays ||
-      node.replays_own_log || node.last_lsn() == Lsn{})
+      node.role != NodeView::Role::replica || !node.running() || node.last_lsn() == Lsn{})
     return nullptr;
   for (const auto& member : plan.cluster->members)
     if (member.name != plan.id.node && member.state == "running" && !member.tags.nofailover &&
@@ -120,7 +119,9 @@ bool give_lock_up(Plan& plan, const std::string& why) {
 // purpose.
 bool older_data(Plan& plan) {
   const auto& node = *plan.node;
-  if (plan.standby != nullptr) plan.mem.behind_member_since = TimePoint{};
+  auto& given_up_at = plan.mem.behind_member_since;
+  if (plan.standby != nullptr) given_up_at = TimePoint{};
+  if (!plan.lock_mine && given_up_at == TimePoint::max()) given_up_at = plan.now;
   if (!plan.lock_mine || plan.paused || plan.f.task) return false;
   if (node.down() && node.from_backup) {
     give_lock_up(plan, "the data of this node are from a backup");
@@ -128,11 +129,16 @@ bool older_data(Plan& plan) {
     return true;
   }
   if (const auto* member = ahead_of_standby_leader(plan)) {
-    // That member may be unable to lead. So the time is limited.
-    auto& since = plan.mem.behind_member_since;
-    if (since == TimePoint{}) since = plan.now;
-    if (plan.now < since + plan.t.retry_timeout) {
-      plan.wake_at(since + plan.t.retry_timeout);
+    if (node.replays_own_log)
+      return !plan.request.requested() &&
+             plan.say(
+                 "not promoting yet: this server still replays its own WAL, and {0} may have more. "
+                 "If the replay is held up: `spiloctl failover --candidate {0}`",
+                 member->name.str());
+    // That member may be unable to lead. So it gets only a limited time after the lock is free.
+    if (given_up_at == TimePoint{}) given_up_at = TimePoint::max();
+    if (given_up_at > plan.now - plan.t.retry_timeout) {
+      if (given_up_at != TimePoint::max()) plan.wake_at(given_up_at + plan.t.retry_timeout);
       give_lock_up(plan, member->name.str() + " has more WAL than this server");
       plan.mem.older_data.clear();
       return true;

@@ -337,7 +337,8 @@ struct LockMemory {
   TimePoint positions_count_from{};
   // When this primary last found the paused leader's server running beside it without the lock.
   TimePoint led_beside_at{};
-  // Since when a member has much more WAL than this standby leader, which is to be promoted.
+  // When this standby leader, which is to be promoted, first gave the lock away because a member has
+  // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
   // True if our server was writable while we held the lock or the promises of all members. It
