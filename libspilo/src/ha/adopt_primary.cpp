@@ -98,7 +98,9 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const auto left_at = left_leader_at(plan);
   const auto& sync = plan.cluster->sync;
   auto end = plan.cluster->status.optime;
-  int votes = sync.names(plan.id.node) ? 1 : 0;
+  const bool own_vote =
+      sync.names(plan.id.node) && has_its_commits(plan, plan.id.node, plan.node->home, left_at);
+  int votes = own_vote ? 1 : 0;
   // If that leader has run beside this primary without the lock, `status` does not show its end.
   const auto beside = plan.mem.led_beside_at;
   bool end_known = beside == TimePoint{} || beside < plan.mem.unlocked_since;
@@ -108,7 +110,7 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
     if (!on_last && peer->timeline != plan.node->timeline) continue;
     end_known = end_known || on_last;
     if (on_last && !plan.synchronous) end = std::max(end, peer->lsn);
-    if (sync.names(peer->node) && !peer->has_more && (!on_last || peer->lsn <= left_at)) ++votes;
+    if (may_vote(plan, *peer) && (!on_last || peer->lsn <= left_at)) ++votes;
   }
   if (left_at == Lsn{}) return false;
   return plan.synchronous ? left_at >= end && votes > sync.quorum

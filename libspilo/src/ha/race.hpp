@@ -18,6 +18,9 @@ bool failsafe_is_kept(const Plan& plan);
 // True for a while after a promotion of this node has failed, so that another node can take the
 // lock first.
 bool stands_back(Plan& plan);
+// Whether `peer` is a synchronous standby whose position shows all commits that it has confirmed. This
+// is not so if its data were replaced, or while it still reads its own WAL after a crash.
+bool may_vote(const Plan& plan, const PeerStatus& peer);
 // Requests the free lock, after the last leader's PostgreSQL was asked whether it still accepts writes.
 bool take(Plan& plan, std::string why);
 

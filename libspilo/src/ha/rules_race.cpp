@@ -34,6 +34,11 @@ bool stands_back(Plan& plan) {
   return true;
 }
 
+bool may_vote(const Plan& plan, const PeerStatus& peer) {
+  return plan.cluster->sync.names(peer.node) && !peer.has_more &&
+         has_its_commits(plan, peer.node, peer.home, peer.lsn);
+}
+
 bool take(Plan& plan, std::string why) {
   if (last_primary_may_answer(plan) || others_have_promised(plan)) return true;
   const bool current = plan.f.store_answers && plan.lock_view_current();
@@ -323,11 +328,7 @@ bool acquire_lock(Plan& plan) {
     }
     // A synchronous standby that is not ahead of this node counts as a vote for it, even if that
     // standby can't lead.
-    // A server that still reads its own WAL after a crash (`has_more`) might have more commits than
-    // its position shows. So it does not count as a vote for this node.
-    if (sync.names(peer->node) && is_behind(plan, *peer) && !peer->has_more &&
-        has_its_commits(plan, peer->node, peer->home, peer->lsn))
-      ++behind_us;
+    if (may_vote(plan, *peer) && is_behind(plan, *peer)) ++behind_us;
     const auto known = plan.f.known_members.find(peer->node);
     const auto own_history = known != plan.f.known_members.end() ? known->second.own_history : "";
     const bool by_hand = own_history == Member::by_hand;
