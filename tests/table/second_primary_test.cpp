@@ -18,6 +18,7 @@ void promoted_in_pause(Case& c) {
   c.cluster().term.holder = NodeName("n2");
   c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
   c.node().timeline = TimelineId{3};
+  c.memory.last_leader = NodeName("n2");
   c.node().history = {HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
 }
 
@@ -191,6 +192,15 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        [&](Case& c) {
          promoted_in_pause(c);
          c.memory.led_beside_at = c.facts.now;
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica does not rely on status if its agent has not seen the leader",
+       [&](Case& c) {
+         promoted_in_pause(c);
+         c.memory.last_leader = NodeName();
          c.unreachable("n2");
          c.unreachable("n3");
        },

@@ -101,9 +101,11 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const bool own_vote =
       sync.names(plan.id.node) && has_its_commits(plan, plan.id.node, plan.node->home, left_at);
   int votes = own_vote ? 1 : 0;
-  // If that leader has run beside this primary without the lock, `status` does not show its end.
+  // If that leader has run beside this primary without the lock, `status` does not show its end. An
+  // agent that has started after the lock became free can't rule this out.
   const auto beside = plan.mem.led_beside_at;
-  bool end_known = beside == TimePoint{} || beside < plan.mem.unlocked_since;
+  bool end_known =
+      !plan.mem.last_leader.empty() && (beside == TimePoint{} || beside < plan.mem.unlocked_since);
   for (const auto* peer : probes.answers) {
     if (!peer->reachable || !peer->in_recovery) continue;
     const bool on_last = peer->timeline == plan.cluster->newest_timeline();
