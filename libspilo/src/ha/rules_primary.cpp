@@ -281,8 +281,9 @@ bool skipped_numbers(const Plan& plan) {
 
 // Records the cluster's timeline and this leader's address in the store, together with a new grant of
 // the lock. This is needed if the key `history` does not show the timeline, if the cluster followed an
-// external server before this promotion, or if the address has changed. The other members would take
-// a member key with another address than the grant's for the key of a new machine.
+// external server before this promotion, if a person has deleted `term`, or if the address has changed.
+// The other members would take a member key with another address than the grant's for the key of a new
+// machine.
 bool note_timeline(Plan& plan) {
   if (!plan.lock_held || !plan.node->accepts_writes()) return false;
   // An operator may have set `standby_cluster` again during the promotion. This primary has commits of
@@ -294,10 +295,10 @@ bool note_timeline(Plan& plan) {
   // a power failure.
   const auto address = conn_url(plan.id, plan.f);
   const bool moved = !term.conn_url.empty() && term.conn_url != address;
-  if (!moved && !term.follows_outside && term.beside.empty() && !skipped_numbers(plan))
-    return false;
-  // Note a promotion or a new address during a pause, too: the next election depends on them.
-  const bool can_wait = !moved && !term.follows_outside;
+  const bool deleted = term.version == dcs::Version{} && plan.mem.last_term.number != 0;
+  // The next election depends on these three, so they are noted during a pause, too.
+  const bool can_wait = !moved && !deleted && !term.follows_outside;
+  if (can_wait && term.beside.empty() && !skipped_numbers(plan)) return false;
   if ((plan.paused && can_wait) || !plan.lock_view_current() || plan.busy(InFlight::acquire))
     return false;
   plan.take_lock(plan.cluster->leader->version);
