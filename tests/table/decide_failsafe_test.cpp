@@ -653,3 +653,15 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        {"acquire-lock term=3"}},
   });
 }
+
+TEST_CASE("decide: a leader that stops without the store names the member that gave no promise") {
+  auto c = healthy();
+  c.i_lead();
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 + 1s;
+  c.memory.failsafe_asked_at = t0 - 100ms;
+  c.facts.failsafe_answers[NodeName("n3")] =
+      FailsafeAnswer{.node = NodeName("n3"), .problem = "403", .asked_at = t0 - 100ms};
+  CHECK(
+      ha::decide(c.id, c.facts, c.memory).summary.ends_with(". n3 gives no failsafe promise: 403"));
+}

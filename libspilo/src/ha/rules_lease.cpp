@@ -35,6 +35,15 @@ bool lease_over(Plan& plan) {
                   plan.f.store_problem.empty() ? "this process was held up" : plan.f.store_problem);
 }
 
+// Names the members that have refused their failsafe promise, or have not answered.
+std::string missing_promises(const Plan& plan) {
+  std::string text;
+  for (const auto& [name, answer] : plan.f.failsafe_answers)
+    if (!answer.accepted && answer.asked_at >= plan.mem.failsafe_since)
+      text += fmt::format(". {} gives no failsafe promise: {}", name.str(), answer.problem);
+  return plan.mem.failsafe_asked_at == TimePoint{} ? std::string() : text;
+}
+
 bool lease_expiring(Plan& plan) {
   if (!plan.writable || !plan.deadline || *plan.deadline == TimePoint{}) return false;
   // If the leader key or our session has vanished from the store, do not stop the server yet: other
@@ -60,9 +69,10 @@ bool lease_expiring(Plan& plan) {
   plan.start(Task{.kind = TaskKind::stop, .reason = "the lease is running out"});
   return plan.say(
       "demoted self because DCS is not accessible and I was a leader: the lease ends in {:.1f}s "
-      "({})",
+      "({}){}",
       in_seconds(*plan.deadline - plan.now),
-      plan.f.store_problem);
+      plan.f.store_problem,
+      missing_promises(plan));
 }
 
 // ---- the agent is told to stop -----------------------------------------------------------------
