@@ -107,9 +107,16 @@ std::string lost_with_others(const ClusterView& view, const Compared& positions)
     return !one.leads && !view.member(one.node)->tags.nofailover;
   });
   const auto better = std::ranges::max_element(standbys, {}, &Position::rank);
-  if (better != standbys.end() && better->rank() > mine.rank())
-    text += fmt::format(". {} is the better candidate", better->node.str());
-  return text;
+  if (better == standbys.end() || better->rank() <= mine.rank()) return text;
+  // A timeline that a person has begun, or that a restored store has forgotten, can lack commits, too.
+  const auto recorded = std::max({view.newest_timeline(), view.term.reserved, mine.timeline});
+  return better->timeline > recorded
+             ? fmt::format(
+                   "{}. But the store has no record of the timeline of {}, so that member may "
+                   "lack other commits",
+                   text,
+                   better->node.str())
+             : fmt::format("{}. {} is the better candidate", text, better->node.str());
 }
 
 // With quorum commit each commit is on some of the standbys. So compare the WAL positions of all

@@ -278,18 +278,35 @@ TEST_CASE("a failover that spiloctl writes to the store says who led when it was
   CHECK(*world.get("failover") == R"({"member":"n2","led_by":"n1"})");
 }
 
+namespace {
+
+// The REST interface of a standby with this position.
+auto standby_at(int timeline, int position) {
+  return [=](const StubApi::Request& request) -> std::pair<int, std::string> {
+    if (request.path == "/failover") return {200, "Successfully failed over"};
+    return {200,
+            R"({"state":"running","role":"replica","timeline":)" + std::to_string(timeline) +
+                R"(,"xlog":{"received_location":)" + std::to_string(position) + "}}"};
+  };
+}
+
+}  // namespace
+
+TEST_CASE("a failover does not recommend a member whose timeline no leader has begun") {
+  CliWorld world;
+  StubApi promoted(standby_at(9, 900));
+  StubApi complete(standby_at(2, 1000));
+  world.put_cluster("http://127.0.0.1:1", promoted.url(), complete.url());
+  world.put("leader", "");
+  const auto asked = world.ctl({"failover", "--candidate", "n3"}, "n\n");
+  CHECK(has(asked.out, "no record of the timeline of n2"));
+  CHECK_FALSE(has(asked.out, "better candidate"));
+}
+
 TEST_CASE("a failover names the commits that it loses and a better candidate before it begins") {
   CliWorld world;
-  const auto member_at = [](const char* position) {
-    return [position](const StubApi::Request& request) -> std::pair<int, std::string> {
-      if (request.path == "/failover") return {200, "Successfully failed over"};
-      return {200,
-              std::string(R"({"state":"running","role":"replica","timeline":2,"xlog":)") +
-                  R"({"received_location":)" + position + "}}"};
-    };
-  };
-  StubApi ahead(member_at("1000"));
-  StubApi behind(member_at("900"));
+  StubApi ahead(standby_at(2, 1000));
+  StubApi behind(standby_at(2, 900));
   world.put_cluster("http://127.0.0.1:1", ahead.url(), behind.url());
   world.put("leader", "");
   world.put("config", R"({"ttl":10,"loop_wait":2,"retry_timeout":4,"synchronous_mode":"quorum"})");
