@@ -182,6 +182,17 @@ const std::vector<RejoinRow> rows = {
        f.upstream_in_recovery = f.standby_cluster = true;
      },
      RejoinStep::recover_first},
+    {"a standby keeps its data if the leader of its standby cluster has not reached its timeline",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x3000, 2);
+       f.local.timeline = TimelineId{2};
+       f.local_history = f.upstream_history;
+       f.upstream_history.clear();
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_flush = Lsn{0x900};
+       f.upstream_in_recovery = f.standby_cluster = true;
+     },
+     RejoinStep::follow},
     {"a standby before the switch",
      [](RejoinFacts& f) { as_standby(f, 0x1078); },
      RejoinStep::follow},

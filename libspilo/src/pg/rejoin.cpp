@@ -345,6 +345,14 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
     if (decision.step == RejoinStep::full_copy) decision.parted = parted;
     return decision;
   }
+  // The leader of a standby cluster may be a copy of an old backup. If its WAL ends before our
+  // timeline begins, it only lags. This replica may then have the last copy of the newer commits.
+  const bool lags = facts.upstream_flush != Lsn{} && facts.upstream_flush < parted->at;
+  if (stayed && own_timeline && lags && !end.as_primary)
+    return {RejoinStep::follow,
+            fmt::format("the upstream is a standby that has WAL only up to {}: {}",
+                        to_text(facts.upstream_flush),
+                        where)};
   auto decision = repair(facts, "the timelines diverged: " + where);
   decision.parted = parted;
   // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
