@@ -157,6 +157,24 @@ TEST_CASE("leftovers: a copy of ours is removed with its places, any other direc
   CHECK(parts.lines.back().starts_with(copied + " is kept as " + parts.path + ".found-"));
 }
 
+TEST_CASE("young data that may be a person's are kept once after a program has failed") {
+  DirectoryParts parts;
+  const auto began = parts.clock.wall_now() - 1h;
+  CHECK_FALSE(parts.copy.finds_cluster_to_keep(began, false));
+  fs::create_directories(parts.path + "/global");
+  parts.write("global/pg_control", "first");
+  CHECK_FALSE(parts.copy.finds_cluster_to_keep(began, true));
+  CHECK(parts.copy.finds_cluster_to_keep(began, false));
+  CHECK_FALSE(parts.copy.finds_cluster_to_keep(began, false));
+
+  fs::create_directories(parts.path + "/moved/global");
+  parts.write("moved/global/pg_control", "second");
+  parts.write("moved/backup_label", "");
+  CHECK_FALSE(parts.copy.finds_cluster_to_keep(began, true));
+  fs::remove(parts.path + "/moved/backup_label");
+  CHECK(parts.copy.finds_cluster_to_keep(began, true));
+}
+
 TEST_CASE("a configured program that has failed gives the data directory back") {
   DirectoryParts parts;
   const auto before = parts.path + ".old-1764035161";

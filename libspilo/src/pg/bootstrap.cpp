@@ -97,7 +97,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   }
   if (is_ours) {
     end_writers_of(options.data_dir);
-    const bool has_more = copy.has_older_cluster_below(began);
+    const bool has_more = copy.finds_cluster_to_keep(began, !created.empty());
     auto moved = data.move_aside(options.data_dir, has_more ? "found" : "failed");
     if (moved.has_error()) co_return done;  // the marker stays: the cluster is incomplete
     // Failed attempts can repeat for hours, so keep only the directory of the latest one.

@@ -207,8 +207,7 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
     sync_directory(parent_of(places_.rewinding_marker()));
     co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
   }
-  if (made.has_error() && !keeps &&
-      (copy_.has_older_cluster(began) || copy_.has_older_cluster_below(began))) {
+  if (made.has_error() && !keeps && copy_.finds_cluster_to_keep(began, false)) {
     const auto found = data_.move_aside(places_.data_dir(), "found");
     if (found.has_error()) co_return found.error();
   }

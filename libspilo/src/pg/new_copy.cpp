@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <chrono>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 #include <filesystem>
 #include <functional>
@@ -235,6 +236,11 @@ bool is_older_cluster(const std::string& directory, WallTime began) {
 
 }  // namespace
 
+bool initdb_ran_before(const SystemId& cluster, WallTime time) {
+  const std::chrono::seconds ran(std::strtoull(cluster.str().c_str(), nullptr, 10) >> 32);
+  return ran < std::chrono::floor<std::chrono::seconds>(time.time_since_epoch());
+}
+
 bool NewCopy::has_older_cluster(WallTime began) const {
   return is_older_cluster(places_.data_dir(), began);
 }
@@ -243,6 +249,29 @@ bool NewCopy::has_older_cluster_below(WallTime began) const {
   return std::ranges::any_of(names_in(places_.data_dir()), [&](const auto& name) {
     return is_older_cluster(places_.data_dir() + "/" + name, began);
   });
+}
+
+// `mv` from another file system creates new files, so young files can be a person's data, too. But
+// failed attempts can repeat for hours. So a cluster that only a program can have made is not kept,
+// and neither is one that has been kept before.
+bool NewCopy::finds_cluster_to_keep(WallTime began, bool only_below) {
+  const auto is_to_keep = [&](const std::string& directory) {
+    if (is_older_cluster(directory, began)) return true;
+    const auto path = directory + "/global/pg_control";
+    // A backup that has not been started has no commits of its own.
+    if (!exists(path) || exists(directory + "/backup_label")) return false;
+    const auto bytes = read_file(path);
+    if (bytes.has_error()) return true;
+    const auto control = parse_control_file(*bytes);
+    if (control.has_value() && !initdb_ran_before(control->system_id, began)) return false;
+    // A program that copies a running server gets another control file in each attempt.
+    const bool ran = control.has_value() && !control->clean();
+    return kept_.insert(ran ? control->system_id.str() : *bytes).second;
+  };
+  const auto& top = places_.data_dir();
+  return (!only_below && is_to_keep(top)) ||
+         std::ranges::any_of(names_in(top),
+                             [&](const auto& name) { return is_to_keep(top + "/" + name); });
 }
 
 bool NewCopy::half_written() const {

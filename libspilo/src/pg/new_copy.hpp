@@ -2,6 +2,7 @@
 // made beside the data directory.
 #pragma once
 
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -11,6 +12,9 @@
 #include "spilo/core/ids.hpp"
 
 namespace spilo::pg {
+
+// The upper half of a system identifier is the second in which initdb ran.
+bool initdb_ran_before(const SystemId& cluster, WallTime time);
 
 class NewCopy {
  public:
@@ -50,6 +54,10 @@ class NewCopy {
   // True if a directory directly below the data directory has such a cluster. `mv` puts data there
   // if the data directory exists.
   bool has_older_cluster_below(WallTime began) const;
+  // Call this after a program has failed. True if a person may have moved data into the data directory
+  // since `began`. `mv` puts them below it if it exists. With `only_below`, the cluster in the data
+  // directory itself is known to be the program's. After `true` the caller must keep the directory.
+  bool finds_cluster_to_keep(WallTime began, bool only_below);
   // True if a configured program has written only a part of the data directory. The directory can
   // then be replaced. This is never true for files that pg_rewind has left.
   bool half_written() const;
@@ -72,6 +80,7 @@ class NewCopy {
   Logger log_;
   bool has_replaced_ = true;  // an earlier agent may have replaced some
   bool removing_ = false;
+  std::set<std::string> kept_;  // see finds_cluster_to_keep()
 };
 
 }  // namespace spilo::pg

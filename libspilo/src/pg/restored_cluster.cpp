@@ -88,15 +88,12 @@ Async<void> PgController::Impl::make_restored() {
 }
 
 // Whether the program has restored a cluster of which members may exist. A snapshot, or a copy of a
-// stopped server, has no backup_label. But the upper half of its system identifier is the second in
-// which initdb ran.
+// stopped server, has no backup_label, so the age of the cluster decides.
 bool PgController::Impl::is_backup() const {
   if (exists(options.data_dir + "/backup_label")) return true;
   const auto control = read_control_file(options.data_dir);
   if (control.has_error() || control->minimal_wal) return false;  // it can have no standbys
-  const std::chrono::seconds created(std::strtoull(control->system_id.str().c_str(), nullptr, 10) >>
-                                     32);
-  return created < std::chrono::floor<std::chrono::seconds>(restore_began.time_since_epoch());
+  return initdb_ran_before(control->system_id, restore_began);
 }
 
 void PgController::Impl::set_aside_unfinished() {
