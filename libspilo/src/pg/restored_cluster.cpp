@@ -102,7 +102,9 @@ void PgController::Impl::set_aside_unfinished() {
   // The marker was written before the program began. So older data have come back since.
   struct stat info {};
   if (::stat(places.creating_marker().c_str(), &info) != 0) return;
-  if (copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec)))) {
+  // The program itself may have moved an older backup here. That backup still needs its recovery.
+  if (!exists(options.data_dir + "/backup_label") &&
+      copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec)))) {
     log.warning("the creation of a cluster was interrupted, and {} has older data: using them",
                 options.data_dir);
     end_writers_of(options.data_dir);
