@@ -160,6 +160,30 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {}},
+      {"a replica on another timeline with the same number lacks the last leader's log",
+       [&](Case& c) {
+         lost(c, "3", 0);
+         ended(c, 1000);
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().history =
+             std::vector{HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{800}}};
+         c.node().history = {HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}}};
+         c.unreachable("n3");
+       },
+       "race-synchronous",
+       {}},
+      {"a replica on another timeline with the same number does not ask for votes",
+       [&](Case& c) {
+         lost(c, "13", 1);
+         ended(c, 1000);
+         c.cluster().term.holder = NodeName("n2");
+         c.cluster().history =
+             std::vector{HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{800}}};
+         c.node().history = {HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}}};
+         c.unreachable("n3");
+       },
+       "race-excluded",
+       {}},
       {"a standby needs votes if the recorded end of the last leader's log has no timeline",
        [&](Case& c) {
          lost(c, "13", 1);

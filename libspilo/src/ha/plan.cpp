@@ -529,10 +529,23 @@ bool Plan::log_is_complete() const {
          cluster->sync.means(id.node, node->home);
 }
 
+bool Plan::on_other_branch() const {
+  const auto& term = cluster->term;
+  // In these cases `history` may not describe the last leader's timeline yet.
+  if (restored || standby != nullptr || term.follows_outside || term.holder == id.node)
+    return false;
+  if (!cluster->history || cluster->history->empty() || node->history.empty()) return false;
+  const auto& stored = cluster->history->back();
+  const auto& own = node->history.back();
+  return node->timeline == cluster->timeline() && own.timeline == stored.timeline &&
+         stored.switch_lsn != Lsn{} && own.switch_lsn != stored.switch_lsn;
+}
+
 bool Plan::has_whole_log() const {
   const auto& term = cluster->term;
   return term.released && term.end != Lsn{} && !restored && node->role == NodeView::Role::replica &&
          node->timeline == term.end_timeline && node->last_lsn() >= term.end &&
+         !on_other_branch() &&
          // If the position in `status` is higher than the one in `term`, a later leader has written
          // `status`. That leader runs Patroni, which does not write `term`.
          cluster->status.optime <= term.end;

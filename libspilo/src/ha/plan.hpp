@@ -135,6 +135,10 @@ struct Plan {
   // Whether the last leader released the lock after an orderly stop, and this replica has the
   // leader's whole log. The replica then has every commit, whatever `sync` says.
   bool has_whole_log() const;
+  // Whether this server's timeline has the number of the cluster's timeline, but began at another
+  // position. A person can begin such a timeline while the agent is stopped. WAL positions of the
+  // two timelines can't be compared.
+  bool on_other_branch() const;
   // Whether every acknowledged commit waited for this server, according to `sync`. If so, timelines
   // that this server lacks have no acknowledged commits.
   bool confirmed_every_commit() const;

@@ -81,6 +81,16 @@ bool race_excluded(Plan& plan) {
   if (plan.id.tags.nofailover)
     return plan.say("following a different leader because I am not allowed to promote");
   if (stands_back(plan)) return plan.say("standing back after our promotion failed");
+  if (plan.on_other_branch() && !plan.confirmed_every_commit())
+    return plan.say(
+        "not racing: timeline {} of this server began at {}, but the cluster's began at {}. A "
+        "person "
+        "may have promoted this server. Stop this agent until another member leads. To continue "
+        "with the data of this node instead: `spiloctl failover --candidate {}`",
+        to_int(plan.node->timeline),
+        spilo::to_text(plan.node->history.back().switch_lsn),
+        spilo::to_text(plan.cluster->history->back().switch_lsn),
+        plan.id.node.str());
   if (joined_since(plan))
     return plan.say(
         "not racing: the last leader did not list this node as a member, so it may lack commits "
