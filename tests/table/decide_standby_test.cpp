@@ -469,6 +469,17 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"sync-slots 2"}},
+      {"a longer log on a discarded timeline does not keep the standby leader from its promotion",
+       [&](Case& c) {
+         behind_n2(c);
+         c.cluster().term.followed = c.node().timeline;
+         c.cluster().term.timeline = TimelineId{4};
+         c.cluster().term.reserved = TimelineId{6};
+         for (auto& member : c.cluster().members)
+           if (member.name == NodeName("n2")) member.timeline = TimelineId{4};
+       },
+       "promote",
+       {"start-task promote timeline-min=6", "sync-slots 2"}},
       {"an operator may give up the own commits of a standby cluster",
        [&](Case& c) {
          asked(c);

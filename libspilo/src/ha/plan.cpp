@@ -438,6 +438,10 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   order.next.own_history =
       order.next.follows_outside && (node->role == NodeView::Role::primary || yields_to_outside() ||
                                      keeps_from_outside() || (had_own && !streams_from_outside()));
+  if (order.next.follows_outside && !order.next.own_history) {
+    const bool notes = streams_from_outside() && (had_own || term.followed != TimelineId{});
+    order.next.followed = notes ? node->timeline : term.followed;
+  }
   if (!order.next.follows_outside && (beside || goes_on_beside()))
     order.next.beside = outside->endpoint();
   // If a promotion follows, write `sync` together with the grant. If this server already is a
@@ -497,6 +501,16 @@ bool Plan::stopped_to_follow() const {
 bool Plan::streams_from_outside() const {
   return leads_standby && node->streaming && !node->upstream.empty() &&
          node->upstream == standby->endpoint();
+}
+
+bool Plan::is_given_up(TimelineId timeline, Lsn end) const {
+  const auto& term = cluster->term;
+  if (term.followed == TimelineId{}) return false;
+  if (timeline > term.followed) return timeline <= term.timeline;
+  return cluster->history && std::ranges::any_of(*cluster->history, [&](const HistoryLine& line) {
+           return timeline < term.followed && line.timeline == timeline &&
+                  line.switch_lsn < within_lag_of(end);
+         });
 }
 
 bool Plan::keeps_from_outside() const {

@@ -222,6 +222,12 @@ bool race_missing(Plan& plan) {
 
 bool race_behind(Plan& plan) {
   if (!plan.unlocked) return false;
+  if (plan.is_given_up(plan.node->timeline, plan.node->last_lsn()))
+    return plan.say(
+        "not racing: this cluster has given up the WAL of this node, and has followed the external "
+        "server since. If no other member comes back, let this node lead: `spiloctl failover "
+        "--candidate {}`",
+        plan.id.node.str());
   if (plan.timeline_too_old())
     return plan.say(
         "not racing: our timeline {} is older than the cluster's {}. If no member with newer data "

@@ -34,7 +34,9 @@ bool note_standby(Plan& plan) {
   if (!plan.leads_standby || !plan.lock_held) return false;
   const bool noted = term.follows_outside &&
                      (term.own_history ? !plan.streams_from_outside() : !plan.keeps_from_outside());
-  if (noted) return false;
+  const bool moved = term.followed != TimelineId{} && plan.streams_from_outside() &&
+                     plan.node->timeline != term.followed;
+  if (noted && !moved) return false;
   plan.take_lock(plan.cluster->leader->version);
   return plan.say("noting that this cluster follows an external server");
 }

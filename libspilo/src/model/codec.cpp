@@ -452,6 +452,7 @@ Term parse_term(std::string_view text) {
   out.end_timeline = timeline_of(data.find("end_timeline"));
   out.follows_outside = set_to_true(data, "follows_outside");
   out.own_history = set_to_true(data, "own_history");
+  out.followed = timeline_of(data.find("followed"));
   out.origin = data.get_string("origin");
   out.beside = data.get_string("beside");
   out.ttl = parse_promise_ttl(data);
@@ -472,6 +473,7 @@ std::string dump_term(const Term& term) {
   if (term.end_timeline != TimelineId{}) out.set("end_timeline", number(term.end_timeline));
   if (term.follows_outside) out.set("follows_outside", true);
   if (term.own_history) out.set("own_history", true);
+  if (term.followed != TimelineId{}) out.set("followed", number(term.followed));
   if (!term.origin.empty()) out.set("origin", term.origin);
   if (!term.beside.empty()) out.set("beside", term.beside);
   if (term.ttl > Duration{}) out.set("ttl", dump_promise_ttl(term.ttl));

@@ -167,6 +167,9 @@ struct Term {
   // and no member has streamed from that server yet. Then the last commits of the old primary might
   // exist only in this cluster. Can be true only if `follows_outside` is true.
   bool own_history = false;
+  // The timeline on which the leader streams from the external server, once `own_history` has ended.
+  // The cluster has given up its own timelines with higher numbers. 0: none.
+  TimelineId followed{};
   // The external server in `standby_cluster`, if it leads and this cluster keeps a primary of its
   // own nevertheless, for example because the external server lacks commits. Empty: there is no such
   // server.
