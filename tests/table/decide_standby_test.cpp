@@ -440,6 +440,20 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "task-running",
        {"cancel-task"}},
+      {"promote-cluster does not cancel a pg_rewind if no other member may lead",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->started = t0 - 60s;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.node().process = NodeView::Process::stopped;
+         c.node().problem = "pg_rewind or a copy was interrupted";
+         for (auto& member : c.cluster().members)
+           if (member.name != c.id.node) member.tags.nofailover = true;
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {}},
       {"promote-cluster cancels a long repair that the leader has begun by itself",
        [&](Case& c) {
          i_lead_it(c);

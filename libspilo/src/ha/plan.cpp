@@ -628,6 +628,8 @@ void Plan::start(Task task) {
     if (counts) task.losses = losses_before_leader(*this);
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
+          // `promote-cluster` cancels a repair from the external server. Another member must then lead.
+          if (task.upstream.remote && member.tags.nofailover) return false;
           return member.name != id.node && member.name != task.upstream.name &&
                  member.state == "running" && member.replication_state == "streaming";
         });

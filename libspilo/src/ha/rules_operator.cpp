@@ -149,8 +149,12 @@ bool source_was_replaced(const Plan& plan) {
 // finish. So may a pg_rewind that has begun to change the only copy of the data: `problem` shows this.
 bool may_cancel_repair(const Plan& plan) {
   const auto& running = *plan.f.task;
+  // The member that had the data when the task began may be gone by now.
+  const bool other_can_lead = std::ranges::any_of(plan.cluster->members, [&](const Member& member) {
+    return member.name != plan.id.node && member.state == "running" && !member.tags.nofailover;
+  });
   return plan.node->down() && plan.node->observed_at >= running.started + plan.t.retry_timeout &&
-         (!running.task.only_copy || plan.node->problem.empty());
+         ((!running.task.only_copy && other_can_lead) || plan.node->problem.empty());
 }
 
 // Returns why the leader of a standby cluster must give up its copy of the external server, or its
