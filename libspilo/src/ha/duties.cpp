@@ -191,7 +191,10 @@ void keep_status(Plan& plan) {
   for (const auto& [name, seen] : plan.mem.slots_seen) status.retain_slots.push_back(name);
   const bool vanished =
       plan.cluster->status.optime == Lsn{} && plan.cluster->read_started > plan.mem.status_at;
-  const bool untold = plan.cluster->status.paused != status.paused &&
+  // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
+  // the data of this node for a backup.
+  const bool went_back = plan.leads_standby && status.optime < plan.cluster->status.optime;
+  const bool untold = (plan.cluster->status.paused != status.paused || went_back) &&
                       plan.cluster->read_started > plan.mem.status_at;
   if (status == plan.mem.status_written && !vanished && !untold) return;
   const auto due = plan.mem.status_at + plan.t.loop_wait;
