@@ -474,8 +474,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
       co_return refused ? 1 : 0;
     }
     // If the guard was killed, too, it could not end a server whose data directory is not here any
-    // more. By now the lease of that server has expired. During a pause, no server is ended.
-    if (!view->config || !view->config->pause) postgres->end_moved_server();
+    // more. By now the lease of that server has expired. End that server during a pause, too, as a
+    // running agent does. No later observation finds it, so this agent would deny that it leads.
+    postgres->end_moved_server();
     // Remember the cluster's configuration. If the store loses it, or does not answer later, this
     // node uses it instead of the initial one (`bootstrap.dcs`).
     if (view->config) {

@@ -85,6 +85,25 @@ scenario_scheduled_switchover() {
 }
 
 # Changes a parameter that needs a restart. Each member must show this until it has restarted. The leader must keep its role during its own restart.
+scenario_moved_in_pause() {
+  shared_cluster
+  local server
+  check "pause is recognised by all ($OLD leads)" ctl_says 0 pause --wait
+  server=$(postmaster "$OLD")
+  node_kill "$OLD" TERM
+  node_gone "$OLD"
+  as_user mv "$WORK/$OLD/data" "$WORK/$OLD/moved"
+  node_start "$OLD"
+  check "the agent ends the server whose directory was moved" wait_for 60 test ! -e "/proc/$server/cwd"
+  node_kill "$OLD" TERM
+  node_gone "$OLD"
+  as_user mv -T "$WORK/$OLD/moved" "$WORK/$OLD/data"
+  node_start "$OLD"
+  check "resume" ctl_says 0 resume
+  need "a node leads again" soon find_leader
+  settle
+}
+
 scenario_restart() {
   shared_cluster
   replicas
