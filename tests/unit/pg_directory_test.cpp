@@ -175,6 +175,19 @@ TEST_CASE("young data that may be a person's are kept once after a program has f
   CHECK(parts.copy.finds_cluster_to_keep(began, true));
 }
 
+TEST_CASE("a data directory with older data below it does not count as half written") {
+  DirectoryParts parts;
+  fs::create_directories(parts.path + "/moved/global");
+  parts.write("moved/global/pg_control", "control");
+  REQUIRE(parts.copy.mark_writing("restore").has_value());
+  CHECK(parts.copy.half_written());
+  const auto marker = parts.places.rewinding_marker();
+  fs::last_write_time(marker, fs::last_write_time(marker) + 1h);
+  // Only a file system that tells creation times shows the age of the data.
+  CHECK(parts.copy.half_written() !=
+        parts.copy.has_older_cluster_below(parts.clock.wall_now() + 1h));
+}
+
 TEST_CASE("a configured program that has failed gives the data directory back") {
   DirectoryParts parts;
   const auto before = parts.path + ".old-1764035161";

@@ -1,6 +1,7 @@
 #include "new_copy.hpp"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -277,6 +278,11 @@ bool NewCopy::finds_cluster_to_keep(WallTime began, bool only_below) {
 bool NewCopy::half_written() const {
   const auto mark = read_file(places_.rewinding_marker());
   if (mark.has_error() || !mark->ends_with(writing)) return false;
+  // The marker was written before the program began. So a person has moved an older cluster here.
+  struct stat info {};
+  if (::stat(places_.rewinding_marker().c_str(), &info) != 0 ||
+      has_older_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
+    return false;
   const auto missing = [&](const char* file) {
     const auto text = read_file(places_.data_dir() + file);
     return text.has_error() && text.error().is(errc::not_found);
