@@ -246,6 +246,19 @@ TEST_CASE("synchronous commits: an operator's `*` is reported as a name that mus
   CHECK(node.observe_until([](const NodeView& view) { return view.sync_names.same(one("*")); }));
 }
 
+TEST_CASE("synchronous commits: a file standby.signal does not remove the names of a primary") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.controller->configure(synchronous(false));
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(run(bench.io, node.controller->set_sync_names(one("n2"), bench.clock.now() + 50s)));
+  write_text(node.options.data_dir + "/standby.signal", "");
+  REQUIRE_OK(node.perform(ha::TaskKind::reload));
+  CHECK(node.value("SELECT setting FROM pg_file_settings WHERE name = 'synchronous_standby_names' "
+                   "AND applied")
+            .find("n2") != std::string::npos);
+}
+
 TEST_CASE("synchronous commits: the agent soon accepts names that an operator has set") {
   Bench bench;
   Node node(bench, "n1");

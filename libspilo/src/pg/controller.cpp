@@ -94,7 +94,10 @@ Async<void> PgController::Impl::reload(bool asked) {
   const auto before = own_files();
   configuration.forget_refused_lines();
   apply_settings();
-  if (exists(options.data_dir + "/standby.signal")) {
+  // A person can create standby.signal while the server runs as a primary.
+  const auto control = read_control_file(options.data_dir);
+  const bool is_primary = file && control.has_value() && control->state == "in production";
+  if (!is_primary && exists(options.data_dir + "/standby.signal")) {
     sync_commits.note_reload();
     configuration.use_sync_names(sync_commits.names_of_standby());
   }
