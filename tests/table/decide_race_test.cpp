@@ -479,6 +479,18 @@ TEST_CASE("decide: the race") {
        },
        "acquire-lock",
        {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+      {"a replica does not lead because its name differs only in case from a synchronous standby's",
+       [](Case& c) {
+         c.nobody_leads();
+         c.config().synchronous_mode = true;
+         c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("N1")}};
+         c.cluster().sync.homes[NodeName("N1")] = "its";
+         c.node().home = "mine@boot";
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "race-synchronous",
+       {}},
       {"a replica does not take the lock in a store that knows no cluster",
        [](Case& c) {
          c.nobody_leads();

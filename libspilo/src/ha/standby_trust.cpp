@@ -45,6 +45,15 @@ bool has_no_slot_yet(const Plan& plan, const WalSender& sender, const Member& me
   return sender.slot.empty() && member.replication_state == "streaming" && !plan.mem.slots_used;
 }
 
+// Whether another replica's name differs only in case or after 63 bytes. PostgreSQL can't tell the two
+// apart.
+bool has_namesake(const Plan& plan, const Member& member) {
+  return std::ranges::any_of(plan.cluster->members, [&](const Member& other) {
+    return other.name != member.name && other.name != plan.id.node &&
+           same_nodes({other.name}, {member.name});
+  });
+}
+
 // Whether another server streams from this primary under the member's name. The member itself may
 // stream, too.
 bool name_is_shared(Plan& plan, const Member& member) {
@@ -86,8 +95,15 @@ void find_shared_names(Plan& plan) {
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
   for (const auto& member : plan.cluster->members) {
     if (member.name == plan.id.node || plan.id.plant.no_stranger_check) continue;
-    if (!name_is_shared(plan, member)) continue;
-    if (!shared.contains(member.name))
+    const bool alike = has_namesake(plan, member);
+    if (!alike && !name_is_shared(plan, member)) continue;
+    if (!shared.contains(member.name) && alike)
+      plan.emit(
+          Warn{fmt::format("{} is no synchronous standby, because the name of another member "
+                           "differs only in case or "
+                           "after 63 bytes. Rename one of the two",
+                           member.name.str())});
+    else if (!shared.contains(member.name))
       plan.emit(Warn{fmt::format(
           "Another server streams from here under the name of member {0}, and can confirm commits "
           "that {0} lacks. {0} is no synchronous standby until that server is gone or has another "

@@ -28,7 +28,12 @@ bool is_other_boot(std::string_view one, std::string_view other) noexcept {
 }
 
 bool SyncState::means(const NodeName& node, const std::string& home) const {
-  const auto known = homes.find(node);
+  auto known = homes.find(node);
+  // names() ignores case, as PostgreSQL does. So the entry may belong to another member, whose name
+  // differs only in case or after 63 bytes.
+  if (known == homes.end())
+    known = std::ranges::find_if(
+        homes, [&](const auto& entry) { return same_nodes({entry.first}, {node}); });
   return home.empty() || known == homes.end() || same_data(known->second, home);
 }
 
