@@ -224,6 +224,15 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "acquire-lock",
        {}},
+      {"a replaced machine waits for a reported promise even if that agent has restarted since",
+       [&](Case& c) {
+         all_answer(c);
+         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
+         c.memory.promise_reported_at = c.facts.now;
+         c.unreachable("n1");
+       },
+       "acquire-lock",
+       {}},
       {"a node with a new address takes the lock if nothing answers at its old one",
        [&](Case& c) {
          all_answer(c);

@@ -421,7 +421,9 @@ bool others_have_promised(Plan& plan) {
   }
   const auto probes = probe_now(plan, others);
   const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
+  auto& reported_at = plan.mem.promise_reported_at;
   if (promised != probes.answers.end()) {
+    if (replaced) reported_at = plan.now;
     ask_again(plan, (*promised)->node, times::observe_changes);  // the promise may end soon
     if ((*promised)->node == plan.id.node)
       return plan.say(
@@ -431,6 +433,18 @@ bool others_have_promised(Plan& plan) {
     return plan.say(
         "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
         (*promised)->node.str());
+  }
+  // An agent forgets its promise when it restarts, and may not answer for a moment. The leader relies
+  // on that promise all the same, and soon gets a new one.
+  const auto over = reported_at + plan.longest_lease();
+  if (replaced && reported_at != TimePoint{} && reported_at >= plan.mem.unlocked_since &&
+      plan.now < over) {
+    plan.wake_at(over);
+    return plan.say(
+        "not racing: a member has reported a failsafe promise, on which the last leader may rely "
+        "for "
+        "another {:.1f}s",
+        in_seconds(over - plan.now));
   }
   return !probes.waiting_for.empty() &&
          plan.say("no node leads; asking {} whether it has promised", probes.waiting_for.str());

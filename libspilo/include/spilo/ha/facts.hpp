@@ -337,6 +337,9 @@ struct LockMemory {
   TimePoint positions_count_from{};
   // When this primary last found the paused leader's server running beside it without the lock.
   TimePoint led_beside_at{};
+  // When a member last reported a failsafe promise while `failsafe` listed another machine with this
+  // node's name.
+  TimePoint promise_reported_at{};
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
