@@ -241,6 +241,14 @@ const std::vector<RejoinRow> rows = {
        f.local.timeline = TimelineId{2};
        f.local_history = {{TimelineId{1}, Lsn{0x700}}};
      },
+     RejoinStep::full_copy},
+    {"both were promoted to timeline 2, and the upstream has been promoted again",
+     [](RejoinFacts& f) {
+       f.local.timeline = TimelineId{2};
+       f.local_history = {{TimelineId{1}, Lsn{0x700}}};
+       f.upstream_timeline = TimelineId{3};
+       f.upstream_history.push_back({TimelineId{2}, Lsn{0x4000}});
+     },
      RejoinStep::rewind},
     {"we are on a later timeline than the upstream",
      [](RejoinFacts& f) {
@@ -297,7 +305,7 @@ const std::vector<RejoinRow> rows = {
        f.upstream_timeline = TimelineId{3};
        f.upstream_history = {{TimelineId{1}, Lsn{0x1078}}, {TimelineId{2}, Lsn{0x2000}}};
      },
-     RejoinStep::recover_first},
+     RejoinStep::full_copy},
     {"an upstream whose history file is empty, on our timeline",
      [](RejoinFacts& f) {
        as_standby(f, 0x2800, 2);

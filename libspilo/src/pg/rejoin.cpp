@@ -353,7 +353,12 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
             fmt::format("the upstream is a standby that has WAL only up to {}: {}",
                         to_text(facts.upstream_flush),
                         where)};
-  auto decision = repair(facts, "the timelines diverged: " + where);
+  // If both servers have the same timeline number, pg_rewind changes nothing and reports success. This
+  // server would then confirm commits that it can't replay. So only a full copy helps.
+  const bool same_number = own_timeline && end.timeline == facts.upstream_timeline;
+  const auto why = "the timelines diverged: " + where;
+  auto decision = same_number ? copy(facts, why + "; pg_rewind can't tell the two timelines apart")
+                              : repair(facts, why);
   decision.parted = parted;
   // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
   // and not if the server was a standby.
