@@ -106,6 +106,27 @@ TEST_CASE("the only endpoint does not replace our cluster while a learned member
   CHECK(w.log.find("replaced or restored") == std::string::npos);
 }
 
+TEST_CASE("a member that has dropped all other members is not used") {
+  EtcdWorld w;
+  FakeEtcd local(w.io);
+  FakeEtcd other(w.io);
+  auto& store = w.store({local.url(), other.url()});
+  const std::string member = R"({"clientURLs":[")" + local.url().origin() + R"("]})";
+  local.more = other.more = fmt::format(R"(,"members":[{0},{0},{0}])", member);
+  REQUIRE(w.read(store).has_value());
+  (void)w.changed(store, dcs::Index{100}, 500ms);  // reads the list of members
+  other.status = 503;
+  local.term = 6;
+  REQUIRE(w.read(store).has_value());  // an ordinary election
+  local.term = 7;
+  local.more = fmt::format(R"(,"members":[{}])", member);
+  CHECK(w.read(store, 1s).has_error());
+  CHECK(w.log.find("--force-new-cluster") != std::string::npos);
+  other.status = 200;
+  other.term = 6;
+  CHECK(w.read(store).has_value());  // the term of the refused member does not count
+}
+
 TEST_CASE("a new client uses the cluster to which most endpoints belong") {
   for (std::size_t strange = 0; strange < 3; ++strange) {
     EtcdWorld w;

@@ -133,6 +133,7 @@ void Members::replace_cluster(const std::string& reason) {
       "expired. Continuing with its new history ({})",
       reason);
   seen_ = {};
+  voters_ = 0;
   doubted_until_ = TimePoint{};
   told_stranger_ = false;
   token_.clear();
@@ -141,6 +142,7 @@ void Members::replace_cluster(const std::string& reason) {
     member->refused.reset();
     member->prefix.clear();
     member->greeted = member->listed = false;
+    member->checked_term = 0;
     member->id = 0;
   }
   drop_unnamed();
@@ -340,13 +342,39 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   co_return reason;
 }
 
-Result<Answer> Members::judge(const net::Url& url,
+// Fails if the member lists only itself. The option --force-new-cluster removes all other members,
+// but keeps the cluster id, the revision and the leases. The other members may still have a quorum.
+// Such a start always begins a new term, so one check for each term is enough.
+Async<void> Members::check_peers(MemberPtr member, TimePoint deadline, Verdict& verdict) {
+  auto message = request(*member, "cluster/member/list", "{}");
+  message.effect(net::Effect::read);
+  const auto response = co_await http_.request(member->url, std::move(message), deadline);
+  if (response.has_error()) co_return response.error();
+  if (response->status() >= 500)
+    co_return Error(errc::unavailable,
+                    fmt::format("cluster/member/list: status {}", response->status()));
+  // If etcd refuses to tell the list, the member can't be checked.
+  const auto list = json::parse(response->body());
+  if (list.has_value() && wire::parse_members(*list).size() == 1) {
+    verdict.stranger = true;
+    co_return Error(errc::unavailable,
+                    fmt::format("it lists only itself instead of {} members, as after "
+                                "--force-new-cluster. If the others are gone for good, restart "
+                                "this agent",
+                                voters_));
+  }
+  member->checked_term = verdict.unchecked_term;
+  co_return boost::system::in_place_value;
+}
+
+Result<Answer> Members::judge(const Member& member,
                               std::string_view body,
                               Kind kind,
                               bool linearizable,
                               wire::Header floor,
                               TimePoint sent,
                               Verdict& verdict) {
+  const auto& url = member.url;
   auto document = json::parse(body);
   if (document.has_error()) return document.error().in("etcd " + url.origin());
   auto value = wire::payload(*document);
@@ -373,6 +401,10 @@ Result<Answer> Members::judge(const net::Url& url,
   } else if (kind == Kind::read && linearizable && header.revision < floor.revision) {
     reason = fmt::format("stale: its revision {} is before {}", header.revision, floor.revision);
     verdict.stranger = true;
+  } else if (voters_ >= 3 && header.raft_term != member.checked_term) {
+    // With fewer than three members, the others have no quorum without this one.
+    reason = "its list of members was not checked in this term";
+    verdict.unchecked_term = header.raft_term;
   }
   if (!reason.empty())
     return Error(kind == Kind::write ? errc::ambiguous : errc::unavailable,
@@ -421,8 +453,18 @@ Async<Answer> Members::attempt(MemberPtr member,
       verdict.shut_out = response.error().is(errc::denied);
       co_return response.error().in("etcd");
     }
-    if (response->status() == 200)
-      co_return judge(url, response->body(), kind, linearizable, floor, sent, verdict);
+    if (response->status() == 200) {
+      auto answer = judge(*member, response->body(), kind, linearizable, floor, sent, verdict);
+      if (verdict.unchecked_term == 0) co_return answer;
+      const auto checked = co_await check_peers(member, until, verdict);
+      if (checked.has_value())
+        co_return judge(*member, response->body(), kind, linearizable, floor, sent, verdict);
+      if (checked.error().is(errc::cancelled)) co_return checked.error();
+      co_return Error(
+          kind == Kind::write ? errc::ambiguous : errc::unavailable,
+          fmt::format(
+              "etcd {}: the answer is not believed: {}", url.origin(), checked.error().detail()));
+    }
     const auto refusal = wire::parse_refusal(response->status(), response->body());
     verdict.answered = refusal.grpc_code != -1;
     if (refusal.grpc_code == -1 && refusal.http_status == 404) {

@@ -32,8 +32,9 @@ class Member {
  public:
   explicit Member(net::Url address) : url(std::move(address)) {}
   const net::Url url;
-  std::string prefix;    // "/v3"; empty: the version is not known yet
-  std::uint64_t id = 0;  // the member's id in its cluster; 0: not known
+  std::string prefix;              // "/v3"; empty: the version is not known yet
+  std::uint64_t id = 0;            // the member's id in its cluster; 0: not known
+  std::uint64_t checked_term = 0;  // in this Raft term it has passed check_peers()
   bool learner = false;
   bool greeted = false;   // it has been asked whether it is a learner
   bool silent = false;    // known only from the cluster's list, and did not answer
@@ -98,11 +99,12 @@ class Members {
 
  private:
   using Round = std::vector<MemberPtr>;
-  struct Verdict {          // about a failed attempt
-    bool answered = false;  // etcd itself has answered, so its reason counts
-    bool stranger = false;  // the answer is stale, or from another cluster
-    bool shut_out = false;  // refused before etcd read the call
-    bool survey = false;    // set by the caller: the answer only tells the member's cluster
+  struct Verdict {                     // about a failed attempt
+    bool answered = false;             // etcd itself has answered, so its reason counts
+    bool stranger = false;             // the answer is stale, or from another cluster
+    bool shut_out = false;             // refused before etcd read the call
+    std::uint64_t unchecked_term = 0;  // the answer has this term, and needs check_peers()
+    bool survey = false;  // set by the caller: the answer only tells the member's cluster
   };
   Async<Answer> attempt(MemberPtr member,
                         std::string path,
@@ -119,7 +121,8 @@ class Members {
   Async<void> greet(MemberPtr member, TimePoint deadline);
   Async<void> authenticate(MemberPtr member, TimePoint deadline);
   net::HttpRequest request(const Member& member, std::string_view path, std::string body) const;
-  Result<Answer> judge(const net::Url& url,
+  Async<void> check_peers(MemberPtr member, TimePoint deadline, Verdict& verdict);
+  Result<Answer> judge(const Member& member,
                        std::string_view body,
                        wire::Kind kind,
                        bool linearizable,
@@ -153,6 +156,7 @@ class Members {
   bool authentication_off_ = false;
   bool no_v2_cluster_ = false;  // the members have no cluster in API v2
   wire::Header seen_;           // the cluster, and the greatest revision and term that it showed
+  std::size_t voters_ = 0;      // the voting members in the last list; 0: not known
   TimePoint lease_until_{};
   Duration ttl_{};  // 0: we have had no session yet
   // The time from which the client accepts that another cluster has replaced ours. 0: no answer

@@ -147,6 +147,7 @@ bool Members::is_usable(const net::Url& url) const {
 
 bool Members::adopt_listed(const std::vector<wire::MemberInfo>& list) {
   const auto before = members_;
+  voters_ = static_cast<std::size_t>(std::ranges::count(list, false, &wire::MemberInfo::learner));
   for (const auto& member : members_) member->listed = false;
   for (const auto& info : list) {
     // The member may be known already under another address. An address from the configuration or
