@@ -483,6 +483,14 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"sync-slots 2"}},
+      {"a standby leader that replays its own WAL gives the lock to the member that is named",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().replays = c.node().replays_own_log = true;
+         c.cluster().failover.candidate = NodeName("n2");
+       },
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
       {"a longer log on a discarded timeline does not keep the standby leader from its promotion",
        [&](Case& c) {
          behind_n2(c);

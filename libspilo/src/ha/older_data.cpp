@@ -130,12 +130,13 @@ bool older_data(Plan& plan) {
     return true;
   }
   if (const auto* member = ahead_of_standby_leader(plan)) {
-    if (node.replays_own_log)
-      return !plan.request.requested() &&
-             plan.say(
-                 "not promoting yet: this server still replays its own WAL, and {0} may have more. "
-                 "If the replay is held up: `spiloctl failover --candidate {0}`",
-                 member->name.str());
+    const auto& named = plan.request.candidate;
+    if (node.replays_own_log && named == plan.id.node) return false;
+    if (node.replays_own_log && named.empty())
+      return plan.say(
+          "not promoting yet: this server still replays its own WAL, and {0} may have more. "
+          "If the replay is held up: `spiloctl failover --candidate {0}`",
+          member->name.str());
     // That member may be unable to lead. So it gets only a limited time after the lock is free.
     if (given_up_at == TimePoint{}) given_up_at = TimePoint::max();
     if (given_up_at > plan.now - plan.t.retry_timeout) {
