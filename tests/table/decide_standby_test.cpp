@@ -558,3 +558,21 @@ TEST_CASE("decide: a member of a standby cluster compares data from before a los
        {"start-task follow upstream=n2"}},
   });
 }
+
+TEST_CASE("decide: a replica does not race with a timeline that a demotion has discarded") {
+  const auto refuses = [](std::uint32_t own, std::uint32_t followed, std::uint32_t highest) {
+    auto c = healthy();
+    c.nobody_leads();
+    c.node().timeline = TimelineId{own};
+    c.cluster().term.follows_outside = true;
+    c.cluster().term.followed = TimelineId{followed};
+    c.cluster().term.timeline = TimelineId{highest};
+    c.cluster().history = {{HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}}}};
+    return ha::decide(c.id, c.facts, c.memory).summary.find("has given up") != std::string::npos;
+  };
+  CHECK(refuses(3, 1, 3));        // this site was promoted for a test
+  CHECK_FALSE(refuses(2, 1, 3));  // the other site has had a failover since
+  CHECK(refuses(2, 3, 3));        // this site had a failover, and the other one was promoted
+  CHECK_FALSE(refuses(3, 3, 3));
+  CHECK_FALSE(refuses(1, 3, 3));  // this replica only lags
+}

@@ -325,6 +325,7 @@ void AddEvent::note_outdated_term(ClusterView& view) {
       view.timeline() > std::max({term.timeline, term.reserved, m_.led_timeline});
   if (!led_since && !promoted_since) return;
   term.holder = NodeName();
+  term.followed = TimelineId{};
   term.conn_url.clear();
   term.lsn = term.end = Lsn{};
   term.released = false;

@@ -506,11 +506,16 @@ bool Plan::streams_from_outside() const {
 bool Plan::is_given_up(TimelineId timeline, Lsn end) const {
   const auto& term = cluster->term;
   if (term.followed == TimelineId{}) return false;
-  if (timeline > term.followed) return timeline <= term.timeline;
-  return cluster->history && std::ranges::any_of(*cluster->history, [&](const HistoryLine& line) {
-           return timeline < term.followed && line.timeline == timeline &&
-                  line.switch_lsn < within_lag_of(end);
-         });
+  if (timeline == term.followed) return false;
+  // The next number is probably that of the other site's next primary: a promoted site skips it.
+  if (timeline > term.followed)
+    return timeline == term.timeline ||
+           (timeline < term.timeline && to_int(timeline) > to_int(term.followed) + 1);
+  // `history` may lack its oldest lines.
+  const auto& history = cluster->history;
+  if (!history || history->empty() || timeline < history->front().timeline) return false;
+  const auto line = std::ranges::find(*history, timeline, &HistoryLine::timeline);
+  return line == history->end() || line->switch_lsn < within_lag_of(end);
 }
 
 bool Plan::keeps_from_outside() const {

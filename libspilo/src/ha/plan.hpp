@@ -149,8 +149,8 @@ struct Plan {
   // since.
   bool stopped_to_follow() const;
   bool streams_from_outside() const;
-  // Whether a log that ends here is of a history that this cluster has left for the external
-  // server's history. Such a log can be the longest, and still lack acknowledged commits.
+  // Whether WAL that ends at `end` on `timeline` belongs to a history that a demotion has discarded.
+  // Such a log can be the longest, and still lack acknowledged commits.
   bool is_given_up(TimelineId timeline, Lsn end) const;
   // The external server of this standby cluster lacks commits of this node.
   bool keeps_from_outside() const;
