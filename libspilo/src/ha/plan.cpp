@@ -550,8 +550,10 @@ bool Plan::log_is_complete() const {
 
 bool Plan::on_other_branch() const {
   const auto& term = cluster->term;
-  // In these cases `history` may not describe the last leader's timeline yet.
-  if (restored || standby != nullptr || term.follows_outside || term.holder == id.node)
+  // In these cases `history` may not describe the last leader's timeline. Without a holder Patroni has
+  // led, which does not correct a position in `history`.
+  if (restored || standby != nullptr || term.follows_outside || term.holder == id.node ||
+      term.holder.empty())
     return false;
   if (!cluster->history || cluster->history->empty() || node->history.empty()) return false;
   const auto& stored = cluster->history->back();
