@@ -39,13 +39,15 @@ Async<bool> Ensemble::accepts(std::string server, std::vector<Server> all, TimeP
   const auto mode = co_await mode_of(asked, deadline);
   if (mode.has_error()) co_return mode.error();
   if (*mode != Mode::standalone) co_return true;
+  // The other servers may be away, so most of the time is left to the caller.
+  const auto until = share_of(clock_, deadline, 3);
   for (std::size_t i = 0; i < all.size() && !seen_; ++i) {
-    const auto other = co_await mode_of(all[i], share_of(clock_, deadline, all.size() - i));
+    const auto other = co_await mode_of(all[i], share_of(clock_, until, all.size() - i));
     if (other.has_error()) co_return other.error();
   }
-  single_ = !seen_;
+  single_ = !seen_ && all.empty();
   if (seen_) refused_.insert(to_text({asked}));
-  co_return single_;
+  co_return !seen_;
 }
 
 Async<std::vector<Server>> Ensemble::usable(std::vector<Server> all, TimePoint deadline) {

@@ -16,7 +16,7 @@ class Ensemble {
   Ensemble(boost::asio::any_io_executor executor, Clock& clock)
       : executor_(std::move(executor)), clock_(clock) {}
 
-  // True once a standalone server has been accepted. Then no server needs to be checked any more.
+  // True if the only server has always run standalone. Then it need not be checked any more.
   bool is_single_server() const noexcept { return single_; }
   bool has_refused() const noexcept { return !refused_.empty(); }
 

@@ -23,16 +23,14 @@ constexpr Duration lookup_pause = 5s;
 // If the connection broke during a request, wait this long before sending the request again.
 constexpr Duration retry_pause = 50ms;
 
+// How long a server may take to tell whether it runs standalone.
+constexpr Duration question_time = 1s;
+
 // A result code of ZooKeeper 3.7 and later, for which the C client has no name.
 constexpr int quota_exceeded = -125;
 
 std::chrono::milliseconds ms(Duration time) {
   return std::chrono::ceil<std::chrono::milliseconds>(time);
-}
-
-// A question about a server's mode must leave most of the time to the operation that waits for it.
-TimePoint question_limit(const Clock& clock, TimePoint deadline) {
-  return std::min(clock.now() + 1s, share_of(clock, deadline, 4));
 }
 
 }  // namespace
@@ -165,7 +163,8 @@ Async<std::vector<Server>> Session::usable_addresses(TimePoint deadline) {
   const auto self = shared_from_this();
   const auto all = co_await names_->addresses_of(options_.servers, deadline);
   if (all.has_error()) co_return all.error();
-  co_return co_await ensemble_.usable(*all, question_limit(clock_, deadline));
+  const auto limit = std::min(clock_.now() + question_time, share_of(clock_, deadline, 4));
+  co_return co_await ensemble_.usable(*all, limit);
 }
 
 Async<void> Session::start(int timeout_ms, TimePoint deadline) {
@@ -225,14 +224,16 @@ Async<void> Session::check_server(TimePoint deadline) {
   const auto link = link_;
   const auto connection = link->connection();
   const auto server = link->server();
+  const auto patience = clock_.now() + question_time;
   busy_ = true;
   const auto accepted =
-      co_await ensemble_.accepts(server, addresses_, question_limit(clock_, deadline));
+      co_await ensemble_.accepts(server, addresses_, std::min(patience, deadline));
   busy_ = false;
   news_.tell();
   if (accepted.has_error() || link != link_) co_return boost::system::in_place_value;
   if (*accepted) {
-    checked_ = connection;
+    // If the caller's deadline has ended the question, the next caller asks again.
+    if (clock_.now() < deadline || patience <= deadline) checked_ = connection;
   } else {
     options_.logger.warning(
         "zookeeper: not using {}, because it has left the ensemble and runs standalone. Add the "
