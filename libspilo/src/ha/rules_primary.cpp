@@ -296,7 +296,7 @@ bool note_timeline(Plan& plan) {
   const auto address = conn_url(plan.id, plan.f);
   const bool moved = !term.conn_url.empty() && term.conn_url != address;
   const bool deleted = term.version == dcs::Version{} && plan.mem.last_term.number != 0;
-  // The next election depends on these three, so they are noted during a pause, too.
+  // Record a new address, a deleted `term` and a promotion during a pause, too. The next election needs them.
   const bool can_wait = !moved && !deleted && !term.follows_outside;
   if (can_wait && term.beside.empty() && !skipped_numbers(plan)) return false;
   if ((plan.paused && can_wait) || !plan.lock_view_current() || plan.busy(InFlight::acquire))

@@ -99,7 +99,7 @@ void find_shared_names(Plan& plan) {
     if (!alike && !name_is_shared(plan, member)) continue;
     if (!shared.contains(member.name) && alike)
       plan.emit(
-          Warn{fmt::format("{} is no synchronous standby, because the name of another member "
+          Warn{fmt::format("{} can't be a synchronous standby, because the name of another member "
                            "differs only in case or "
                            "after 63 bytes. Rename one of the two",
                            member.name.str())});

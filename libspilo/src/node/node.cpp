@@ -475,7 +475,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     }
     // If the guard was killed, too, it could not end a server whose data directory is not here any
     // more. By now the lease of that server has expired. End that server during a pause, too, as a
-    // running agent does. No later observation finds it, so this agent would deny that it leads.
+    // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
     postgres->end_moved_server();
     // Remember the cluster's configuration. If the store loses it, or does not answer later, this
     // node uses it instead of the initial one (`bootstrap.dcs`).
