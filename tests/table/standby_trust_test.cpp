@@ -35,6 +35,16 @@ TEST_CASE("decide: a standby counts by its data, not by its name") {
        },
        "keep-lock",
        {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
+      {"an absent voter leaves `sync` if a member with other data has its name in another case",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         c.cluster().sync.voters = {NodeName("N2")};
+         c.cluster().sync.homes[NodeName("N2")] = "old";
+         c.cluster().members[1].home = "new@boot";
+       },
+       "keep-lock",
+       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
       {"a voter with the same data stays in `sync` after a reboot of its machine",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

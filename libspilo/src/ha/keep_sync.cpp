@@ -248,10 +248,19 @@ const WalSender* sender_of(const Plan& plan, const NodeName& standby) {
   return found == senders.end() ? nullptr : &*found;
 }
 
+// Returns the member that confirms commits under the name of `voter`. PostgreSQL ignores case, so this
+// can be another member if the voter has no key. Null: there is no such member.
+const Member* member_behind(const Plan& plan, const NodeName& voter) {
+  if (const auto* member = plan.cluster->member(voter)) return member;
+  for (const auto& member : plan.cluster->members)
+    if (member.name != plan.id.node && same_name(voter, member.name.str())) return &member;
+  return nullptr;
+}
+
 // True if the data of `voter` were replaced, or went back to an older state, after the voter had
 // confirmed commits.
 bool has_lost_commits(const Plan& plan, const NodeName& voter) {
-  const auto* member = plan.cluster->member(voter);
+  const auto* member = member_behind(plan, voter);
   if (member == nullptr || plan.id.plant.no_data_check) return false;
   if (member->role == "uninitialized" || !plan.cluster->sync.means(voter, member->home))
     return true;
