@@ -269,6 +269,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   // Returns false if the interface can't be opened.
   bool speak_without_store() {
     if (stand_in) return true;
+    // The stand-in does not find a server whose data directory was moved away. That server may have no
+    // guard, and a replica may be promoted while the store does not answer this node.
+    postgres->end_moved_server();
     const auto last = postgres->last_config();
     auto identity = config.identity;
     std::string upstream;
