@@ -576,3 +576,21 @@ TEST_CASE("decide: a replica does not race with a timeline that a demotion has d
   CHECK_FALSE(refuses(3, 3, 3));
   CHECK_FALSE(refuses(1, 3, 3));  // this replica only lags
 }
+
+TEST_CASE("decide: a discarded timeline is recognised by the position at which it began") {
+  const auto refuses = [](std::uint32_t followed, std::uint32_t highest, std::uint64_t began) {
+    auto c = healthy();
+    c.nobody_leads();
+    c.node().timeline = TimelineId{3};
+    c.node().history = {HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{began}}};
+    c.cluster().term.follows_outside = true;
+    c.cluster().term.followed = TimelineId{followed};
+    c.cluster().term.followed_began = Lsn{300};
+    c.cluster().term.timeline = TimelineId{highest};
+    return ha::decide(c.id, c.facts, c.memory).summary.find("has given up") != std::string::npos;
+  };
+  CHECK(refuses(3, 3, 200));  // the other site has reached the number of the test
+  CHECK_FALSE(refuses(3, 3, 300));
+  CHECK(refuses(2, 4, 200));        // the test included a failover
+  CHECK_FALSE(refuses(2, 4, 400));  // the other site has had another failover
+}

@@ -75,7 +75,7 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   const auto* member = plan.cluster->member(peer.node);
   const bool named = plan.request.leader.empty() && plan.request.candidate == peer.node;
   if (named && member != nullptr && !member->own_history.empty()) return {};
-  if (!named && plan.is_given_up(peer.timeline, peer.lsn))
+  if (!named && plan.is_given_up(peer.node, peer.timeline, peer.lsn))
     return fmt::format("{} has WAL that this cluster has given up", peer.node.str());
   if (peer.lsn < required)
     return fmt::format("{} has WAL up to {}, and needs {} more bytes to lead",

@@ -94,6 +94,8 @@ Member member_of(const Plan& plan) {
     me.state = "stopped";  // for good: see Member::left
     me.left = true;
   }
+  if (plan.node != nullptr && plan.cluster != nullptr && plan.cluster->term.follows_outside)
+    me.timeline_began = plan.timeline_began(plan.id.node, plan.node->timeline);
   me.pause = plan.unfenced();  // `pause --wait` waits for this
   if (plan.mem.own_history) me.own_history = plan.mem.own_history->what;
   me.sync_problem = plan.mem.sync_problem;

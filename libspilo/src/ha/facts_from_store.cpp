@@ -406,6 +406,7 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.term.follows_outside = term.follows_outside;
   view.term.own_history = term.own_history;
   view.term.followed = term.followed;
+  view.term.followed_began = term.followed_began;
   // This agent has started on the empty store. So only its data directory has the state from before
   // the loss. An operator may have written a configuration into the empty store.
   const bool only_empty = before.term.version == dcs::Version{} && !emptied;

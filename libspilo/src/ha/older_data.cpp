@@ -55,7 +55,7 @@ const Member* ahead_of_standby_leader(const Plan& plan) {
   for (const auto& member : plan.cluster->members)
     if (member.name != plan.id.node && member.state == "running" && !member.tags.nofailover &&
         member.own_history.empty() && member.timeline >= node.timeline &&
-        !plan.is_given_up(member.timeline, member.xlog_location) &&
+        !plan.is_given_up(member.name, member.timeline, member.xlog_location) &&
         node.last_lsn() < plan.within_lag_of(member.xlog_location))
       return &member;
   return nullptr;

@@ -441,6 +441,8 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   if (order.next.follows_outside && !order.next.own_history) {
     const bool notes = streams_from_outside() && (had_own || term.followed != TimelineId{});
     order.next.followed = notes ? node->timeline : term.followed;
+    order.next.followed_began =
+        notes ? timeline_began(id.node, node->timeline) : term.followed_began;
   }
   if (!order.next.follows_outside && (beside || goes_on_beside()))
     order.next.beside = outside->endpoint();
@@ -503,10 +505,22 @@ bool Plan::streams_from_outside() const {
          node->upstream == standby->endpoint();
 }
 
-bool Plan::is_given_up(TimelineId timeline, Lsn end) const {
+Lsn Plan::timeline_began(const NodeName& member, TimelineId timeline) const {
+  if (member == id.node) return node->history.empty() ? Lsn{} : node->history.back().switch_lsn;
+  const auto known = f.known_members.find(member);
+  const bool current = known != f.known_members.end() && known->second.timeline == timeline;
+  return current ? known->second.timeline_began : Lsn{};
+}
+
+bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
   const auto& term = cluster->term;
   if (term.followed == TimelineId{}) return false;
-  if (timeline == term.followed) return false;
+  // Both sites can use one number for different timelines, so compare where the timelines began.
+  const auto began = timeline_began(member, timeline);
+  const bool compares = began != Lsn{} && term.followed_began != Lsn{};
+  if (timeline == term.followed) return compares && began != term.followed_began;
+  // A later timeline of the other site can't begin before the followed one.
+  if (timeline > term.followed && compares && began < term.followed_began) return true;
   // The next number is probably that of the other site's next primary: a promoted site skips it.
   if (timeline > term.followed)
     return timeline == term.timeline ||
@@ -515,7 +529,8 @@ bool Plan::is_given_up(TimelineId timeline, Lsn end) const {
   const auto& history = cluster->history;
   if (!history || history->empty() || timeline < history->front().timeline) return false;
   const auto line = std::ranges::find(*history, timeline, &HistoryLine::timeline);
-  return line == history->end() || line->switch_lsn < within_lag_of(end);
+  if (line == history->end() || line->switch_lsn < within_lag_of(end)) return true;
+  return began != Lsn{} && line != history->begin() && began != (line - 1)->switch_lsn;
 }
 
 bool Plan::keeps_from_outside() const {

@@ -149,9 +149,11 @@ struct Plan {
   // since.
   bool stopped_to_follow() const;
   bool streams_from_outside() const;
-  // Whether WAL that ends at `end` on `timeline` belongs to a history that a demotion has discarded.
-  // Such a log can be the longest, and still lack acknowledged commits.
-  bool is_given_up(TimelineId timeline, Lsn end) const;
+  // Returns the position at which `timeline` began on the server of `member`. 0: unknown.
+  Lsn timeline_began(const NodeName& member, TimelineId timeline) const;
+  // Whether the WAL of `member`, which ends at `end` on `timeline`, belongs to a history that a
+  // demotion has discarded. Such a log can be the longest, and still lack acknowledged commits.
+  bool is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const;
   // The external server of this standby cluster lacks commits of this node.
   bool keeps_from_outside() const;
   // The external server has just answered that it leads, while this cluster has no primary.

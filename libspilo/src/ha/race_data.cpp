@@ -222,7 +222,7 @@ bool race_missing(Plan& plan) {
 
 bool race_behind(Plan& plan) {
   if (!plan.unlocked) return false;
-  if (plan.is_given_up(plan.node->timeline, plan.node->last_lsn()))
+  if (plan.is_given_up(plan.id.node, plan.node->timeline, plan.node->last_lsn()))
     return plan.say(
         "not racing: this cluster has given up the WAL of this node, and has followed the external "
         "server since. If no other member comes back, let this node lead: `spiloctl failover "

@@ -355,7 +355,7 @@ bool acquire_lock(Plan& plan) {
     // Ignore a timeline that a person has begun, not a leader.
     if (by_hand && plan.is_forgotten(peer->timeline)) continue;
     // Ignore a member with data that the last leader lacked: its position is of another history.
-    if (keeps || plan.is_given_up(peer->timeline, peer->lsn)) continue;
+    if (keeps || plan.is_given_up(peer->node, peer->timeline, peer->lsn)) continue;
     // In a standby cluster, ignore the leader that is to be replaced. It is often ahead of this
     // node, because it still receives WAL from the external server.
     if (plan.standby != nullptr && peer->node == plan.request.leader) continue;

@@ -161,6 +161,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.receive_lsn = lsn_of(data.find("receive_lsn"));
   out.replay_lsn = lsn_of(data.find("replay_lsn"));
   out.timeline = timeline_of(data.find("timeline"));
+  out.timeline_began = lsn_of(data.find("timeline_began"));
   out.checkpoint_after_promote = data.get_bool("checkpoint_after_promote", true);
   out.pending_restart = set_to_true(data, "pending_restart");
   if (const auto* reason = data.find("pending_restart_reason"); reason && reason->is_object())
@@ -205,6 +206,7 @@ std::string dump_member(const Member& member) {
   if (member.receive_lsn != Lsn{}) out.set("receive_lsn", number(member.receive_lsn));
   if (!member.replication_state.empty()) out.set("replication_state", member.replication_state);
   if (member.timeline != TimelineId{}) out.set("timeline", number(member.timeline));
+  if (member.timeline_began != Lsn{}) out.set("timeline_began", number(member.timeline_began));
   if (!empty_object(member.scheduled_restart))
     out.set("scheduled_restart", member.scheduled_restart);
   if (!member.home.empty()) out.set("home", member.home);
@@ -453,6 +455,7 @@ Term parse_term(std::string_view text) {
   out.follows_outside = set_to_true(data, "follows_outside");
   out.own_history = set_to_true(data, "own_history");
   out.followed = timeline_of(data.find("followed"));
+  out.followed_began = lsn_of(data.find("followed_began"));
   out.origin = data.get_string("origin");
   out.beside = data.get_string("beside");
   out.ttl = parse_promise_ttl(data);
@@ -474,6 +477,7 @@ std::string dump_term(const Term& term) {
   if (term.follows_outside) out.set("follows_outside", true);
   if (term.own_history) out.set("own_history", true);
   if (term.followed != TimelineId{}) out.set("followed", number(term.followed));
+  if (term.followed_began != Lsn{}) out.set("followed_began", number(term.followed_began));
   if (!term.origin.empty()) out.set("origin", term.origin);
   if (!term.beside.empty()) out.set("beside", term.beside);
   if (term.ttl > Duration{}) out.set("ttl", dump_promise_ttl(term.ttl));

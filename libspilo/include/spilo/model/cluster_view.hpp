@@ -41,6 +41,8 @@ struct Member {
   Lsn receive_lsn{};
   Lsn replay_lsn{};
   TimelineId timeline{};
+  // In a standby cluster: the position at which `timeline` began. 0: unknown. libspilo only.
+  Lsn timeline_began{};
   // False for a new primary until its first checkpoint after the promotion is complete.
   bool checkpoint_after_promote = true;
   bool pending_restart = false;
@@ -170,6 +172,8 @@ struct Term {
   // The timeline on which the leader streams from the external server, once `own_history` has ended.
   // The cluster has given up its own timelines with higher numbers. 0: none.
   TimelineId followed{};
+  // The position at which the timeline `followed` began. 0: unknown, or timeline 1.
+  Lsn followed_began{};
   // The external server in `standby_cluster`, if it leads and this cluster keeps a primary of its
   // own nevertheless, for example because the external server lacks commits. Empty: there is no such
   // server.
