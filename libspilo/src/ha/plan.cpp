@@ -439,7 +439,11 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
       order.next.follows_outside && (node->role == NodeView::Role::primary || yields_to_outside() ||
                                      keeps_from_outside() || (had_own && !streams_from_outside()));
   if (order.next.follows_outside && !order.next.own_history) {
-    const bool notes = streams_from_outside() && (had_own || term.followed != TimelineId{});
+    // A leader can also get a newer timeline from an archive. This grant writes that number into
+    // `term.timeline`, so is_given_up() would take it for a discarded timeline.
+    const bool moved_on = term.followed != TimelineId{} && node->timeline > term.timeline;
+    const bool notes =
+        moved_on || (streams_from_outside() && (had_own || term.followed != TimelineId{}));
     order.next.followed = notes ? node->timeline : term.followed;
     order.next.followed_began =
         notes ? timeline_began(id.node, node->timeline) : term.followed_began;
