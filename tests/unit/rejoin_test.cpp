@@ -193,6 +193,47 @@ const std::vector<RejoinRow> rows = {
        f.upstream_in_recovery = f.standby_cluster = true;
      },
      RejoinStep::follow},
+    {"a standby without a checkpoint on a timeline that the upstream lacks is copied",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1050, 2);
+       f.local.checkpoint = Lsn{0x800};
+       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.local.state = "shut down in recovery";
+       f.rewind_needs_checkpoint = true;
+     },
+     RejoinStep::full_copy},
+    {"the same standby is recovered first after a crash",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1050, 2);
+       f.local.checkpoint = Lsn{0x800};
+       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.rewind_needs_checkpoint = true;
+     },
+     RejoinStep::recover_first},
+    {"the same standby is copied from an external server that lacks little",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1050, 2);
+       f.local.checkpoint = Lsn{0x800};
+       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.local.state = "shut down in recovery";
+       f.rewind_needs_checkpoint = true;
+       f.copy_allowed = false;
+       f.copy_configured = true;
+       f.removable = 0x1000;
+     },
+     RejoinStep::full_copy},
+    {"the same standby is rewound from PostgreSQL 16 on",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1050, 2);
+       f.local.checkpoint = Lsn{0x800};
+       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.local.state = "shut down in recovery";
+     },
+     RejoinStep::rewind},
     {"a standby before the switch",
      [](RejoinFacts& f) { as_standby(f, 0x1078); },
      RejoinStep::follow},

@@ -357,8 +357,18 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // server would then confirm commits that it can't replay. So only a full copy helps.
   const bool same_number = own_timeline && end.timeline == facts.upstream_timeline;
   const auto why = "the timelines diverged: " + where;
+  // The same can happen if a standby has no checkpoint on a timeline that the upstream lacks. The
+  // recovery of a crashed standby may still make such a checkpoint.
+  const bool unseen = facts.rewind_needs_checkpoint && own_timeline && !end.as_primary &&
+                      facts.local.clean() && facts.local.timeline <= parted->timeline;
   auto decision = same_number ? copy(facts, why + "; pg_rewind can't tell the two timelines apart")
                               : repair(facts, why);
+  if (unseen && !same_number) {
+    const auto reason = why + "; pg_rewind needs a checkpoint on our timeline";
+    // `removable` was checked above, so a copy of the external server loses no more than pg_rewind.
+    const bool limited = facts.removable && facts.copy_configured;
+    decision = limited ? RejoinDecision{RejoinStep::full_copy, reason} : copy(facts, reason);
+  }
   decision.parted = parted;
   // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
   // and not if the server was a standby.

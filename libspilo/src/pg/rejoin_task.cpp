@@ -65,6 +65,8 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   facts.end_unknown = live == nullptr && was_standby;
   facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
                           (control->wal_log_hints || control->checksums);
+  facts.rewind_needs_checkpoint = programs.major() < 16;
+  facts.copy_configured = configuration.settings().copy_on_diverged_timelines;
   const bool was_primary = !control->was_in_recovery();
   if (was_primary && !control->clean()) {
     auto end = co_await own_log.find_end(*control, clock.now() + 10s);

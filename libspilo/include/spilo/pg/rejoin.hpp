@@ -58,8 +58,11 @@ struct RejoinFacts {
   std::vector<TimelineEnd> upstream_history;
   // True if pg_rewind is installed and enabled, and the data have checksums or wal_log_hints.
   bool rewind_possible = false;
-  bool copy_allowed = true;  // a full copy may replace the data if the timelines have diverged
-  bool wal_gone = false;     // the upstream has removed WAL that this node needs next
+  // Before PostgreSQL 16, pg_rewind knows only the timelines up to that of the last checkpoint.
+  bool rewind_needs_checkpoint = false;
+  bool copy_configured = false;  // remove_data_directory_on_diverged_timelines, for any upstream
+  bool copy_allowed = true;      // a full copy may replace the data if the timelines have diverged
+  bool wal_gone = false;         // the upstream has removed WAL that this node needs next
   // True if an earlier pg_rewind was interrupted. The files are then inconsistent.
   bool unfinished_rewind = false;
   bool full_copy_wanted = false;    // an operator requested it
