@@ -31,6 +31,14 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-lock",
        {warning, no_voters}},
+      {"`sync` is emptied if a voter confirms WAL that the primary has not written",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2").ahead = true;
+       },
+       "keep-lock",
+       {"warn n2 is no synchronous standby, because it has WAL that this primary has not written",
+        no_voters}},
       {"`sync` is emptied if another server under the name of a voter still catches up",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

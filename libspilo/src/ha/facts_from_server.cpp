@@ -150,7 +150,15 @@ void AddEvent::operator()(PostgresObserved& event) {
   note_disk(m_, view, f_.node ? &*f_.node : nullptr);
   const bool should_stream =
       view.running() && view.role == NodeView::Role::replica && !view.upstream.empty();
-  const bool streams = view.streaming && !behind_the_leader(view);
+  // A replica with more WAL than the primary stays connected, but replays nothing that it receives. It
+  // does not count as streaming, so that the rule rejoin compares the histories. The two positions are
+  // read at different moments, so the replay position must be that of the previous observation.
+  const bool follows_primary = f_.cluster && f_.cluster->leader &&
+                               !f_.cluster->term.follows_outside &&
+                               source_of(*f_.cluster, id_.node, id_.tags) == nullptr;
+  const bool ahead = follows_primary && f_.node && f_.node->replayed == view.replayed &&
+                     view.upstream_end != Lsn{} && view.upstream_end < view.replayed;
+  const bool streams = view.streaming && !ahead && !behind_the_leader(view);
   // After its start, a standby first replays the WAL that it has, perhaps for hours, before it
   // requests more. It also gets WAL from an archive without streaming.
   const bool advances = f_.node && f_.node->replayed < view.replayed;

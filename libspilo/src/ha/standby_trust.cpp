@@ -54,6 +54,28 @@ bool has_namesake(const Plan& plan, const Member& member) {
   });
 }
 
+// Whether a standby with the member's name confirms WAL that this primary has not written yet.
+bool confirms_other_wal(const Plan& plan, const Member& member) {
+  return std::ranges::any_of(plan.node->wal_senders, [&](const WalSender& sender) {
+    return sender.ahead && has_name(sender, member.name);
+  });
+}
+
+// Tells why the confirmations under a name in `shared_names` do not count.
+std::string why_untrusted(const Plan& plan, const NodeName& name) {
+  const auto* member = plan.cluster->member(name);
+  if (member != nullptr && confirms_other_wal(plan, *member))
+    return name.str() +
+           " is no synchronous standby, because it has WAL that this primary has not written";
+  if (member != nullptr && has_namesake(plan, *member))
+    return name.str() +
+           " is no synchronous standby, because the name of another member differs only in case or "
+           "after 63 bytes. Rename one of the two";
+  return fmt::format(
+      "another server streams under the name of {}, which is therefore no synchronous standby",
+      name.str());
+}
+
 // Whether another server streams from this primary under the member's name. The member itself may
 // stream, too.
 bool name_is_shared(Plan& plan, const Member& member) {
@@ -95,14 +117,11 @@ void find_shared_names(Plan& plan) {
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
   for (const auto& member : plan.cluster->members) {
     if (member.name == plan.id.node || plan.id.plant.no_stranger_check) continue;
+    const bool ahead = confirms_other_wal(plan, member);
     const bool alike = has_namesake(plan, member);
-    if (!alike && !name_is_shared(plan, member)) continue;
-    if (!shared.contains(member.name) && alike)
-      plan.emit(
-          Warn{fmt::format("{} can't be a synchronous standby, because the name of another member "
-                           "differs only in case or "
-                           "after 63 bytes. Rename one of the two",
-                           member.name.str())});
+    if (!ahead && !alike && !name_is_shared(plan, member)) continue;
+    if (!shared.contains(member.name) && (ahead || alike))
+      plan.emit(Warn{why_untrusted(plan, member.name)});
     else if (!shared.contains(member.name))
       plan.emit(Warn{fmt::format(
           "Another server streams from here under the name of member {0}, and can confirm commits "
@@ -185,11 +204,8 @@ void watch_standbys(Plan& plan) {
                           [&](const NodeName& name) { return shares_name(plan, name); }))
     plan.mem.sync_floor_due = true;
   for (const auto& [name, until] : plan.mem.shared_names)
-    plan.mem.sync_problem += fmt::format(
-        "{}another server streams under the name of {}, which is therefore no "
-        "synchronous standby",
-        plan.mem.sync_problem.empty() ? "" : "; ",
-        name.str());
+    plan.mem.sync_problem +=
+        (plan.mem.sync_problem.empty() ? "" : "; ") + why_untrusted(plan, name);
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";

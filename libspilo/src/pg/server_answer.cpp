@@ -52,7 +52,8 @@ SELECT r.rec,
   current_setting('synchronous_standby_names'),
   (SELECT json_agg(json_build_object('a', application_name, 'u', usename, 'c', client_addr,
       's', state, 'y', sync_state, 'p', sync_priority, 'w', write_lsn, 'f', flush_lsn,
-      'r', replay_lsn, 'l', slot_name))
+      'r', replay_lsn, 'l', slot_name,
+      'x', CASE WHEN r.rec THEN 0 ELSE (flush_lsn > pg_current_wal_flush_lsn())::int END))
     FROM pg_stat_replication w LEFT JOIN pg_replication_slots l ON l.active_pid = w.pid),
   (SELECT json_object_agg(slot_name, CASE slot_type WHEN 'physical' THEN to_json(restart_lsn)
       ELSE json_build_array(database, plugin, confirmed_flush_lsn, to_json(s) -> 'synced',
@@ -140,6 +141,7 @@ std::vector<WalSender> wal_senders(std::string_view text) {
     sender.flush_lsn = to_lsn(row.get_string("f"));
     sender.replay_lsn = to_lsn(row.get_string("r"));
     sender.slot = row.get_string("l");
+    sender.ahead = row.get_int("x").value_or(0) != 0;
     out.push_back(std::move(sender));
   }
   return out;

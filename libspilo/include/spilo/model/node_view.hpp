@@ -30,6 +30,9 @@ struct WalSender {  // one row of pg_stat_replication on a primary or cascading 
   Lsn flush_lsn{};
   Lsn replay_lsn{};
   std::string slot;  // its replication slot; empty: none
+  // The standby reports more WAL than this primary has written. So its WAL is of another history, and
+  // PostgreSQL takes its position as a confirmation of commits that it lacks.
+  bool ahead = false;
   bool operator==(const WalSender&) const = default;
 };
 
