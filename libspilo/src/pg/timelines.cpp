@@ -80,9 +80,12 @@ TimelineId Timelines::of_wal(TimelineId known, Lsn end) const {
   return known;
 }
 
-// A history file is written at the promotion and never changes. So read it only once.
+// A history file is written at the promotion and never changes. But a new copy of the data can have
+// another timeline with the same number. So read the file once for each postmaster.
 const std::vector<HistoryLine>& Timelines::history(TimelineId line) {
-  if (line == history_of_) return history_lines_;
+  if (line == history_of_ && history_for_ == postmaster_.pid()) return history_lines_;
+  history_of_ = TimelineId{};
+  history_for_ = postmaster_.pid();
   history_lines_.clear();
   if (to_int(line) > 1) {
     const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));

@@ -39,6 +39,7 @@ class Timelines {
   pid_t of_ = 0;           // the postmaster that it belongs to
   std::uint32_t wal_segment_bytes_ = 0;
   TimelineId history_of_{};
+  pid_t history_for_ = 0;  // the postmaster for which `history_lines_` was read
   std::vector<HistoryLine> history_lines_;
 };
 
