@@ -194,6 +194,19 @@ TEST_CASE("a replica without standby.signal stays one when the agent restarts it
   CHECK(pair.a.observe().role == Role::primary);
 }
 
+TEST_CASE("a primary with standby.signal counts as a primary if it refuses the agent") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  std::ofstream(node.options.data_dir + "/standby.signal").close();
+  // This also ends the session of the agent, which then can't log in again.
+  (void)node.sql(
+      "ALTER ROLE CURRENT_USER NOLOGIN; COMMIT; SELECT pg_terminate_backend(pid) FROM "
+      "pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()");
+  CHECK(node.observe_until([](const NodeView& view) { return !view.problem.empty(); }));
+  CHECK(node.observe().role == Role::primary);
+}
+
 TEST_CASE("the agent notices at once that a person has promoted its replica") {
   Bench bench;
   Pair pair(bench);
