@@ -180,12 +180,13 @@ TEST_CASE("a data directory with older data below it does not count as half writ
   fs::create_directories(parts.path + "/moved/global");
   parts.write("moved/global/pg_control", "control");
   REQUIRE(parts.copy.mark_writing("restore").has_value());
+  CHECK_FALSE(parts.copy.half_written());  // new files, as after `mv` from another file system
+  parts.write("moved/backup_label", "");
   CHECK(parts.copy.half_written());
   const auto marker = parts.places.rewinding_marker();
   fs::last_write_time(marker, fs::last_write_time(marker) + 1h);
   // Only a file system that tells creation times shows the age of the data.
-  CHECK(parts.copy.half_written() !=
-        parts.copy.has_older_cluster_below(parts.clock.wall_now() + 1h));
+  CHECK(parts.copy.half_written() != parts.copy.has_cluster_below(parts.clock.wall_now() + 1h));
 }
 
 TEST_CASE("a configured program that has failed gives the data directory back") {

@@ -104,7 +104,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
   Error problem(errc::invalid_argument, "a copy needs a member to copy from");
   const auto has_data = [this] {
     return (exists(places_.data_dir() + "/PG_VERSION") && !data_.mixed_files()) ||
-           copy_.has_older_cluster_below(clock_.wall_now());
+           copy_.has_cluster_below(clock_.wall_now());
   };
   const bool had_data = has_data();
   for (const auto& method : methods) {

@@ -246,9 +246,12 @@ bool NewCopy::has_older_cluster(WallTime began) const {
   return is_older_cluster(places_.data_dir(), began);
 }
 
-bool NewCopy::has_older_cluster_below(WallTime began) const {
+bool NewCopy::has_cluster_below(WallTime began) const {
   return std::ranges::any_of(names_in(places_.data_dir()), [&](const auto& name) {
-    return is_older_cluster(places_.data_dir() + "/" + name, began);
+    const auto directory = places_.data_dir() + "/" + name;
+    // `mv` from another file system creates new files. A new backup has no commits of its own.
+    return is_older_cluster(directory, began) ||
+           (exists(directory + "/global/pg_control") && !exists(directory + "/backup_label"));
   });
 }
 
@@ -278,10 +281,10 @@ bool NewCopy::finds_cluster_to_keep(WallTime began, bool only_below) {
 bool NewCopy::half_written() const {
   const auto mark = read_file(places_.rewinding_marker());
   if (mark.has_error() || !mark->ends_with(writing)) return false;
-  // The marker was written before the program began. So a person has moved an older cluster here.
+  // The marker was written before the program began. A person may have moved a cluster here since.
   struct stat info {};
   if (::stat(places_.rewinding_marker().c_str(), &info) != 0 ||
-      has_older_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
+      has_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
     return false;
   const auto missing = [&](const char* file) {
     const auto text = read_file(places_.data_dir() + file);

@@ -51,9 +51,9 @@ class NewCopy {
   // True if the data directory has a cluster that may have existed before `began`. Then a volume was
   // mounted, or a person has moved the data there, while a program ran.
   bool has_older_cluster(WallTime began) const;
-  // True if a directory directly below the data directory has such a cluster. `mv` puts data there
-  // if the data directory exists.
-  bool has_older_cluster_below(WallTime began) const;
+  // True if a directory directly below the data directory has such a cluster, or any cluster that is
+  // no backup. `mv` puts data there if the data directory exists.
+  bool has_cluster_below(WallTime began) const;
   // Call this after a program has failed. True if a person may have moved data into the data directory
   // since `began`. `mv` puts them below it if it exists. With `only_below`, the cluster in the data
   // directory itself is known to be the program's. After `true` the caller must keep the directory.
