@@ -122,6 +122,8 @@ TEST_CASE("a member that has dropped all other members is not used") {
   local.more = fmt::format(R"(,"members":[{}])", member);
   CHECK(w.read(store, 1s).has_error());
   CHECK(w.log.find("--force-new-cluster") != std::string::npos);
+  local.more = fmt::format(R"(,"members":[{0},{0}])", member);  // after `member add`
+  CHECK(w.read(store, 1s).has_error());
   other.status = 200;
   other.term = 6;
   CHECK(w.read(store).has_value());  // the term of the refused member does not count

@@ -133,7 +133,7 @@ void Members::replace_cluster(const std::string& reason) {
       "expired. Continuing with its new history ({})",
       reason);
   seen_ = {};
-  voters_ = 0;
+  voters_.clear();
   doubted_until_ = TimePoint{};
   told_stranger_ = false;
   token_.clear();
@@ -141,7 +141,7 @@ void Members::replace_cluster(const std::string& reason) {
   for (const auto& member : members_) {
     member->refused.reset();
     member->prefix.clear();
-    member->greeted = member->listed = false;
+    member->greeted = member->listed = member->was_alone = false;
     member->checked_term = 0;
     member->id = 0;
   }
@@ -345,6 +345,8 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
 // Fails if the member lists only itself. The option --force-new-cluster removes all other members,
 // but keeps the cluster id, the revision and the leases. The other members may still have a quorum.
 // Such a start always begins a new term, so one check for each term is enough.
+// The next step of a recovery is `member add`. So a member that was alone stays refused until it
+// lists the same voters as the members that this client uses.
 Async<void> Members::check_peers(MemberPtr member, TimePoint deadline, Verdict& verdict) {
   auto message = request(*member, "cluster/member/list", "{}");
   message.effect(net::Effect::read);
@@ -355,13 +357,19 @@ Async<void> Members::check_peers(MemberPtr member, TimePoint deadline, Verdict& 
                     fmt::format("cluster/member/list: status {}", response->status()));
   // If etcd refuses to tell the list, the member can't be checked.
   const auto list = json::parse(response->body());
-  if (list.has_value() && wire::parse_members(*list).size() == 1) {
+  const auto peers =
+      list.has_value() ? wire::parse_members(*list) : std::vector<wire::MemberInfo>();
+  std::multiset<std::uint64_t> voters;
+  for (const auto& peer : peers)
+    if (!peer.learner) voters.insert(peer.id);
+  member->was_alone = voters.size() == 1 || (member->was_alone && voters != voters_);
+  if (member->was_alone) {
     verdict.stranger = true;
     co_return Error(errc::unavailable,
-                    fmt::format("it lists only itself instead of {} members, as after "
+                    fmt::format("it has left our cluster of {} members, as after "
                                 "--force-new-cluster. If the others are gone for good, restart "
                                 "this agent",
-                                voters_));
+                                voters_.size()));
   }
   member->checked_term = verdict.unchecked_term;
   co_return boost::system::in_place_value;
@@ -401,7 +409,7 @@ Result<Answer> Members::judge(const Member& member,
   } else if (kind == Kind::read && linearizable && header.revision < floor.revision) {
     reason = fmt::format("stale: its revision {} is before {}", header.revision, floor.revision);
     verdict.stranger = true;
-  } else if (voters_ >= 3 && header.raft_term != member.checked_term) {
+  } else if (voters_.size() >= 3 && header.raft_term != member.checked_term) {
     // With fewer than three members, the others have no quorum without this one.
     reason = "its list of members was not checked in this term";
     verdict.unchecked_term = header.raft_term;

@@ -5,6 +5,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -35,6 +36,7 @@ class Member {
   std::string prefix;              // "/v3"; empty: the version is not known yet
   std::uint64_t id = 0;            // the member's id in its cluster; 0: not known
   std::uint64_t checked_term = 0;  // in this Raft term it has passed check_peers()
+  bool was_alone = false;          // check_peers() has found it without other members
   bool learner = false;
   bool greeted = false;   // it has been asked whether it is a learner
   bool silent = false;    // known only from the cluster's list, and did not answer
@@ -156,7 +158,8 @@ class Members {
   bool authentication_off_ = false;
   bool no_v2_cluster_ = false;  // the members have no cluster in API v2
   wire::Header seen_;           // the cluster, and the greatest revision and term that it showed
-  std::size_t voters_ = 0;      // the voting members in the last list; 0: not known
+  // The ids of the voting members in the last list. Empty: not known.
+  std::multiset<std::uint64_t> voters_;
   TimePoint lease_until_{};
   Duration ttl_{};  // 0: we have had no session yet
   // The time from which the client accepts that another cluster has replaced ours. 0: no answer

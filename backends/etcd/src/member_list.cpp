@@ -147,7 +147,9 @@ bool Members::is_usable(const net::Url& url) const {
 
 bool Members::adopt_listed(const std::vector<wire::MemberInfo>& list) {
   const auto before = members_;
-  voters_ = static_cast<std::size_t>(std::ranges::count(list, false, &wire::MemberInfo::learner));
+  voters_.clear();
+  for (const auto& info : list)
+    if (!info.learner) voters_.insert(info.id);
   for (const auto& member : members_) member->listed = false;
   for (const auto& info : list) {
     // The member may be known already under another address. An address from the configuration or
