@@ -60,7 +60,7 @@ void PgController::Impl::close() {
 }
 
 void PgController::Impl::apply_settings() {
-  apply_settings(role_of(!exists(options.data_dir + "/standby.signal"), followed_now()));
+  apply_settings(role_of(!postmaster.is_standby(), followed_now()));
 }
 
 void PgController::Impl::apply_settings(std::string_view role) {
@@ -94,10 +94,7 @@ Async<void> PgController::Impl::reload(bool asked) {
   const auto before = own_files();
   configuration.forget_refused_lines();
   apply_settings();
-  // A person can create standby.signal while the server runs as a primary.
-  const auto control = read_control_file(options.data_dir);
-  const bool is_primary = file && control.has_value() && control->state == "in production";
-  if (!is_primary && exists(options.data_dir + "/standby.signal")) {
+  if (postmaster.is_standby()) {
     sync_commits.note_reload();
     configuration.use_sync_names(sync_commits.names_of_standby());
   }

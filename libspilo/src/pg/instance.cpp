@@ -214,7 +214,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
                                             Duration timeout,
                                             bool starts_again) {
   const bool fast = mode == ha::StopMode::fast;
-  const bool writes = !exists(options.data_dir + "/standby.signal");
+  const bool writes = !postmaster.is_standby();
   if (fast && !options.before_stop.empty() && !bootstrapping && postmaster.live()) {
     // A primary that must stop may have lost the lock, or might lose it soon. So the script
     // before_stop must end within the lease.

@@ -63,14 +63,6 @@ bool is_same_time(const std::string& one, const std::string& other) {
   return one == other || (time && time == codec::parse_wall_time(other));
 }
 
-// Whether the files show a running primary. PostgreSQL reads standby.signal only at its start, and a
-// person may have created this file since. A standby changes the state in the control file before
-// its start is complete. So the caller must read `file` before `control`.
-bool runs_as_primary(const std::optional<PostmasterFile>& file, const ControlData& control) {
-  return file && (file->status == "ready" || file->status == "stopping") &&
-         control.state == "in production";
-}
-
 }  // namespace
 
 // Returns the value of NodeView::home. PostgreSQL overwrites pg_control in place, so this file
@@ -218,7 +210,6 @@ void look_at_disks(const std::string& data_dir, NodeView& view) {
 }  // namespace
 
 void PgController::Impl::look_at_control_file(NodeView& view) {
-  const auto server = postmaster.live();
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) {
     view.data_dir = NodeView::DataDir::unusable;
@@ -234,8 +225,7 @@ void PgController::Impl::look_at_control_file(NodeView& view) {
   if (control->shut_down()) view.checkpoint_end = checkpoint_record_end(*control);
   view.can_rewind = (control->checksums || control->wal_log_hints) && programs.has_pg_rewind() &&
                     configuration.settings().use_pg_rewind;
-  const bool standby = !runs_as_primary(server, *control) &&
-                       (control->was_in_recovery() || exists(options.data_dir + "/standby.signal"));
+  const bool standby = control->was_in_recovery() || postmaster.is_standby();
   view.role = standby ? NodeView::Role::replica : NodeView::Role::primary;
   view.timeline = control->timeline;
   if (standby) {
@@ -295,10 +285,7 @@ void PgController::Impl::look_for_server(NodeView& view) {
   view.disk_failed = has_failed(options.data_dir);
   // If standby.signal can't be seen, assume that the server is a primary, which is the more
   // dangerous case.
-  view.role = NodeView::Role::primary;
-  if (!exists(options.data_dir + "/standby.signal")) return;
-  const auto control = read_control_file(options.data_dir);
-  if (control.has_error() || !runs_as_primary(file, *control)) view.role = NodeView::Role::replica;
+  view.role = postmaster.is_standby() ? NodeView::Role::replica : NodeView::Role::primary;
 }
 
 namespace {

@@ -17,6 +17,7 @@
 
 #include "files.hpp"
 #include "spilo/guard/end_server.hpp"
+#include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
 
@@ -106,6 +107,20 @@ ServerProcess wal_receiver_of(pid_t postmaster) {
 
 bool has_streaming_receiver(pid_t postmaster) {
   return process_of(postmaster, "walreceiver streaming").pid != 0;
+}
+
+// A standby changes the state in the control file before its start is complete. So postmaster.pid is
+// read first.
+bool Postmaster::is_standby() const {
+  const auto& directory = places_.data_dir();
+  if (!exists(directory + "/standby.signal")) return false;
+  const auto file = read_postmaster_file(directory);
+  if (!file || (file->status != "ready" && file->status != "stopping")) return true;
+  const auto control = read_control_file(directory);
+  guard::DirectoryId id;
+  return control.has_error() || control->state != "in production" ||
+         guard::directory_id(directory.c_str(), id) != 0 ||
+         !guard::is_server_process(file->pid, id);
 }
 
 std::optional<PostmasterFile> Postmaster::live() {

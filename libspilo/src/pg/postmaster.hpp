@@ -61,6 +61,9 @@ class Postmaster {
   // The running server; empty: none. While the data directory can't be read, a watched server
   // counts as running.
   std::optional<PostmasterFile> live();
+  // True if the file standby.signal exists, unless the server runs as a primary. PostgreSQL reads this
+  // file only at its start, and a person may have created it since.
+  bool is_standby() const;
   // False if no process of the server runs any code. Killed processes can still wait for the disk:
   // see left_nothing(). Needs no access to the disk.
   bool server_can_act() const;

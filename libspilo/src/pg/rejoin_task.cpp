@@ -307,7 +307,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   Result<NodeView> seen = Error(errc::unavailable);
   const NodeView* live = nullptr;
   if (postmaster.live()) {
-    if (exists(options.data_dir + "/standby.signal")) {
+    if (postmaster.is_standby()) {
       // Do not stop a standby if its upstream can't be reached: there would be no server to compare
       // with or to copy from. Clients read from the standby, and it might soon have to become the
       // leader.

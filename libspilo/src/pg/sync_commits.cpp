@@ -27,7 +27,7 @@ Async<void> SyncCommits::set(SyncNames names,
                              std::optional<Following> following,
                              TimePoint deadline) {
   const auto text = to_text(names);
-  const bool standby = exists(places_.data_dir() + "/standby.signal");
+  const bool standby = postmaster_.is_standby();
   bool waited_already = configuration_.sync_names().count > 0 && commits_wait_;
   if (waited_already && !standby) {
     const auto unchanged = co_await in_force(deadline);

@@ -43,8 +43,7 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
 }
 
 std::optional<Following> PgController::Impl::followed_now() const {
-  if (configuration.following() || !exists(options.data_dir + "/standby.signal"))
-    return configuration.following();
+  if (configuration.following() || !postmaster.is_standby()) return configuration.following();
   Following seen;
   seen.conninfo = seen_conninfo;
   seen.slot = seen_slot;
