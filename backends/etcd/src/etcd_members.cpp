@@ -563,6 +563,7 @@ Async<Answer> Members::call(
       if (chosen.has_error()) co_return chosen.error();
     }
     std::size_t strangers = 0;
+    std::string strange;  // why the last stranger was refused
     std::optional<Error> shut_out;
     const auto round = in_turn();
     const auto named = static_cast<std::size_t>(
@@ -607,6 +608,7 @@ Async<Answer> Members::call(
       }
       if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
       if (verdict.stranger && is_witness(*member)) ++strangers;
+      if (verdict.stranger) strange = last.detail();
     }
     // A restored or emptied etcd keeps its cluster id if its members have the same addresses as
     // before. Its answers then only look stale, so name the cure here, too.
@@ -614,7 +616,7 @@ Async<Answer> Members::call(
       advice =
           ". If etcd was restored or emptied, start all its members, or restart this agent: it "
           "waits until all endpoints show the new history";
-      if (!std::exchange(told_stale_, true)) options_.logger.warning("{}{}", last.detail(), advice);
+      if (!std::exchange(told_stale_, true)) options_.logger.warning("{}{}", strange, advice);
     }
     if (shut_out && strangers == 0) co_return attempts.outcome(*shut_out);
     const auto now = clock_.now();
