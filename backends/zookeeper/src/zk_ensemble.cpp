@@ -45,6 +45,7 @@ Async<bool> Ensemble::accepts(std::string server, std::vector<Server> all, TimeP
     const auto other = co_await mode_of(all[i], share_of(clock_, until, all.size() - i));
     if (other.has_error()) co_return other.error();
   }
+  met_standalone_ = true;
   single_ = !seen_ && all.empty();
   if (seen_) refused_.insert(to_text({asked}));
   co_return !seen_;

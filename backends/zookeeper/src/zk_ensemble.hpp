@@ -18,6 +18,8 @@ class Ensemble {
 
   // True if the only server has always run standalone. Then it need not be checked any more.
   bool is_single_server() const noexcept { return single_; }
+  // True if a standalone server was accepted only because no other server has told of an ensemble.
+  bool is_unsure() const noexcept { return met_standalone_ && !seen_; }
   bool has_refused() const noexcept { return !refused_.empty(); }
 
   // Returns false if `server` says that it runs standalone, and one of the servers has ever said that
@@ -35,6 +37,7 @@ class Ensemble {
   Clock& clock_;
   bool seen_ = false;  // a server has said that it belongs to an ensemble
   bool single_ = false;
+  bool met_standalone_ = false;
   std::set<std::string> refused_;
 };
 

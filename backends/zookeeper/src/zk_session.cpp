@@ -234,6 +234,8 @@ Async<void> Session::check_server(TimePoint deadline) {
   if (*accepted) {
     // If the caller's deadline has ended the question, the next caller asks again.
     if (clock_.now() < deadline || patience <= deadline) checked_ = connection;
+    // The other servers may still elect their leader, for example after all machines have booted.
+    check_again_at_ = ensemble_.is_unsure() ? clock_.now() + lookup_pause : TimePoint::max();
   } else {
     options_.logger.warning(
         "zookeeper: not using {}, because it has left the ensemble and runs standalone. Add the "
@@ -284,7 +286,8 @@ Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
       continue;
     }
     if (link_ && link_->is_connected()) {
-      if (link_->connection() != checked_ && !ensemble_.is_single_server()) {
+      const bool due = link_->connection() != checked_ || clock_.now() >= check_again_at_;
+      if (due && !ensemble_.is_single_server()) {
         co_await check_server(deadline);
         continue;
       }
