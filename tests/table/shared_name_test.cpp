@@ -66,6 +66,16 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-lock",
        {}},
+      {"in strict mode a standby that is ahead of the primary confirms no commits",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         c.memory.sync_alone = true;
+         warned(c);
+         streams(c, "n2").ahead = true;
+       },
+       "keep-lock",
+       {"set-sync-names '__patroni_strict_sync_replica_placeholder__'"}},
       {"in strict mode commits wait for a shared name but no standby enters `sync`",
        [&](Case& c) {
          leads(c, "on", "", 0, "n2");

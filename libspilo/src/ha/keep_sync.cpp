@@ -103,6 +103,13 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     else if (plan.node->confirmed_by(sender) < plan.node->confirmed_by(*twin->sender))
       twin->sender = &sender;
   }
+  // A standby that is ahead of this primary confirms commits without a copy. So leave it out in strict
+  // mode, too.
+  for (const auto& sender : plan.node->wal_senders)
+    if (sender.ahead)
+      std::erase_if(out, [&](const Standby& one) {
+        return same_name(one.member->name, sender.application_name);
+      });
   const auto keep = [&](auto good) {
     if (std::ranges::any_of(out, good))
       std::erase_if(out, [&](const Standby& one) { return !good(one); });
