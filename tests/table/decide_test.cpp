@@ -142,6 +142,14 @@ TEST_CASE("decide: following") {
        },
        "rejoin",
        {"start-task rejoin upstream=n2"}},
+      {"a replica that is ahead of its primary is checked although it is connected",
+       [](Case& c) {
+         c.node().streaming = true;
+         c.memory.ahead_of_primary = true;
+         c.memory.not_streaming_since = t0 - 7s;
+       },
+       "rejoin",
+       {"start-task rejoin upstream=n2"}},
       {"a replica with a restore_command is also checked if it makes no progress",
        [](Case& c) {
          c.node().streaming = false;

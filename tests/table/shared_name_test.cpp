@@ -37,7 +37,8 @@ TEST_CASE("decide: another server may use the name of a member") {
          streams(c, "n2").ahead = true;
        },
        "keep-lock",
-       {"warn n2 is no synchronous standby, because it has WAL that this primary has not written",
+       {"warn n2 is no synchronous standby, because it has WAL that this primary has not written. "
+        "`spiloctl reinit` copies it anew",
         no_voters}},
       {"`sync` is emptied if another server under the name of a voter still catches up",
        [&](Case& c) {

@@ -158,6 +158,7 @@ void AddEvent::operator()(PostgresObserved& event) {
                                source_of(*f_.cluster, id_.node, id_.tags) == nullptr;
   const bool ahead = follows_primary && f_.node && f_.node->replayed == view.replayed &&
                      view.upstream_end != Lsn{} && view.upstream_end < view.replayed;
+  m_.ahead_of_primary = ahead;
   const bool streams = view.streaming && !ahead && !behind_the_leader(view);
   // After its start, a standby first replays the WAL that it has, perhaps for hours, before it
   // requests more. It also gets WAL from an archive without streaming.

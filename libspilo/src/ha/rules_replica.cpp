@@ -243,14 +243,15 @@ bool follow(Plan& plan) {
 
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
-  if (plan.node->streaming || plan.mem.not_streaming_since == TimePoint{} || !leader_ready(plan))
-    return false;
+  const bool streams = plan.node->streaming && !plan.mem.ahead_of_primary;
+  if (streams || plan.mem.not_streaming_since == TimePoint{} || !leader_ready(plan)) return false;
   if (plan.id.tags.nostream) return false;
   // If the replica stays on an older timeline than its leader, the archive does not help it.
   const auto* leader = plan.leader_member();
   const bool left_behind =
       plan.leads_standby || (leader != nullptr && plan.node->timeline < leader->timeline);
-  const bool restores = !plan.node->restore_command.empty() && !left_behind;
+  const bool restores =
+      !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
   const auto since =
       plan.mem.not_streaming_since + (restores ? archive_patience : streaming_patience);
   if (plan.now < since) {

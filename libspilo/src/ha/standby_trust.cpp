@@ -66,7 +66,8 @@ std::string why_untrusted(const Plan& plan, const NodeName& name) {
   const auto* member = plan.cluster->member(name);
   if (member != nullptr && confirms_other_wal(plan, *member))
     return name.str() +
-           " is no synchronous standby, because it has WAL that this primary has not written";
+           " is no synchronous standby, because it has WAL that this primary has not written. "
+           "`spiloctl reinit` copies it anew";
   if (member != nullptr && has_namesake(plan, *member))
     return name.str() +
            " is no synchronous standby, because the name of another member differs only in case or "

@@ -401,6 +401,7 @@ struct ServerMemory {
   TimePoint shut_down_at{};         // since when NodeView::has_shut_down() is true
   TimePoint stopping_since{};       // since when the server is stopping without a task of ours
   TimePoint not_streaming_since{};  // since when a running replica has no stream
+  bool ahead_of_primary = false;    // the replica has more WAL than its primary has sent
   TimePoint attempt_not_before{};   // no start, clone or rejoin before this time
   int attempt_failures = 0;
   bool circle_told = false;  // we have warned that members follow each other in a circle
