@@ -194,6 +194,18 @@ TEST_CASE("a replica without standby.signal stays one when the agent restarts it
   CHECK(pair.a.observe().role == Role::primary);
 }
 
+TEST_CASE("a copy of a running primary with standby.signal is restarted as a standby") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  // The control file says "in production", as in a base backup whose recovery has not begun.
+  REQUIRE(node.controller->kill_now().has_value());
+  std::ofstream(node.options.data_dir + "/standby.signal").close();
+  (void)node.perform(ha::TaskKind::restart);
+  CHECK(fs::exists(node.options.data_dir + "/standby.signal"));
+  CHECK(node.observe().role == Role::replica);
+}
+
 TEST_CASE("a primary with standby.signal counts as a primary if it refuses the agent") {
   Bench bench;
   Node node(bench, "n1");

@@ -159,7 +159,7 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   }
   const bool primary = (task.kind == ha::TaskKind::start && task.as_primary) ||
                        task.kind == ha::TaskKind::bootstrap ||
-                       (task.kind == ha::TaskKind::restart && !runs_as_standby(options.data_dir));
+                       (task.kind == ha::TaskKind::restart && !postmaster.runs_as_standby());
   if (task.kind != ha::TaskKind::rejoin) without_remote_slot = false;
   if (starts)
     configuration.use_sync_names(primary ? std::move(task.sync_names)

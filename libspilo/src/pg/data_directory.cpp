@@ -46,13 +46,6 @@ Result<void> set_standby_signal(const std::string& directory, bool standby) {
   return write_files(standby_signal(directory, standby));
 }
 
-bool runs_as_standby(const std::string& directory) {
-  const auto control = read_control_file(directory);
-  if (control.has_value() && control->state == "in production") return false;
-  if (control.has_value() && control->was_in_recovery()) return true;
-  return exists(directory + "/standby.signal");
-}
-
 std::string DataDirectory::free_name(const std::string& kind) const {
   const auto stamp =
       std::chrono::duration_cast<std::chrono::seconds>(clock_.wall_now().time_since_epoch());

@@ -72,8 +72,5 @@ std::vector<NewFile> standby_signal(const std::string& directory, bool standby);
 // Creates or removes standby.signal in `directory`, which is the data directory, or a copy that
 // will replace it. Waits for the disk.
 Result<void> set_standby_signal(const std::string& directory, bool standby);
-// Whether the running server on these data is a standby. The control file tells it, because a person
-// may have created or deleted standby.signal since the server was started.
-bool runs_as_standby(const std::string& directory);
 
 }  // namespace spilo::pg

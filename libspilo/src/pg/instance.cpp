@@ -311,7 +311,7 @@ Async<void> PgController::Impl::stop_in_order(ha::Task task) {
 Async<void> PgController::Impl::restart(ha::Task task) {
   NodeView view;
   look_at_control_file(view);
-  const bool standby = runs_as_standby(options.data_dir);
+  const bool standby = postmaster.runs_as_standby();
   std::optional<Following> wanted;
   if (standby && !task.upstream.conn_url.empty() && task.copy_slots.empty()) {
     auto made = co_await following(task.upstream);

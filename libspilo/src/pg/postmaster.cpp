@@ -116,11 +116,19 @@ bool Postmaster::is_standby() const {
   if (!exists(directory + "/standby.signal")) return false;
   const auto file = read_postmaster_file(directory);
   if (!file || (file->status != "ready" && file->status != "stopping")) return true;
+  // A standby can be told to stop before it has changed the control file.
+  if (startup_process_of(file->pid).pid != 0) return true;
   const auto control = read_control_file(directory);
   guard::DirectoryId id;
   return control.has_error() || control->state != "in production" ||
          guard::directory_id(directory.c_str(), id) != 0 ||
          !guard::is_server_process(file->pid, id);
+}
+
+bool Postmaster::runs_as_standby() const {
+  if (is_standby()) return true;
+  const auto control = read_control_file(places_.data_dir());
+  return control.has_value() && control->was_in_recovery();
 }
 
 std::optional<PostmasterFile> Postmaster::live() {

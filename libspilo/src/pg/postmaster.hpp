@@ -64,6 +64,8 @@ class Postmaster {
   // True if the file standby.signal exists, unless the server runs as a primary. PostgreSQL reads this
   // file only at its start, and a person may have created it since.
   bool is_standby() const;
+  // Like is_standby(), but also true if a person has deleted standby.signal under a running standby.
+  bool runs_as_standby() const;
   // False if no process of the server runs any code. Killed processes can still wait for the disk:
   // see left_nothing(). Needs no access to the disk.
   bool server_can_act() const;
