@@ -171,6 +171,27 @@ TEST_CASE("a server whose directory was moved away is ended") {
   }
 }
 
+TEST_CASE("a new agent ends the old server if the link data_dir has got another target") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.perform(ha::TaskKind::stop));
+  const auto link = node.options.data_dir;
+  fs::rename(link, link + "-first");
+  fs::create_directory_symlink(link + "-first", link);
+  node.agent();
+  REQUIRE_OK(node.start_as_primary());
+  node.agent();
+  node.controller->end_moved_server();
+  REQUIRE(guard::server_processes_exist((link + "-first").c_str()));
+  fs::remove(link);
+  fs::create_directory(link + "-second");
+  fs::create_directory_symlink(link + "-second", link);
+  node.agent();
+  node.controller->end_moved_server();
+  CHECK_FALSE(guard::server_processes_exist((link + "-first").c_str()));
+}
+
 TEST_CASE("a server is not started before the volumes of its tablespaces are mounted") {
   Bench bench;
   Node node(bench, "n1");

@@ -30,6 +30,7 @@ Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<
     command.arg(std::move(argument));
   for (auto& argument : more) command.arg(std::move(argument));
   if (!options.krbsrvname.empty()) command.env("PGKRBSRVNAME", options.krbsrvname);
+  command.env(given_data_dir_variable, places.given_data_dir());
   postmaster.accept_stale_file(command);
   const int out = server_log.open();
   auto started = postmaster.start(command, out);

@@ -306,7 +306,15 @@ void Postmaster::find_moved() {
         noted.has_value() &&
         (noted->find("\n" + places_.given_data_dir() + "\n") != std::string::npos ||
          noted->find("\n" + places_.data_dir() + "\n") != std::string::npos);
-    if (!by_option && !by_file) continue;
+    const auto variables = read_file(process + "/environ");
+    const auto given = end + given_data_dir_variable + "=" + places_.given_data_dir() + end;
+    // In another container, the same link can have another target.
+    guard::DirectoryId our_root, its_root;
+    const bool by_link =
+        variables.has_value() && (end + *variables).find(given) != std::string::npos &&
+        guard::directory_id("/", our_root) == 0 &&
+        guard::directory_id((process + "/root").c_str(), its_root) == 0 && our_root == its_root;
+    if (!by_option && !by_file && !by_link) continue;
     // `postgres -C` never enters the data directory, and a postmaster does so a moment after its
     // start. Until then it may share its working directory with unrelated processes.
     if (guard::postmaster_pid((process + "/cwd").c_str()) != pid) continue;

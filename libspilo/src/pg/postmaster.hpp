@@ -17,6 +17,10 @@
 
 namespace spilo::pg {
 
+// This environment variable of a postmaster has the configured data_dir. If data_dir is a symbolic
+// link, the command line has only its target, and a person can change that target.
+inline constexpr const char* given_data_dir_variable = "LIBSPILO_DATA_DIR";
+
 // The contents of postmaster.pid.
 struct PostmasterFile {
   pid_t pid = 0;
