@@ -40,6 +40,17 @@ TEST_CASE("decide: another server may use the name of a member") {
        {"warn n2 is no synchronous standby, because it has WAL that this primary has not written. "
         "`spiloctl reinit` copies it anew",
         no_voters}},
+      {"`sync` is emptied if a voter had WAL that the primary has overtaken since",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         streams(c, "n2");
+         c.cluster().members[1].home = "its@boot";
+         c.memory.other_wal[NodeName("n2")] = "its@boot";
+       },
+       "keep-lock",
+       {"warn n2 is no synchronous standby, because it has WAL that this primary has not written. "
+        "`spiloctl reinit` copies it anew",
+        no_voters}},
       {"`sync` is emptied if another server under the name of a voter still catches up",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

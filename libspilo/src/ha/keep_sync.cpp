@@ -110,6 +110,8 @@ std::vector<Standby> standbys_of(const Plan& plan) {
       std::erase_if(out, [&](const Standby& one) {
         return same_name(one.member->name, sender.application_name);
       });
+  std::erase_if(out,
+                [&](const Standby& one) { return plan.mem.other_wal.contains(one.member->name); });
   const auto keep = [&](auto good) {
     if (std::ranges::any_of(out, good))
       std::erase_if(out, [&](const Standby& one) { return !good(one); });

@@ -56,6 +56,7 @@ bool has_namesake(const Plan& plan, const Member& member) {
 
 // Whether a standby with the member's name confirms WAL that this primary has not written yet.
 bool confirms_other_wal(const Plan& plan, const Member& member) {
+  if (plan.mem.other_wal.contains(member.name)) return true;
   return std::ranges::any_of(plan.node->wal_senders, [&](const WalSender& sender) {
     return sender.ahead && has_name(sender, member.name);
   });
@@ -111,6 +112,20 @@ bool name_is_shared(Plan& plan, const Member& member) {
          lacks(plan, member, confirmed, several);
 }
 
+// Keeps the member in `other_wal` until its data are replaced. Only the member's own report counts,
+// because another server can stream under its name.
+void note_other_wal(Plan& plan, const Member& member) {
+  auto& known = plan.mem.other_wal;
+  if (member.home.empty()) return;
+  const auto before = known.find(member.name);
+  if (before != known.end() && !same_data(before->second, member.home)) known.erase(before);
+  const bool replayed = std::ranges::any_of(plan.node->wal_senders, [&](const WalSender& sender) {
+    return sender.ahead && has_name(sender, member.name) && sender.replay_lsn == sender.flush_lsn &&
+           member.xlog_location >= sender.replay_lsn;
+  });
+  if (replayed && member.timeline == plan.node->timeline) known[member.name] = member.home;
+}
+
 void find_shared_names(Plan& plan) {
   auto& shared = plan.mem.shared_names;
   std::erase_if(shared, [&](const auto& one) { return plan.now >= one.second; });
@@ -118,6 +133,7 @@ void find_shared_names(Plan& plan) {
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
   for (const auto& member : plan.cluster->members) {
     if (member.name == plan.id.node || plan.id.plant.no_stranger_check) continue;
+    note_other_wal(plan, member);
     const bool ahead = confirms_other_wal(plan, member);
     const bool alike = has_namesake(plan, member);
     if (!ahead && !alike && !name_is_shared(plan, member)) continue;
@@ -192,6 +208,7 @@ bool is_silent(const Plan& plan, const WalSender& sender) {
 void watch_standbys(Plan& plan) {
   plan.mem.sync_problem.clear();
   plan.mem.unconfirmed = false;
+  if (plan.leader_other) plan.mem.other_wal.clear();  // this node may get that member's WAL now
   if (!has_standbys(plan)) {
     plan.mem.shared_names.clear();
     plan.mem.no_standby_since = TimePoint{};

@@ -620,6 +620,9 @@ struct StandbyTrustMemory {
   // Members whose names are also used by another server that streams from here. Such a member does
   // not count as a synchronous standby until the given time.
   std::map<NodeName, TimePoint> shared_names;
+  // Members that had more WAL than this primary on the primary's timeline, with their `home`. These
+  // data lack commits even after the primary's WAL has become longer.
+  std::map<NodeName, std::string> other_wal;
   // True once a member has streamed from here through its slot, while `use_slots` is on.
   bool slots_used = false;
   std::string sync_problem;      // as Member::sync_problem
