@@ -45,6 +45,15 @@ TEST_CASE("decide: a standby counts by its data, not by its name") {
        },
        "keep-lock",
        {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
+      {"`sync` gets the new name of a voter that was renamed only in case",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.cluster().sync.voters = {NodeName("N2")};
+         c.cluster().sync.homes[NodeName("N2")] = "old";
+         c.cluster().members[1].home = "old@boot";
+       },
+       "keep-lock",
+       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":"n2","homes":{"n2":"old"}} fenced)"}},
       {"a voter with the same data stays in `sync` after a reboot of its machine",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

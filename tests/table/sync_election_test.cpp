@@ -279,6 +279,14 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "race-synchronous",
        {}},
+      {"a standby with older data does not take the lock after it was renamed only in case",
+       [&](Case& c) {
+         lost(c, "1", 0);
+         c.cluster().sync.voters = {NodeName("N1")};
+         c.cluster().status.replayed[NodeName("N1")] = Lsn{1001};
+       },
+       "race-synchronous",
+       {}},
       {"a standby whose data were replaced gives no vote",
        [&](Case& c) {
          lost(c, "13", 1);

@@ -55,6 +55,16 @@ bool same_name(const NodeName& a, const std::string& b) {
   return !before(a, other) && !before(other, a);
 }
 
+// Finds the entry of `node`. SyncState::names() ignores case, as PostgreSQL does. So the entry of a
+// renamed member can still have the old name.
+template <class Map>
+auto entry_of(const Map& entries, const NodeName& node) {
+  const auto exact = entries.find(node);
+  if (exact != entries.end()) return exact;
+  return std::ranges::find_if(entries,
+                              [&](const auto& one) { return same_name(one.first, node.str()); });
+}
+
 // Whether commits on this node can wait for `member` if it streams from here.
 bool may_confirm(const Plan& plan, const Member& member) {
   return member.name != plan.id.node && member.state == "running" && !member.tags.nosync;
@@ -203,7 +213,7 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
   if (seen != plan.mem.sync_homes.end() && member != nullptr &&
       same_data(seen->second, member->home))
     return seen->second;
-  const auto known = before.homes.find(voter);
+  const auto known = before.names(voter) ? entry_of(before.homes, voter) : before.homes.find(voter);
   if (known != before.homes.end()) return known->second;
   const bool is_new = !before.names(voter) && before.leader != voter;
   return is_new && member != nullptr ? member->home : std::string();
@@ -387,7 +397,7 @@ bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
 bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& home, Lsn end) {
   if (plan.id.plant.no_data_check) return true;
   const auto& replayed = plan.cluster->status.replayed;
-  const auto before = replayed.find(node);
+  const auto before = entry_of(replayed, node);
   return plan.cluster->sync.means(node, home) &&
          (before == replayed.end() || end >= before->second);
 }
@@ -483,6 +493,14 @@ void keep_sync(Plan& plan) {
     plan.mem.sync_floor_after = plan.now;
     return write_voters(plan, still);
   }
+  // Record the new name of a voter that was renamed only in case or after 63 bytes. The checks of a
+  // voter's data and connections look for the member's exact name.
+  Voters renamed{{}, now.quorum};
+  for (const auto& name : now.names) {
+    const auto* member = member_behind(plan, name);
+    renamed.names.insert(member != nullptr ? member->name : name);
+  }
+  if (renamed.names != now.names) return write_voters(plan, renamed);
 
   const auto standbys = standbys_of(plan);
   auto next = wanted_names(plan, standbys);
