@@ -101,7 +101,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
   Lsn best{};
   for (const auto& sender : plan.node->wal_senders) {
     const auto member = std::ranges::find_if(plan.cluster->members, [&](const Member& one) {
-      return same_name(one.name, sender.application_name);
+      return one.name != plan.id.node && same_name(one.name, sender.application_name);
     });
     if (member == plan.cluster->members.end() || !may_confirm(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
