@@ -420,6 +420,16 @@ const std::vector<RejoinRow> rows = {
        f.removable = 0x1000;
      },
      RejoinStep::recover_first},
+    {"an external server that went back to a snapshot from before its last failover",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x9050, 2);
+       f.local_history = {{TimelineId{1}, Lsn{0x9000}}};
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_history.clear();
+       f.upstream_flush = Lsn{0x2000};
+       f.removable = 0x1000;
+     },
+     RejoinStep::keep},
     {"an external server that went back to a snapshot of its disk",
      [](RejoinFacts& f) {
        as_standby(f, 0x3000);

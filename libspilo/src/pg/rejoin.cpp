@@ -230,7 +230,10 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
   // No promotion has begun timeline 1. But a standby that became a primary without a promotion may
   // have continued it.
   // So may a backup that has led since a loss of the store.
-  if (common->timeline <= TimelineId{1} && !goes_on_elsewhere(facts, end, *common) &&
+  // So may an external server that was restored from a snapshot, and has stayed on timeline 1.
+  const bool stayed =
+      facts.removable && !facts.upstream_in_recovery && facts.upstream_timeline < end.timeline;
+  if (common->timeline <= TimelineId{1} && !stayed && !goes_on_elsewhere(facts, end, *common) &&
       !(facts.from_before_loss && lost_on(facts, common->timeline)))
     return std::nullopt;
   if (common->timeline == end.timeline) common->at = std::min(common->at, end.end);
@@ -335,8 +338,13 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   if (facts.end_unknown && (facts.removable || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,
             "the upstream lacks the end of our WAL, which is replayed first: " + where};
+  // A primary that was restored from a snapshot can end before the position at which our timeline
+  // began. It then also lacks the WAL between these two positions.
+  const bool ends_before = !facts.upstream_in_recovery && facts.upstream_flush != Lsn{} &&
+                           facts.upstream_timeline == parted->timeline;
+  const auto shared = ends_before ? std::min(parted->at, facts.upstream_flush) : parted->at;
   if (facts.removable &&
-      static_cast<std::int64_t>(to_int(end.end) - to_int(parted->at)) > *facts.removable)
+      static_cast<std::int64_t>(to_int(end.end) - to_int(shared)) > *facts.removable)
     return {RejoinStep::keep, "the external server lacks the end of our WAL: " + where};
   if (fits) {
     auto decision = follow(facts, "the upstream lacks the end of our WAL: " + where);
