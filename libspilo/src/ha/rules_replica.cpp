@@ -34,8 +34,11 @@ bool note_standby(Plan& plan) {
   if (!plan.leads_standby || !plan.lock_held) return false;
   const bool noted = term.follows_outside &&
                      (term.own_history ? !plan.streams_from_outside() : !plan.keeps_from_outside());
-  const bool moved = term.followed != TimelineId{} && plan.streams_from_outside() &&
-                     plan.node->timeline != term.followed;
+  // A restored external server can begin a timeline with the same number at another position.
+  const auto began = plan.timeline_began(plan.id.node, plan.node->timeline);
+  const bool moved =
+      term.followed != TimelineId{} && plan.streams_from_outside() &&
+      (plan.node->timeline != term.followed || (began != Lsn{} && began != term.followed_began));
   if (noted && !moved) return false;
   plan.take_lock(plan.cluster->leader->version);
   return plan.say("noting that this cluster follows an external server");
