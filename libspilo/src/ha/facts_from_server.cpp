@@ -156,8 +156,12 @@ void AddEvent::operator()(PostgresObserved& event) {
   const bool follows_primary = f_.cluster && f_.cluster->leader &&
                                !f_.cluster->term.follows_outside &&
                                source_of(*f_.cluster, id_.node, id_.tags) == nullptr;
-  const bool ahead = follows_primary && f_.node && f_.node->replayed == view.replayed &&
-                     view.upstream_end != Lsn{} && view.upstream_end < view.replayed;
+  const bool follows_external = f_.cluster && f_.cluster->leader &&
+                                f_.cluster->term.follows_outside &&
+                                f_.cluster->leader->holder == id_.node && !view.upstream_is_standby;
+  const bool ahead = (follows_primary || follows_external) && f_.node &&
+                     f_.node->replayed == view.replayed && view.upstream_end != Lsn{} &&
+                     view.upstream_end < view.replayed;
   m_.ahead_of_primary = ahead;
   const bool streams = view.streaming && !ahead && !behind_the_leader(view);
   // After its start, a standby first replays the WAL that it has, perhaps for hours, before it

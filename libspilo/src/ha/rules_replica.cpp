@@ -253,6 +253,13 @@ bool rejoin(Plan& plan) {
   const auto* leader = plan.leader_member();
   const bool left_behind =
       plan.leads_standby || (leader != nullptr && plan.node->timeline < leader->timeline);
+  // A restored external server may have overwritten the standby leader's WAL. So keep the data of a
+  // replica that lacks nothing, until the leader streams again. Patroni's nodes may not report enough.
+  if (plan.standby != nullptr && !plan.standby->host.empty() && plan.leader_other &&
+      leader != nullptr && !leader->home.empty() && leader->replay_lsn != Lsn{} &&
+      leader->replication_state != "streaming" && leader->timeline == plan.node->timeline &&
+      leader->replay_lsn <= plan.node->last_lsn())
+    return false;
   const bool restores =
       !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
   const auto since =
