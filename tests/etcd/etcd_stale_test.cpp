@@ -129,6 +129,34 @@ TEST_CASE("a member that has dropped all other members is not used") {
   CHECK(w.read(store).has_value());  // the term of the refused member does not count
 }
 
+TEST_CASE("a member that has joined a forced member is not used") {
+  EtcdWorld w;
+  FakeEtcd forced(w.io);
+  FakeEtcd added(w.io);
+  auto& store = w.store({forced.url(), added.url()});
+  const auto list_of = [&](std::initializer_list<int> ids) {
+    std::string list;
+    for (const int id : ids)
+      list += fmt::format(R"({}{{"ID":"{}","clientURLs":["{}"]}})",
+                          list.empty() ? "" : ",",
+                          id,
+                          forced.url().origin());
+    return R"(,"members":[)" + list + "]";
+  };
+  forced.more = added.more = list_of({11, 12, 13});
+  REQUIRE(w.read(store).has_value());
+  (void)w.changed(store, dcs::Index{100}, 500ms);  // reads the list of members
+  added.status = 503;
+  forced.term = 7;
+  forced.more = list_of({11});
+  CHECK(w.read(store, 1s).has_error());
+  forced.status = 503;
+  added.status = 200;
+  added.term = 8;
+  added.more = list_of({11, 14});
+  CHECK(w.read(store, 1s).has_error());
+}
+
 TEST_CASE("a new client uses the cluster to which most endpoints belong") {
   for (std::size_t strange = 0; strange < 3; ++strange) {
     EtcdWorld w;

@@ -134,6 +134,7 @@ void Members::replace_cluster(const std::string& reason) {
       reason);
   seen_ = {};
   voters_.clear();
+  forced_.clear();
   doubted_until_ = TimePoint{};
   told_stranger_ = false;
   token_.clear();
@@ -346,7 +347,8 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
 // but keeps the cluster id, the revision and the leases. The other members may still have a quorum.
 // Such a start always begins a new term, so one check for each term is enough.
 // The next step of a recovery is `member add`. So a member that was alone stays refused until it
-// lists the same voters as the members that this client uses.
+// lists the same voters as the members that this client uses. The added member is refused, too,
+// because it may have the address of a former member.
 Async<void> Members::check_peers(MemberPtr member, TimePoint deadline, Verdict& verdict) {
   auto message = request(*member, "cluster/member/list", "{}");
   message.effect(net::Effect::read);
@@ -363,13 +365,20 @@ Async<void> Members::check_peers(MemberPtr member, TimePoint deadline, Verdict& 
   for (const auto& peer : peers)
     if (!peer.learner) voters.insert(peer.id);
   member->was_alone = voters.size() == 1 || (member->was_alone && voters != voters_);
-  if (member->was_alone) {
+  if (voters.size() == 1) forced_.insert(*voters.begin());
+  // Our cluster lists the forced member, too, but together with other voters that we know.
+  const auto is_forced = [&](std::uint64_t id) { return forced_.contains(id); };
+  const auto is_ours = [&](std::uint64_t id) { return voters_.contains(id); };
+  const bool has_joined =
+      std::ranges::any_of(voters, is_forced) && std::ranges::count_if(voters, is_ours) == 1;
+  if (member->was_alone || has_joined) {
     verdict.stranger = true;
-    co_return Error(errc::unavailable,
-                    fmt::format("it has left our cluster of {} members, as after "
-                                "--force-new-cluster. If the others are gone for good, restart "
-                                "this agent",
-                                voters_.size()));
+    co_return Error(
+        errc::unavailable,
+        fmt::format("it belongs to a cluster that has split from our {} members, as after "
+                    "--force-new-cluster. If the others are gone for good, restart "
+                    "this agent",
+                    voters_.size()));
   }
   member->checked_term = verdict.unchecked_term;
   co_return boost::system::in_place_value;

@@ -160,6 +160,8 @@ class Members {
   wire::Header seen_;           // the cluster, and the greatest revision and term that it showed
   // The ids of the voting members in the last list. Empty: not known.
   std::multiset<std::uint64_t> voters_;
+  // The ids of the members that check_peers() has found without other members.
+  std::set<std::uint64_t> forced_;
   TimePoint lease_until_{};
   Duration ttl_{};  // 0: we have had no session yet
   // The time from which the client accepts that another cluster has replaced ours. 0: no answer
