@@ -226,6 +226,17 @@ Async<void> Session::check_server(TimePoint deadline) {
   const auto server = link->server();
   const auto patience = clock_.now() + question_time;
   busy_ = true;
+  // The name of a server may have had no address when the link was opened. In Docker and Kubernetes
+  // a name has an address only while its server runs.
+  if (ensemble_.is_unsure()) {
+    const auto limit = share_of(clock_, std::min(patience, deadline), 4);
+    const auto found = co_await names_->addresses_of(options_.servers, limit);
+    if (found.has_value())
+      for (const auto& each : *found) {
+        const auto is_it = [&](const Server& s) { return to_text({s}) == to_text({each}); };
+        if (std::ranges::none_of(addresses_, is_it)) addresses_.push_back(each);
+      }
+  }
   const auto accepted =
       co_await ensemble_.accepts(server, addresses_, std::min(patience, deadline));
   busy_ = false;
@@ -287,7 +298,8 @@ Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
     }
     if (link_ && link_->is_connected()) {
       const bool due = link_->connection() != checked_ || clock_.now() >= check_again_at_;
-      if (due && !ensemble_.is_single_server()) {
+      const bool single = ensemble_.is_single_server() && options_.servers.size() == 1;
+      if (due && !single) {
         co_await check_server(deadline);
         continue;
       }

@@ -67,7 +67,7 @@ class Session : public std::enable_shared_from_this<Session> {
   std::shared_ptr<Names> names_;
   Ensemble ensemble_;
   std::shared_ptr<Link> link_;
-  std::vector<Server> addresses_;  // those that link_ has been given
+  std::vector<Server> addresses_;  // those of link_, and those found by check_server()
   std::uint64_t checked_ = 0;      // the last connection of link_ whose server has been checked
   TimePoint check_again_at_ = TimePoint::max();
   // When link_ was opened.
