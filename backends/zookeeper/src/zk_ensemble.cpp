@@ -41,7 +41,14 @@ Async<bool> Ensemble::accepts(std::string server, std::vector<Server> all, TimeP
   if (*mode != Mode::standalone) co_return true;
   // The other servers may be away, so most of the time is left to the caller.
   const auto until = share_of(clock_, deadline, 3);
-  for (std::size_t i = 0; i < all.size() && !seen_; ++i) {
+  // That time is too short for a distant server. So each later check asks only one server, in turn,
+  // and waits longer.
+  if (is_unsure() && !all.empty()) {
+    const Server next = all[turn_++ % all.size()];
+    const auto other = co_await mode_of(next, deadline - (deadline - clock_.now()) / 4);
+    if (other.has_error()) co_return other.error();
+  }
+  for (std::size_t i = 0; i < all.size() && !seen_ && !met_standalone_; ++i) {
     const auto other = co_await mode_of(all[i], share_of(clock_, until, all.size() - i));
     if (other.has_error()) co_return other.error();
   }

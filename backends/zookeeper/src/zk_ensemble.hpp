@@ -38,6 +38,7 @@ class Ensemble {
   bool seen_ = false;  // a server has said that it belongs to an ensemble
   bool single_ = false;
   bool met_standalone_ = false;
+  std::size_t turn_ = 0;  // selects the other server that accepts() asks next
   std::set<std::string> refused_;
 };
 
