@@ -246,7 +246,9 @@ Async<void> Session::check_server(TimePoint deadline) {
     // If the caller's deadline has ended the question, the next caller asks again.
     if (clock_.now() < deadline || patience <= deadline) checked_ = connection;
     // The other servers may still elect their leader, for example after all machines have booted.
-    check_again_at_ = ensemble_.is_unsure() ? clock_.now() + lookup_pause : TimePoint::max();
+    // A check holds up other operations while a server is silent, so the pauses grow.
+    check_again_at_ = ensemble_.is_unsure() ? clock_.now() + check_pause_ : TimePoint::max();
+    if (ensemble_.is_unsure()) check_pause_ = std::min<Duration>(check_pause_ * 2, 2min);
   } else {
     options_.logger.warning(
         "zookeeper: not using {}, because it has left the ensemble and runs standalone. Add the "

@@ -70,6 +70,7 @@ class Session : public std::enable_shared_from_this<Session> {
   std::vector<Server> addresses_;  // those of link_, and those found by check_server()
   std::uint64_t checked_ = 0;      // the last connection of link_ whose server has been checked
   TimePoint check_again_at_ = TimePoint::max();
+  Duration check_pause_ = std::chrono::seconds(2);
   // When link_ was opened.
   TimePoint opened_{};
   bool busy_ = false;  // an operation opens, replaces or ends the link
