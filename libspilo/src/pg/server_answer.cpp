@@ -211,6 +211,7 @@ Async<void> PgController::Impl::ask_connection(Connection* connection,
     } else {
       const auto found = co_await timelines.find(view, deadline);
       if (found.has_error()) log.debug("{}", found.error().text());
+      view->history = timelines.history(view->timeline);  // the timeline may be a later one now
     }
   }
   co_return Result<void>{};
