@@ -109,8 +109,7 @@ bool has_streaming_receiver(pid_t postmaster) {
   return process_of(postmaster, "walreceiver streaming").pid != 0;
 }
 
-// A standby changes the state in the control file before its start is complete. So postmaster.pid is
-// read first.
+// Read postmaster.pid before pg_control. A standby updates pg_control before postmaster.pid says "ready".
 bool Postmaster::is_standby() const {
   const auto& directory = places_.data_dir();
   if (!exists(directory + "/standby.signal")) return false;

@@ -228,9 +228,8 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
       end.timeline, facts.local_history, facts.upstream_timeline, facts.upstream_history);
   if (!common || !end.known) return std::nullopt;
   // No promotion has begun timeline 1. But a standby that became a primary without a promotion may
-  // have continued it.
-  // So may a backup that has led since a loss of the store.
-  // So may an external server that was restored from a snapshot, and has stayed on timeline 1.
+  // have continued it. The same applies to a backup that has led since a loss of the store, and to an
+  // external server that was restored from a snapshot.
   const bool stayed =
       facts.removable && !facts.upstream_in_recovery && facts.upstream_timeline < end.timeline;
   if (common->timeline <= TimelineId{1} && !stayed && !goes_on_elsewhere(facts, end, *common) &&
@@ -365,7 +364,7 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // server would then confirm commits that it can't replay. So only a full copy helps.
   const bool same_number = own_timeline && end.timeline == facts.upstream_timeline;
   const auto why = "the timelines diverged: " + where;
-  // The same can happen if a standby has no checkpoint on a timeline that the upstream lacks. The
+  // Before PostgreSQL 16, pg_rewind can also change nothing if the standby has no checkpoint on its own timeline. The
   // recovery of a crashed standby may still make such a checkpoint.
   const bool unseen = facts.rewind_needs_checkpoint && own_timeline && !end.as_primary &&
                       facts.local.clean() && facts.local.timeline <= parted->timeline;
