@@ -123,6 +123,10 @@ class Members {
   Async<void> greet(MemberPtr member, TimePoint deadline);
   Async<void> authenticate(MemberPtr member, TimePoint deadline);
   net::HttpRequest request(const Member& member, std::string_view path, std::string body) const;
+  void learn_soon() noexcept;
+  Round in_turn() const;  // all members: first the current one, learners last
+
+  // ---- which answers are believed (cluster_identity.cpp) ----------------------------------------
   Async<void> check_peers(MemberPtr member, TimePoint deadline, Verdict& verdict);
   Result<Answer> judge(const Member& member,
                        std::string_view body,
@@ -134,8 +138,6 @@ class Members {
   Async<void> choose_cluster(TimePoint deadline);
   bool is_witness(const Member& member) const noexcept;
   void replace_cluster(const std::string& reason);
-  void learn_soon() noexcept;
-  Round in_turn() const;  // all members: first the current one, learners last
 
   // ---- the list of members (member_list.cpp) ----------------------------------------------------
   Async<void> look_up(TimePoint deadline);  // reads the SRV records, if a domain is configured
