@@ -1,4 +1,4 @@
-"""Namespaces of our own for network, mounts and processes.
+"""Namespaces of our own for network, mounts, shared memory and processes.
 
 All that a run starts or mounts belongs to them and ends with this program, however it ends. The
 machine's own network never sees any of it, and /proc shows the processes of this run only.
@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 INSIDE = '--inside'  # the first argument of the program once it runs in its namespaces
@@ -21,7 +22,7 @@ def enter(program: str, arguments: list[str]) -> None:
         if become_root and not shutil.which('sudo'):
             sys.exit('Network namespaces need root. Run this program as root, or install sudo.')
         os.execvp((become_root + ['unshare'])[0], [
-            *become_root, 'unshare', '--net', '--mount', '--pid', '--fork', '--kill-child',
+            *become_root, 'unshare', '--net', '--mount', '--ipc', '--pid', '--fork', '--kill-child',
             '--mount-proc', '--propagation', 'private', '--',
             sys.executable, '-B', program, INSIDE, *arguments])
     child = os.fork()
@@ -31,6 +32,11 @@ def enter(program: str, arguments: list[str]) -> None:
     # not see them.
     NAMES.mkdir(parents=True, exist_ok=True)
     run('mount', '-t', 'tmpfs', 'netns', str(NAMES))
+    # A killed PostgreSQL leaves its shared memory behind. Some thousand of these segments would keep
+    # every PostgreSQL on this machine from starting.
+    temporary = Path(tempfile.gettempdir())
+    run('mount', '-t', 'tmpfs', 'shm', '/dev/shm')
+    temporary.mkdir(parents=True, exist_ok=True)  # it may have been below /dev/shm
 
 
 def reap_until_end_of(child: int) -> None:
