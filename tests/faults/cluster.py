@@ -179,6 +179,12 @@ class Cluster:
                 return f'{name} does not stream; ' + self.in_short(all_status)
         return ''
 
+    def is_recorded(self) -> bool:
+        """Whether the store names the leader and, in a synchronous mode, a standby that can lead.
+        Until then the loss of a node's data can need an operator, as guarantees.md says."""
+        members = self.ctl('list', '-o', 'json', seconds=20)[1]
+        return '"Role": "Leader"' in members and (self.settings.mode == 'async' or ' Standby"' in members)
+
     def in_short(self, all_status: dict[str, dict[str, Any]]) -> str:
         def one(status: dict[str, Any]) -> str:
             if not status:

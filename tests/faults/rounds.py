@@ -70,11 +70,12 @@ class Rounds:
             # A replica can seem to stream for some seconds after its network was cut.
             row = self.clients.latest().row
             wait_until(lambda: self.all_have(row), self.heal_within, 'all nodes have the last row')
+            took = time.monotonic() - began
+            wait_until(self.cluster.is_recorded, self.heal_within, 'the store knows the cluster')
         except TimeoutError as error:
             why = self.cluster.ctl('why', '--since', '10min')[1]
             self.cluster.store.log.with_name('why.log').write_text(why)
             return [f'{error}; {trouble}' if trouble else str(error)]
-        took = time.monotonic() - began
         self.figures.healing.append(took)
         leader = self.cluster.last_leader.name
         self.say(f'healthy {took:.1f} s after the last fault, led by {leader}')
