@@ -42,7 +42,10 @@ class Program final : public spilo::Postgres, public spilo::Guard {
   spilo::Async<void> sync_slots(spilo::SlotPlan, spilo::TimePoint) override {
     co_return spilo::Result<void>();
   }
-  spilo::Async<bool> leads(std::string, spilo::TimePoint) override { co_return false; }
+  spilo::Async<bool> leads(std::string, spilo::TimePoint) override {
+    // `false` would say that a standby runs there, which may still complete its promotion.
+    co_return spilo::Error(spilo::errc::unavailable, "the program of another node can't be asked");
+  }
   void configure(const spilo::DynamicConfig&) override {}
   std::string progress() const override { return {}; }
   void run_callback(std::string, std::string) override {}

@@ -71,6 +71,7 @@ class Postgres {
   // Whether the server at `conn_url` runs as a primary of our cluster. If `conn_url` is empty, this
   // asks the server that ours follows. Called on replicas, because a primary whose agent has died
   // still accepts writes. Can run at the same time as any other call.
+  //   false            a server is there, and it is no primary
   //   command_failed   a server is there, but gives no information, because it is starting or
   //                    refuses the login
   //   other errors     there was no answer
