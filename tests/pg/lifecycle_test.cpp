@@ -1,6 +1,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 
 #include <boost/asio/steady_timer.hpp>
 
@@ -224,6 +225,30 @@ TEST_CASE("a killed postmaster that cannot be reaped counts as down, and so do i
     CHECK(node.observe().accepts_writes());
     REQUIRE_OK(node.stop());
   }
+}
+
+TEST_CASE("a server starts although the lock file of its socket names another process") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  // After the restart of a container, another process can have the id of the old postmaster.
+  pg::Command other("/bin/sleep");
+  other.arg("600");
+  const auto pid = pg::start_program(other, STDERR_FILENO);
+  REQUIRE_OK(pid);
+  const auto lock = bench.directory / fmt::format(".s.PGSQL.{}.lock", node.options.port);
+  SUBCASE("the file is of this data directory") {
+    std::ofstream(lock) << *pid << "\n" << node.options.data_dir << "\n";
+    CHECK(node.start_as_primary().has_value());
+  }
+  SUBCASE("the file of another data directory stays") {
+    std::ofstream(lock) << *pid << "\n" << node.options.data_dir << "2\n";
+    CHECK(node.start_as_primary().has_error());
+    CHECK(std::filesystem::exists(lock));
+  }
+  ::kill(*pid, SIGKILL);
+  ::waitpid(*pid, nullptr, 0);
 }
 
 TEST_CASE("a postmaster without postmaster.pid is stopping, not starting") {

@@ -193,8 +193,36 @@ void Postmaster::accept_stale_file(Command& command) const {
   const auto file = read_postmaster_file(places_.data_dir());
   guard::DirectoryId id;
   if (!file || guard::directory_id(places_.data_dir().c_str(), id) != 0) return;
-  if (!guard::is_server_process(file->pid, id) && !guard::is_hidden(file->pid))
-    command.env("PG_GRANDPARENT_PID", std::to_string(file->pid));
+  if (guard::is_server_process(file->pid, id) || guard::is_hidden(file->pid)) return;
+  command.env("PG_GRANDPARENT_PID", std::to_string(file->pid));
+  // A single-user server replaces postmaster.pid, so a later start does not find this directory there.
+  remove_stale_socket_locks(file->socket_dir, file->port);
+}
+
+// Such a file begins with the postmaster's process id and its data directory. PostgreSQL removes it
+// only if no process has that id.
+void Postmaster::remove_stale_socket_locks(std::string_view directories, int port) const {
+  while (!directories.empty()) {
+    auto directory = directories.substr(0, directories.find(','));
+    directories.remove_prefix(std::min(directory.size() + 1, directories.size()));
+    directory = directory.substr(0, directory.find_last_not_of(" \"") + 1);
+    directory.remove_prefix(std::min(directory.find_first_not_of(" \""), directory.size()));
+    if (!directory.starts_with('/')) continue;
+    const auto path = fmt::format("{}/.s.PGSQL.{}.lock", directory, port);
+    const auto text = read_file(path);
+    if (text.has_error() || !names_data_dir(*text)) continue;
+    const pid_t pid = std::atoi(text->c_str());
+    // A server keeps its socket if its data directory is moved away.
+    guard::DirectoryId home;
+    const bool runs = guard::directory_id(fmt::format("/proc/{}/cwd", pid).c_str(), home) == 0 &&
+                      guard::is_server_process(pid, home);
+    if (!runs && !guard::is_hidden(pid)) ::unlink(path.c_str());
+  }
+}
+
+bool Postmaster::names_data_dir(const std::string& lock_file) const {
+  return lock_file.find("\n" + places_.given_data_dir() + "\n") != std::string::npos ||
+         lock_file.find("\n" + places_.data_dir() + "\n") != std::string::npos;
 }
 
 void Postmaster::adopt(pid_t pid) {
@@ -301,10 +329,7 @@ void Postmaster::find_moved() {
     const auto words = read_file(process + "/cmdline");
     const auto noted = read_file(process + "/cwd/postmaster.pid");
     const bool by_option = words.has_value() && words->find(started_here) != std::string::npos;
-    const bool by_file =
-        noted.has_value() &&
-        (noted->find("\n" + places_.given_data_dir() + "\n") != std::string::npos ||
-         noted->find("\n" + places_.data_dir() + "\n") != std::string::npos);
+    const bool by_file = noted.has_value() && names_data_dir(*noted);
     const auto variables = read_file(process + "/environ");
     const auto given = end + given_data_dir_variable + "=" + places_.given_data_dir() + end;
     // In another container, the same link can have another target.

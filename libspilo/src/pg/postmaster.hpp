@@ -6,6 +6,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "background.hpp"
@@ -96,6 +97,9 @@ class Postmaster {
   pid_t hidden() const;
   // Adds an environment variable to `command` that makes PostgreSQL ignore a stale postmaster.pid.
   void accept_stale_file(Command& command) const;
+  // Removes the lock files that a dead server of this data directory has left beside its sockets.
+  // `directories` has the format of unix_socket_directories.
+  void remove_stale_socket_locks(std::string_view directories, int port) const;
   // Watches this postmaster from now on, instead of any other.
   void adopt(pid_t pid);
   // Also watches the server's WAL receiver. When it ends, the agent looks at the server again.
@@ -120,6 +124,8 @@ class Postmaster {
   void stop_watching();
 
  private:
+  bool names_data_dir(const std::string& lock_file) const;
+
   const Places& places_;
   Background& background_;
   Logger log_;
