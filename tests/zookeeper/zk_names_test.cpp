@@ -1,7 +1,8 @@
-// The names of the servers while the name service is slow or silent.
+// How the client finds a server that answers: slow or silent name services, and proxies.
 #include <doctest/doctest.h>
 
 #include <boost/asio/io_context.hpp>
+#include <boost/asio/ip/tcp.hpp>
 #include <map>
 #include <memory>
 #include <string>
@@ -51,6 +52,18 @@ TEST_CASE("while the name service is silent, the last known addresses count, and
   REQUIRE_MESSAGE(silent.has_value(), silent.error().text());
   CHECK(to_text(*silent) == "10.0.0.1:2181,10.0.0.2:2182");
   CHECK(service.clock.now() < began + 900ms);
+}
+
+TEST_CASE("a server is heard although a proxy keeps its connection open") {
+  using tcp = boost::asio::ip::tcp;
+  boost::asio::io_context io;
+  SystemClock clock{io.get_executor()};
+  tcp::acceptor proxy(io, tcp::endpoint(boost::asio::ip::address_v4::loopback(), 0));
+  tcp::socket connection(io);
+  proxy.async_accept(connection, [&](auto) { connection.send(boost::asio::buffer("imok", 4)); });
+  const std::vector<Server> servers = {{"127.0.0.1", proxy.local_endpoint().port()}};
+  const auto heard = test::run(io, hear_any(io.get_executor(), clock, servers, clock.now() + 10s));
+  CHECK_MESSAGE(heard.has_value(), heard.error().text());
 }
 
 TEST_CASE("an answer of the name service that comes too late helps the next attempt") {

@@ -123,19 +123,24 @@ Async<std::vector<Server>> Names::addresses_of(std::vector<Server> servers, Time
 
 namespace {
 
-// The server closes the connection after its answer.
+constexpr std::size_t longest_answer = 2048;
+
+// Reads until it has `enough` bytes, or until the server closes the connection after its answer.
 Async<std::string> exchange(asio::any_io_executor executor,
-                            tcp::endpoint server,
-                            std::string command) {
+                            Server server,
+                            std::string command,
+                            std::size_t enough) {
   constexpr auto token = asio::as_tuple(asio::use_awaitable);
   co_await asio::this_coro::throw_if_cancelled(false);
   tcp::socket socket(executor);
-  const auto [refused] = co_await socket.async_connect(server, token);
+  const tcp::endpoint endpoint(asio::ip::make_address(server.host), server.port);
+  const auto [refused] = co_await socket.async_connect(endpoint, token);
   if (refused) co_return Error(errc::unavailable, refused.message());
   const auto [unsent, size] = co_await asio::async_write(socket, asio::buffer(command), token);
   if (unsent) co_return Error(errc::unavailable, unsent.message());
-  std::string answer(2048, '\0');
-  const auto [ended, got] = co_await asio::async_read(socket, asio::buffer(answer), token);
+  std::string answer(longest_answer, '\0');
+  const auto [ended, got] = co_await asio::async_read(
+      socket, asio::buffer(answer), asio::transfer_at_least(enough), token);
   if (got == 0) co_return Error(errc::unavailable, ended.message());
   answer.resize(got);
   co_return answer;
@@ -148,9 +153,11 @@ Async<std::string> ask_server(asio::any_io_executor executor,
                               Server server,
                               std::string command,
                               TimePoint deadline) {
-  const tcp::endpoint endpoint(asio::ip::make_address(server.host), server.port);
   co_return co_await with_deadline(
-      clock, deadline, exchange(executor, endpoint, std::move(command)), "no answer in time");
+      clock,
+      deadline,
+      exchange(executor, std::move(server), std::move(command), longest_answer),
+      "no answer in time");
 }
 
 Async<void> hear_any(asio::any_io_executor executor,
@@ -161,7 +168,9 @@ Async<void> hear_any(asio::any_io_executor executor,
   for (std::size_t i = 0; i < servers.size(); ++i) {
     const auto share = share_of(clock, deadline, servers.size() - i);
     // Every server answers this command. If it is not in the server's whitelist, the answer says so.
-    const auto heard = co_await ask_server(executor, clock, servers[i], "ruok", share);
+    // Do not wait for the end of the connection: a proxy may keep it open.
+    const auto heard = co_await with_deadline(
+        clock, share, exchange(executor, servers[i], "ruok", 1), "no answer in time");
     if (heard.has_value()) co_return boost::system::in_place_value;
     if (heard.error().is(errc::cancelled)) co_return heard.error();
     last = heard.error().in(endpoint_text(servers[i].host, servers[i].port));
