@@ -91,6 +91,8 @@ awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(NodeName member,
     const auto error = answer.has_error() ? answer.error() : Error();
     if (answer.has_value()) {
       event.leads = *answer;
+      // An adapter without listens() may also say "false" if no server runs there.
+      if (!can_tell && !*answer) event.instead = "no primary answers";
     } else if (error.is(errc::conflict)) {
       event.instead = error.detail();
     } else if (error.is(errc::command_failed) || (can_tell && !error.is(errc::unsupported))) {

@@ -145,6 +145,16 @@ Async<void> SimPostgres::set_sync_names(SyncNames names, TimePoint deadline) {
   co_return co_await tell_server(erased, "synchronous_standby_names", deadline);
 }
 
+Async<bool> SimPostgres::listens(std::string conn_url, TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
+  // Only the question about a member shows a refused connection: see denies().
+  const auto answer =
+      co_await member_leads(NodeName(server_.name()), std::move(conn_url), deadline);
+  const auto error = answer.has_error() ? answer.error() : Error();
+  if (error.is(errc::timed_out) || error.is(errc::cancelled)) co_return error;
+  co_return !error.is(errc::unavailable);
+}
+
 Async<bool> SimPostgres::leads(std::string conn_url, TimePoint deadline) {
   return member_leads(NodeName(), std::move(conn_url), deadline);
 }

@@ -65,6 +65,7 @@ class Postgres {
   //   false            the connection was refused, so no server listens there
   //   unsupported      this adapter can't check that; call leads() instead
   //   other errors     there was no answer
+  // Without this function, the replicas do not wait for a server whose promotion may have begun.
   virtual Async<bool> listens(std::string /*conn_url*/, TimePoint /*deadline*/) {
     co_return Error(errc::unsupported);
   }

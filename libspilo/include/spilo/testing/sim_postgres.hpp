@@ -29,6 +29,7 @@ class SimPostgres final : public Postgres {
   void configure(const DynamicConfig& config) override;
   void remember(const ClusterMemory& memory) override { server_.remember(memory); }
   void may_write_until(TimePoint until) override { may_write_until_ = until; }
+  Async<bool> listens(std::string conn_url, TimePoint deadline) override;
   Async<bool> leads(std::string conn_url, TimePoint deadline) override;
   Async<bool> member_leads(NodeName member, std::string conn_url, TimePoint deadline) override;
   Result<void> kill_now() override;
