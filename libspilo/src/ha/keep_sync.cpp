@@ -50,19 +50,7 @@ struct Standby {
 };
 
 bool same_name(const NodeName& a, const std::string& b) {
-  const AnyCase before;
-  const NodeName other(b);
-  return !before(a, other) && !before(other, a);
-}
-
-// Finds the entry of `node`. SyncState::names() ignores case, as PostgreSQL does. So the entry of a
-// renamed member can still have the old name.
-template <class Map>
-auto entry_of(const Map& entries, const NodeName& node) {
-  const auto exact = entries.find(node);
-  if (exact != entries.end()) return exact;
-  return std::ranges::find_if(entries,
-                              [&](const auto& one) { return same_name(one.first, node.str()); });
+  return same_node(a, NodeName(b));
 }
 
 // Whether commits on this node can wait for `member` if it streams from here.

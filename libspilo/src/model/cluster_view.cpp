@@ -7,9 +7,8 @@
 namespace spilo {
 
 bool SyncState::names(const NodeName& standby) const noexcept {
-  const AnyCase before;
   return !leader.empty() && std::ranges::any_of(voters, [&](const NodeName& voter) {
-    return !before(voter, standby) && !before(standby, voter);
+    return same_node(voter, standby);
   });
 }
 
@@ -28,12 +27,7 @@ bool is_other_boot(std::string_view one, std::string_view other) noexcept {
 }
 
 bool SyncState::means(const NodeName& node, const std::string& home) const {
-  auto known = homes.find(node);
-  // names() ignores case, as PostgreSQL does. So the entry may belong to another member, whose name
-  // differs only in case or after 63 bytes.
-  if (known == homes.end())
-    known = std::ranges::find_if(
-        homes, [&](const auto& entry) { return same_nodes({entry.first}, {node}); });
+  const auto known = entry_of(homes, node);
   return home.empty() || known == homes.end() || same_data(known->second, home);
 }
 

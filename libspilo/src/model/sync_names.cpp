@@ -85,10 +85,13 @@ bool AnyCase::operator()(const NodeName& a, const NodeName& b) const noexcept {
       [](unsigned char c) { return std::tolower(c); });
 }
 
-bool same_nodes(const NodeSet& a, const NodeSet& b) noexcept {
+bool same_node(const NodeName& a, const NodeName& b) noexcept {
   const AnyCase before;
-  return std::ranges::equal(
-      a, b, [&](const auto& x, const auto& y) { return !before(x, y) && !before(y, x); });
+  return !before(a, b) && !before(b, a);
+}
+
+bool same_nodes(const NodeSet& a, const NodeSet& b) noexcept {
+  return std::ranges::equal(a, b, same_node);
 }
 
 bool SyncNames::same(const SyncNames& other) const noexcept {

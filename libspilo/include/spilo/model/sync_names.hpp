@@ -1,6 +1,7 @@
 // The standbys that a commit waits for: PostgreSQL's parameter synchronous_standby_names.
 #pragma once
 
+#include <algorithm>
 #include <set>
 #include <string>
 #include <string_view>
@@ -13,6 +14,17 @@ namespace spilo {
 struct AnyCase {
   bool operator()(const NodeName& a, const NodeName& b) const noexcept;
 };
+bool same_node(const NodeName& a, const NodeName& b) noexcept;  // as AnyCase compares
+
+// Finds the entry of `node` in a map. If there is none, finds an entry that PostgreSQL would take for
+// this node: a member that was renamed, or another one whose name differs in case or after 63 bytes.
+template <class Map>
+auto entry_of(const Map& entries, const NodeName& node) {
+  const auto exact = entries.find(node);
+  if (exact != entries.end()) return exact;
+  return std::ranges::find_if(entries, [&](const auto& one) { return same_node(one.first, node); });
+}
+
 using NodeSet = std::set<NodeName, AnyCase>;
 bool same_nodes(const NodeSet& a, const NodeSet& b) noexcept;
 
