@@ -169,7 +169,8 @@ struct Term {
   // and no member has streamed from that server yet. Then the last commits of the old primary might
   // exist only in this cluster. Can be true only if `follows_outside` is true.
   bool own_history = false;
-  // The timeline on which the leader streams from the external server, once `own_history` has ended.
+  // The newest timeline that the leader got from the external server or its archive, once `own_history`
+  // has ended.
   // The cluster has given up its own timelines with higher numbers. 0: none.
   TimelineId followed{};
   // The position at which the timeline `followed` began. 0: unknown, or timeline 1.
