@@ -562,6 +562,30 @@ TEST_CASE("facts: a standby that a person has chosen must first get the earlier 
   CHECK(machine.memory().sync_floor == Lsn{1000});
 }
 
+TEST_CASE("facts: a new standby must pass the position of a standby that was ahead") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  ha::Machine machine(c.id);
+  const auto floor_at = [&](TimePoint now) {
+    c.node().observed_at = now;
+    machine.step(now, {}, ha::PostgresObserved{c.node()});
+    return machine.memory().sync_floor;
+  };
+  c.node().flushed = Lsn{900};
+  streams(c, "n2", 5000).ahead = true;
+  CHECK(floor_at(t0) == Lsn{900});  // commits do not wait for this standby
+  c.node().wal_senders.back().sync_priority = 1;
+  CHECK(floor_at(t0 + 1s) == Lsn{5000});
+  c.node().wal_senders.clear();
+  c.node().sync_names = parse_sync_names("n3");
+  CHECK(floor_at(t0 + 2s) == Lsn{5000});
+  // PostgreSQL forgets the position when it stops.
+  c.node().process = NodeView::Process::stopped;
+  floor_at(t0 + 3s);
+  c.node().process = NodeView::Process::running;
+  CHECK(floor_at(t0 + 4s) == Lsn{900});
+}
+
 TEST_CASE("facts: a replica reloads if a person has emptied its synchronous_standby_names") {
   auto c = healthy();
   ha::Machine machine(c.id);

@@ -81,6 +81,11 @@ void note_sync(SyncMemory& memory, const NodeView& view, bool settled) {
     memory.sync_floor = view.flushed;
     memory.sync_floor_due = false;
   }
+  if (view.down() || view.role == NodeView::Role::replica) memory.confirmed_ahead = Lsn{};
+  for (const auto& sender : view.wal_senders)
+    if (sender.ahead && sender.sync_priority > 0)
+      memory.confirmed_ahead = std::max(memory.confirmed_ahead, sender.flush_lsn);
+  memory.sync_floor = std::max(memory.sync_floor, memory.confirmed_ahead);
 }
 
 void note_confirmations(StandbyTrustMemory& memory, const NodeView& view, TimePoint now) {
@@ -184,6 +189,9 @@ void AddEvent::operator()(PostgresObserved& event) {
   if (streams) m_.attempt_failures = 0;
   if (view.streaming && f_.node && f_.node->streaming && f_.node->received < view.received)
     f_.wal_came_after = f_.node->observed_at;
+  if (f_.node && view.postmaster_pid != 0 && f_.node->postmaster_pid != 0 &&
+      view.postmaster_pid != f_.node->postmaster_pid)
+    m_.confirmed_ahead = Lsn{};
   note_sync(m_,
             view,
             view.observed_at >= f_.node_changed_at && !f_.in_flight.contains(InFlight::sync_names));

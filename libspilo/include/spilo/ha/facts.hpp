@@ -459,6 +459,9 @@ struct SyncMemory {
   Lsn sync_floor{};
   bool sync_floor_due = true;    // the next observation sets sync_floor
   TimePoint sync_floor_after{};  // the observation that sets sync_floor must begin after this time
+  // The highest position that a synchronous standby has confirmed before this server had written it.
+  // PostgreSQL keeps this position until its restart. No commit before it waits for any standby.
+  Lsn confirmed_ahead{};
   // For each member, the copy of the data (Member::home) that is known to have reached sync_floor.
   // The name of the member is not enough: its data might have been replaced, while a WAL sender for
   // the old data still exists.
