@@ -248,4 +248,28 @@ TEST_CASE("a site that was demoted during our own demotion does not lead") {
   CHECK(leads());
 }
 
+TEST_CASE("a standby that fails during our demotion does not lead") {
+  Bench bench;
+  Node ours(bench, "n1");
+  Node other(bench, "n2");
+  other.options.scope = Scope("other_site");
+  other.agent();
+  // Before our server stops, the standby at the other site ends.
+  ours.options.before_stop = stand_in(
+      bench, "pg_ctl", fmt::format("$real stop -w -m immediate -D {}\n", other.options.data_dir));
+  ours.agent();
+  REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(other.perform(ha::TaskKind::clone, ours));
+  REQUIRE(other.observe_until(Node::streams));
+  ha::Task demotion{.kind = ha::TaskKind::stop, .upstream = other.as_upstream()};
+  demotion.upstream.remote = demotion.upstream.may_take_over = true;
+  REQUIRE(ours.perform(demotion).has_error());
+  REQUIRE(ours.observe().down());
+  // The agent would take another error for a primary if a proxy accepted the connection.
+  const auto answer =
+      run(bench.io, ours.controller->leads(demotion.upstream.conn_url, bench.clock.now() + 50s));
+  REQUIRE(answer.has_error());
+  CHECK(answer.error().is(errc::conflict));
+}
+
 }  // namespace spilo::test

@@ -366,7 +366,14 @@ Async<bool> PgController::member_leads(NodeName member, std::string conn_url, Ti
     ours = std::max({control->timeline,
                      control->min_recovery_timeline,
                      self->seen ? self->seen->timeline : TimelineId{}});
-  co_return co_await self->others.leads(std::move(other), self->seen_system_id, deadline, ours);
+  const auto answer =
+      co_await self->others.leads(std::move(other), self->seen_system_id, deadline, ours);
+  if (answer.has_value()) co_return *answer;
+  // A demotion is also called off if the external server fails, and may lack our last commits. Its
+  // address can still accept connections, for example at a proxy. That failure must not demote this site.
+  if (external && self->demotion_called_off && !answer.error().is(errc::command_failed))
+    co_return Error(errc::conflict, "it did not confirm the demotion: " + answer.error().text());
+  co_return answer.error();
 }
 void PgController::end_moved_server() {
   if (impl_->postmaster.alive()) return;
