@@ -189,6 +189,23 @@ TEST_CASE("a replica of a site that was promoted shows that this site leads") {
   CHECK(*answer);
 }
 
+TEST_CASE("a standby of a demoted site follows the other site if it is on that timeline already") {
+  Bench bench;
+  Node other(bench, "n1");
+  Node ours(bench, "n2");
+  REQUIRE_OK(other.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, other));
+  REQUIRE(ours.observe_until(Node::streams));
+  REQUIRE_OK(ours.perform(ha::Task{.kind = ha::TaskKind::follow}));  // no upstream
+  REQUIRE_OK(other.sql("CREATE TABLE t AS SELECT 1"));
+  ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.as_upstream()};
+  rejoin.upstream.remote = rejoin.upstream.own_history = true;
+  CHECK(ours.observe_until([&](const NodeView&) { return ours.perform(rejoin).has_value(); }));
+  CHECK(ours.observe_until([&](const NodeView&) {
+    return ours.value("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1";
+  }));
+}
+
 TEST_CASE("without pg_rewind a crashed primary keeps commits that the external server lacks") {
   Bench bench;
   Node ours(bench, "n1");

@@ -26,6 +26,19 @@ TEST_CASE("decide: a member that lacks commits which its site keeps does not lea
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
 }
 
+TEST_CASE("decide: a member on the other site's timeline leads if it has all commits of its site") {
+  auto c = without_leader();
+  const auto own = c.node().timeline;
+  c.node().timeline = TimelineId{to_int(own) + 2};
+  c.cluster().status.optime = c.cluster().term.lsn = Lsn{900};
+  c.node().history = {HistoryLine{}};
+  c.node().history[0].timeline = own;
+  c.node().history[0].switch_lsn = Lsn{900};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+  c.node().history[0].switch_lsn = Lsn{899};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
+}
+
 TEST_CASE("decide: a site keeps its commits although its store was emptied") {
   auto c = without_leader();
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;

@@ -259,13 +259,17 @@ bool race_behind(Plan& plan) {
         last - mine,
         plan.id.node.str());
   // A member that has restored the other site's timeline can be ahead, and still lack these commits.
+  // The member has all of them if that timeline began at the end of this cluster's log.
   const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
-  if (term.own_history && compares && plan.node->timeline > term.timeline)
+  const bool has_all = std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
+    return line.timeline == term.timeline && term.lsn != Lsn{} &&
+           line.switch_lsn >= std::max(Lsn{last}, term.lsn);
+  });
+  if (term.own_history && compares && plan.node->timeline > term.timeline && !has_all)
     return plan.say(
         "not racing: this node is on the timeline of the other site, which may lack commits of "
-        "other "
-        "members. If none of them comes back, let this node lead: `spiloctl failover --candidate "
-        "{}`",
+        "other members. If none of them comes back, let this node lead: `spiloctl failover "
+        "--candidate {}`",
         plan.id.node.str());
   const bool too_far =
       last > mine && static_cast<std::int64_t>(last - mine) > plan.config.maximum_lag_on_failover;

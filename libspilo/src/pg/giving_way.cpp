@@ -29,6 +29,7 @@ GiveWayFacts give_way_facts(const RejoinFacts& facts) {
   GiveWayFacts out;
   out.timeline = std::max(local.timeline, local.min_recovery_timeline);
   out.history = facts.local_history;
+  out.in_recovery = local.was_in_recovery();
   out.end = local.shut_down() ? checkpoint_record_end(local)
                               : std::max(local.min_recovery_point, local.checkpoint);
   out.outside_timeline = facts.upstream_timeline;
@@ -62,6 +63,14 @@ Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
   facts.begun_twice = *twice;
   const auto decision = decide_give_way(facts, name);
   if (decision.answer == GiveWay::never) co_return Error(errc::conflict, decision.why);
+  // Our standby may have got the external server's timeline from an archive. It can follow if that
+  // server has the end of our log.
+  if (decision.answer == GiveWay::same && facts.in_recovery && facts.end <= facts.outside_flush) {
+    const Divergence end{facts.timeline, facts.end};
+    const auto has_all = co_await upstream_log_.has_our_end(upstream, end);
+    if (has_all.has_error()) co_return has_all.error();
+    if (*has_all) co_return GiveWay::follow;
+  }
   const auto place = to_text(decision.parted);
   if (decision.answer != GiveWay::parted || upstream.discard == place) co_return decision.answer;
   auto commits = co_await own_log_.commits_after(decision.parted, facts);

@@ -119,6 +119,30 @@ Async<bool> UpstreamLog::is_same(ha::Upstream upstream, Divergence end, bool* co
   co_return !is_written(*theirs, begin, page) || *theirs == ours;
 }
 
+Async<bool> UpstreamLog::has_our_end(ha::Upstream upstream, Divergence end) {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error() || control->wal_block_size == 0 || end.at == Lsn{}) co_return false;
+  const std::uint64_t size = control->wal_segment_size;
+  const std::uint64_t page = control->wal_block_size;
+  auto at = to_int(end.at);
+  const auto path = fmt::format("{}/pg_wal/{:08X}{}",
+                                places_.data_dir(),
+                                to_int(end.timeline),
+                                segment_with(Lsn{at - 1}, size));
+  // A segment that was switched early ends with empty pages.
+  const auto is_empty = [&](std::uint64_t begin) {
+    return !is_written(hex_of(path, begin % size, 16), begin, page);
+  };
+  if (at % size == 0)
+    while ((at - page) % size != 0 && is_empty(at - page)) at -= page;
+  end.at = Lsn{at};
+  bool compared = false;
+  const auto same = co_await is_same(upstream, end, &compared);
+  if (same.has_error()) co_return same.error();
+  const bool has_it = *same && compared;
+  co_return has_it;
+}
+
 Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();

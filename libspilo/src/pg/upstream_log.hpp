@@ -26,6 +26,8 @@ class UpstreamLog {
   // True if the pages are the same, or if one of the servers no longer has them: then nothing shows
   // a difference. `compared` is true if both servers had the pages.
   Async<bool> is_same(ha::Upstream upstream, Divergence end, bool* compared = nullptr);
+  // True only if both servers still have the last written pages before `end`, and these are the same.
+  Async<bool> has_our_end(ha::Upstream upstream, Divergence end);
   // True if the upstream has removed the WAL at this position. Then it has later segments, but not
   // this one. Files that PostgreSQL keeps for reuse do not matter: their names continue the newest
   // segment without a gap.

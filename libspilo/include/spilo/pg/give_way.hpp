@@ -23,6 +23,7 @@ struct GiveWayFacts {
   // the timeline numbers do not show where the histories branched off. The value is the end of the
   // last timeline that both sites really have in common.
   std::optional<Divergence> begun_twice;
+  bool in_recovery = false;  // our server is a standby
 };
 
 enum class GiveWay {
