@@ -159,3 +159,40 @@ TEST_CASE("machine: replicas learn slot positions from a leader whose key has ex
   look(machine, c, t0 + 2s);  // `status` in the store is older than the leader's question
   CHECK(position() == Lsn{900});
 }
+
+TEST_CASE("machine: replicas learn the position of a leader that can't write `status`") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status_version = {5, 5};
+  c.cluster().term.reserved = TimelineId{2};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  FailsafeQuestion question;
+  question.leader = NodeName("n2");
+  question.request = 1;
+  question.optime = Lsn{50'000'000};
+  machine.step(t0 + 1s, {}, ha::FailsafeHeard{question});
+  look(machine, c, t0 + 2s);
+  CHECK(machine.memory().optime_heard == question.optime);
+  c.cluster().status_version = {5, 6};  // written just before the store failed
+  look(machine, c, t0 + 3s);
+  CHECK(machine.memory().optime_heard == question.optime);
+  c.cluster().status_version = {5, 7};
+  c.cluster().status.optime = question.optime;
+  look(machine, c, t0 + 4s);
+  CHECK(machine.memory().optime_heard == Lsn{});
+}
+
+TEST_CASE("decide: the lag of a replica counts from the leader's last request for a promise") {
+  check({
+      {"a replica that fell behind while the leader led on promises does not take the lock",
+       [](Case& c) {
+         c.nobody_leads();
+         c.unreachable("n2");
+         c.answered("n3", 1000);
+         c.memory.optime_heard = Lsn{50'000'000};
+       },
+       "race-behind",
+       {}},
+  });
+}

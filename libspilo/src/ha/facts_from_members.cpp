@@ -8,13 +8,16 @@ namespace spilo::ha {
 
 void AddEvent::operator()(FailsafeHeard& event) {
   // A leader that can't reach the store asks the other members for promises. Its question contains
-  // the present positions of its slots, which are newer than those in the store. Its key may have
-  // expired by now.
+  // the present positions of its log and its slots, which are newer than those in the store. Its key
+  // may have expired by now.
   if (f_.cluster) {
     auto& cluster = *f_.cluster;
     const auto& last = last_leader(cluster, m_);
-    if (event.question.leader == (cluster.leader ? cluster.leader->holder : last))
+    if (event.question.leader == (cluster.leader ? cluster.leader->holder : last)) {
       for (const auto& [name, at] : event.question.slots) cluster.status.slots[name] = at;
+      // A leader whose server hangs knows only the position of its last checkpoint.
+      m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
+    }
   }
   f_.failsafe_questions.push_back(std::move(event.question));
 }

@@ -217,6 +217,10 @@ void AddEvent::operator()(ClusterRead& event) {
   // are newer than those in `status`, until a leader writes this key again.
   if (f_.cluster && view.status_version == f_.cluster->status_version)
     view.status.slots = f_.cluster->status.slots;
+  // A version of `status` that this node has not read yet can still be older than the leader's request.
+  if (view.status.optime >= m_.optime_heard ||
+      (f_.cluster && view.term.number != f_.cluster->term.number))
+    m_.optime_heard = Lsn{};
   // Forget the member lists that this node tried to write to `failsafe`. Each write could only
   // replace the old version of the key. The version has changed, so none of them can still take
   // effect.

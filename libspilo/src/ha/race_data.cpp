@@ -236,7 +236,9 @@ bool race_behind(Plan& plan) {
         to_int(plan.cluster_timeline()),
         plan.id.node.str());
   const auto& term = plan.cluster->term;
-  const auto last = to_int(std::max(plan.cluster->status.optime, term.released ? term.end : Lsn{}));
+  // A leader that leads on failsafe promises can't write `status`, and tells its position itself.
+  const auto told = std::max(plan.cluster->status.optime, plan.mem.optime_heard);
+  const auto last = to_int(std::max(told, term.released ? term.end : Lsn{}));
   const auto mine = to_int(plan.node->last_lsn());
   // A leader that stops in order stores the end of its log. If this node lacks a part of this log,
   // it waits: another member might have the whole log, or the leader itself might come back.

@@ -428,6 +428,7 @@ FailsafeQuestion parse_failsafe_question(const json::Value& body) {
   out.leader = NodeName(body.get_string("name"));
   out.conn_url = body.get_string("conn_url");
   out.ttl = parse_promise_ttl(body);
+  out.optime = lsn_of(body.find("optime"));
   out.term =
       static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));
   const auto* slots = body.find("slots");

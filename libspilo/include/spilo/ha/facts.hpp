@@ -340,6 +340,8 @@ struct LockMemory {
   // When a member last reported a failsafe promise while `failsafe` listed another machine with this
   // node's name.
   TimePoint promise_reported_at{};
+  // The highest position in the last leader's requests for a failsafe promise. Zero: `status` is newer.
+  Lsn optime_heard{};
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};

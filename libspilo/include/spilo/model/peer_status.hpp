@@ -57,6 +57,7 @@ struct FailsafeQuestion {
   std::map<std::string, Lsn> slots;  // positions of the readers of its replication slots
   std::uint64_t request = 0;  // number of the request within this node; ha::Reply refers to it
   std::string conn_url;       // address of the leader's server; empty: not given
+  Lsn optime{};               // end of the leader's log; zero: not given
   bool operator==(const FailsafeQuestion&) const = default;
 };
 
