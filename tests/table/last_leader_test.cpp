@@ -435,3 +435,19 @@ TEST_CASE("machine: another machine with our name can be the last leader") {
   reader.read(view);
   CHECK(reader.machine.memory().last_leader == NodeName());  // `term` tells its address
 }
+
+TEST_CASE("decide: a leader that was renamed in a pause is recognised by its data") {
+  auto c = healthy();
+  all_answer(c);
+  auto& before = c.facts.known_members[NodeName("n2")];
+  before.pause = true;
+  before.home = "data@boot-8.1";
+  auto& renamed = c.cluster().members.emplace_back(before);
+  renamed.name = NodeName("n4");
+  renamed.role = "replica";
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-paused");
+  renamed.pause = false;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+  renamed.home = "data@clone-8.1";
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-paused");
+}

@@ -129,6 +129,18 @@ bool lost_in_pause(const Plan& plan) {
   return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
 }
 
+// Whether the last leader's data now belong to a replica with another name, whose agent has read that
+// the pause is over. `home` names the data, the device and the boot of the machine.
+bool is_renamed_replica(const Plan& plan) {
+  const auto* key = key_of_last_leader(plan);
+  if (key == nullptr || key->home.empty() || key->home.find("@-") != std::string::npos)
+    return false;
+  return std::ranges::any_of(plan.cluster->members, [&](const Member& member) {
+    return member.name != key->name && member.home == key->home &&
+           member.conn_url == key->conn_url && member.role == "replica" && !member.pause;
+  });
+}
+
 // Lets this replica follow a leader that has lost the store, if it follows no server. This node's
 // agent or server has restarted since that leader's key expired. Commits may wait for this standby.
 bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromise& promise) {
@@ -288,6 +300,7 @@ bool race_paused(Plan& plan) {
                          term.version != plan.mem.last_term.version;
   if (last == plan.id.node && !elsewhere) return false;
   if (!lost_in_pause(plan) || plan.cluster->term.released_by(last)) return false;
+  if (is_renamed_replica(plan)) return false;
   // A request from the time when this leader held the lock does not say that its server is stopped.
   const auto& request = plan.request;
   const bool by_hand =
