@@ -92,6 +92,13 @@ TEST_CASE("an agent uses its name only if no key with this name can belong to an
        [&](Case&, Member& member) { moved(member); },
        "",
        true},
+      {"an agent on another machine only asks if the member key was imported without a session",
+       [&](Case&, Member& member) {
+         moved(member);
+         member.session = SessionId{};
+       },
+       "",
+       false},
       {"an agent does not wait if the keys have its address but do not identify the data",
        [](Case& c, Member& member) {
          c.i_lead();
@@ -133,6 +140,7 @@ TEST_CASE("an agent uses its name only if no key with this name can belong to an
       auto c = healthy();
       auto& member = c.cluster().members.front();
       member.home = here;
+      member.session = SessionId("s0");
       row.delta(c, member);
       const auto use = ha::name_in_use(c.id, c.cluster(), row.home);
       CAPTURE(use.why);
