@@ -29,9 +29,7 @@ std::vector<std::string> wait_for_members(Cluster& cluster, const ClusterView& v
     // The change is made. If the store can't be read now, the members have not confirmed it yet.
     const auto now = app.wait(cluster.read(std::max(until, app.in(1s))));
     if (now.has_value()) last = now->view;
-    std::vector<std::string> behind;
-    for (const auto& member : last.members)
-      if (member.pause != wanted) behind.push_back(member.name.str());
+    auto behind = last.unaware_of(wanted);
     if (behind.empty() || app.clock().now() >= until) return behind;
     app.wait(cluster.changed(last.index, std::min(until, app.in(1s)))).value();
   }

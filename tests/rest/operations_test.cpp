@@ -390,6 +390,18 @@ TEST_CASE("operations: pause waits until all members have confirmed it") {
   CHECK(out.text == "cluster management is resumed; not yet recognized by n2");
 }
 
+TEST_CASE("operations: pause waits for a leader that does not reach the store") {
+  SimFixture f;
+  f.dcs.erase(f.scope, "leader");
+  f.dcs.erase(f.scope, "members/n1");
+  f.put("term", R"({"number":3,"holder":"n1"})");
+  f.put("failsafe", R"({"n1":"http://n1:8008/patroni","n2":"http://n2:8008/patroni"})");
+  f.world.after(100ms, [&f] { f.member("n2", "replica", true); });
+  const auto out = f.run(f.operations.pause(true));
+  CHECK(out.status == 202);
+  CHECK(out.text == "cluster management is paused; not yet recognized by n1");
+}
+
 namespace {
 
 // After a write, it reports a change and refuses each read, both without waiting.

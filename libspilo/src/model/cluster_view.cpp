@@ -36,6 +36,18 @@ const Member* ClusterView::member(const NodeName& name) const noexcept {
   return at == members.end() ? nullptr : &*at;
 }
 
+std::vector<std::string> ClusterView::unaware_of(bool paused) const {
+  std::vector<std::string> out;
+  for (const auto& one : members)
+    if (one.pause != paused) out.push_back(one.name.str());
+  // A leader that does not reach the store has no keys, but may continue in failsafe mode.
+  const auto& last = term.holder;
+  const bool may_lead = !leader && failsafe && failsafe->contains(last) && !term.released;
+  if (paused && may_lead && member(last) == nullptr && status.paused != last)
+    out.push_back(last.str());
+  return out;
+}
+
 TimelineId ClusterView::timeline() const noexcept {
   if (!history) return TimelineId{};
   if (history->empty()) return TimelineId{1};

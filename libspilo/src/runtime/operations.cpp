@@ -1,6 +1,7 @@
 #include "spilo/runtime/operations.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
@@ -455,9 +456,7 @@ asio::awaitable<Outcome> Operations::await_pause(bool paused, TimePoint deadline
     auto view = co_await store_.load(dcs::Freshness::linearizable, std::min(deadline, soon()));
     if (view) {
       seen = view->index;
-      missing.clear();
-      for (const auto& member : view->members)
-        if (member.pause != paused) missing += (missing.empty() ? "" : ", ") + member.name.str();
+      missing = fmt::format("{}", fmt::join(view->unaware_of(paused), ", "));
       if (missing.empty()) co_return Outcome(200, done);
     } else {
       co_await sleep_until(store_.clock(), std::min(deadline, store_.clock().now() + look_again));

@@ -263,6 +263,8 @@ struct ClusterView {
   // become the next primary. 0: no timeline is known, or the cluster follows an external server, so
   // that its own timelines do not count.
   TimelineId newest_timeline() const noexcept;
+  // The nodes that have not yet recorded a pause, or its end if `paused` is false.
+  std::vector<std::string> unaware_of(bool paused) const;
   bool operator==(const ClusterView&) const = default;
 };
 
