@@ -152,6 +152,23 @@ TEST_CASE("a renewal by a leader that was frozen and replaced does not count" * 
   }
 }
 
+// A leader whose disk hangs stays in this state without a limit.
+TEST_CASE("a leader without a quorum does not extend a lease beyond two ttls" * no_consul) {
+  ConsulCluster consul(3);
+  ConsulWorld w;
+  const auto leader = consul.leader();
+  auto& store = w.store(std::vector<net::Url>(1, consul[leader].url()));
+  const auto lease = w.renew(store, 8s);
+  REQUIRE(lease.has_value());
+  run_until(
+      w.io, [&] { return w.clock.now() > lease->valid_until - 700ms; }, 30s);
+  for (std::size_t i = 0; i < consul.size(); ++i)
+    if (i != leader) consul[i].process().freeze();
+  CHECK(w.renew(store, 8s, 2s).has_error());
+  for (std::size_t i = 0; i < consul.size(); ++i)
+    if (i != leader) consul[i].process().signal(SIGCONT);
+}
+
 TEST_CASE("without the name service an agent can change to a server that it has not used before") {
   lookup_threads_ended = 0;
   ConsulWorld w;

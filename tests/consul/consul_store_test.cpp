@@ -64,7 +64,7 @@ TEST_CASE(
   CHECK(w.take(store, "n1").has_value());
 }
 
-TEST_CASE("a late renewal can still keep the session; each renewal costs one call" * no_consul) {
+TEST_CASE("a late renewal can still keep the session; an early one costs one call" * no_consul) {
   ConsulCluster consul;
   ConsulWorld w;
   FlakyProxy proxy(w.io, consul[0].port());

@@ -162,6 +162,7 @@ Async<dcs::Lease> ConsulStore::Impl::open_session(Duration ttl, TimePoint deadli
   session_ttl = granted;
   may_end_early = node.empty();
   lease_until = answer->sent + granted;
+  confirmed_at = answer->sent;
   co_return dcs::Lease(session, lease_until);
 }
 
@@ -202,12 +203,12 @@ Async<std::optional<dcs::Lease>> ConsulStore::Impl::renew_once(SessionId id, Tim
   std::optional<dcs::Lease> counts;
   co_await asio::this_coro::throw_if_cancelled(false);
   // Consul's leader renews sessions in its memory, without asking the other servers. So a leader
-  // that was frozen and replaced may still confirm our renewal, although the new leader does not
-  // know of it.
+  // that was replaced may still accept our renewal, although the new leader does not know of it. If
+  // its disk hangs, it does so without a limit.
   //
-  // While our lease is valid, this does no harm. The new leader was elected after our previous
-  // renewal and keeps the session for two ttls from its election, so the session outlives our new
-  // lease.
+  // A consistent read after a renewal confirms that the leader still had a quorum. Every later leader
+  // keeps the session for two ttls from its election. So the session outlives each lease that begins
+  // within a ttl after a confirmed renewal. Only a later renewal needs this read again.
   //
   // If the lease has expired, ask for the leader before and after the renewal. The renewal counts
   // only if both answers name the same server. If that server lost the leadership and won it again
@@ -228,16 +229,18 @@ Async<std::optional<dcs::Lease>> ConsulStore::Impl::renew_once(SessionId id, Tim
   // exists. Otherwise a replaced leader may have renewed a session that had already ended. A
   // session that can end early may also end right after this check. Its keys then stay locked for
   // one ttl, so our lease stays valid.
-  const bool look = late || may_end_early;
+  const auto unconfirmed_until = confirmed_at + ttl - ttl / 10;  // a tenth for the clocks' rates
   const auto path_of_renewal = path("/v1/session/renew/" + id.str());
   auto pauses = servers.backoff();
   Answer renewed;
+  bool confirmed = false;
   for (;;) {
     const auto answer = co_await servers.call("PUT", path_of_renewal, "", Kind::session, deadline);
     if (answer.has_error()) co_return answer.error();
     renewed = *answer;
     const bool doubted = renewed.response.status() != 200;
-    if (!look && !doubted) break;
+    if (!late && !may_end_early && !doubted && renewed.sent < unconfirmed_until) break;
+    const auto asked = servers.current();
     // Status 404 does not prove that the session is gone. It can also come from a proxy that does
     // not know the path, or from a server that was elected just now and has not read its own log to
     // the end.
@@ -250,7 +253,12 @@ Async<std::optional<dcs::Lease>> ConsulStore::Impl::renew_once(SessionId id, Tim
                                   renewed.server,
                                   id.str()));
     }
-    if (!doubted) break;
+    if (!doubted) {
+      // Another server may belong to another leader, which has not seen this renewal.
+      if (servers.current() != asked) co_return counts;
+      confirmed = true;
+      break;
+    }
     const auto wake = clock.now() + pauses.next();
     if (wake >= deadline)
       co_return Error(errc::unavailable,
@@ -286,6 +294,7 @@ Async<std::optional<dcs::Lease>> ConsulStore::Impl::renew_once(SessionId id, Tim
                     id.str()));
   const auto until = renewed.sent + ttl;
   lease_until = std::max(lease_until, until);
+  if (confirmed) confirmed_at = std::max(confirmed_at, renewed.sent);
   counts.emplace(id, until);
   co_return counts;
 }

@@ -91,6 +91,7 @@ struct ConsulStore::Impl {
   bool may_end_early = false;  // the session lives on a node that is not ours
   bool warned_of_node = false;
   TimePoint lease_until{};
+  TimePoint confirmed_at{};  // send time of the last renewal that a quorum confirmed
   Duration ttl_min = 1s;
   std::optional<wire::Owners> owners;       // from the last read, with our own later writes
   Duration longest_wait = Duration::max();  // of one query; shorter if a proxy ends long requests

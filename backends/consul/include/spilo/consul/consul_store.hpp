@@ -53,6 +53,8 @@ struct Options {
 // election, so the session lasts even longer: 8.9 s were measured for a ttl of 3 s. So with a ttl
 // of T:
 //  - Our lease ends T after the renewal was sent. Consul never ends the session sooner.
+//  - Once in each T, a consistent read follows the renewal. It shows that Consul's leader still has a
+//    quorum.
 //  - If the holder of a key dies, the key is free 2T after the holder's last renewal reached
 //    Consul's leader. Renewals are sent every T/3, so this is 5/3 T to 2T after the death.
 //    Measured: 6.00 s for T = 3 s.
