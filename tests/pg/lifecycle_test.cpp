@@ -272,6 +272,17 @@ TEST_CASE("a postmaster without postmaster.pid is stopping, not starting") {
   CHECK(node.observe_until([](const NodeView& v) { return v.running(); }));
 }
 
+TEST_CASE("a smart shutdown does not wait for the agent's own session") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  const auto before = node.observe();
+  REQUIRE(before.running());
+  REQUIRE(::kill(before.postmaster_pid, SIGTERM) == 0);
+  REQUIRE(node.observe_until([](const NodeView& v) { return v.down(); }));
+  CHECK(node.last.control_state == "shut down");
+}
+
 TEST_CASE("a frozen postmaster is hung, although old connections answer") {
   Bench bench;
   Node node(bench, "n1");

@@ -50,7 +50,10 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
 Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "PostgreSQL is not running");
-  if (idle_ && idle_of_ == file->pid && idle_->usable()) co_return std::move(idle_);
+  // After SIGTERM ("smart" shutdown) the server refuses new sessions, and waits for the end of the open
+  // ones. The kept connection would hide this state, and the server would wait for it without a limit.
+  if (idle_ && idle_of_ == file->pid && idle_->usable() && file->status != "stopping")
+    co_return std::move(idle_);
   idle_.reset();
   if (logging_in_to_ == file->pid)
     co_return Error(errc::timed_out, "new sessions of PostgreSQL wait, perhaps for a lock");
