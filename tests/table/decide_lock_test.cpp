@@ -376,6 +376,22 @@ TEST_CASE("decide: keeping and losing the lock") {
        },
        "adopt-primary",
        {"start-task stop"}},
+      {"a starting agent kills a hung primary without the lock after retry_timeout",
+       [](Case& c) {
+         found_without_lock(c);
+         c.memory.started_at = t0 - c.id.timing.retry_timeout;
+         c.node().process = NodeView::Process::hung;
+       },
+       "adopt-primary",
+       {"kill-server: it missed its lease"}},
+      {"a starting agent kills a primary without the lock whose stop does not end",
+       [](Case& c) {
+         found_without_lock(c);
+         c.memory.started_at = t0 - c.id.timing.retry_timeout;
+         c.node().process = NodeView::Process::stopping;
+       },
+       "adopt-primary",
+       {"kill-server: it missed its lease"}},
       {"in pause a primary on an older timeline goes on without the lock",
        [](Case& c) {
          c.i_lead();

@@ -100,9 +100,12 @@ std::string older_than_led(const Plan& plan) {
 // With archive_mode, an orderly stop begins a new WAL segment. The log then ends up to 16 MB later, and
 // older data would no longer look older.
 void stop_or_kill(Plan& plan, std::string why, bool older) {
+  // The orderly stop of a server that does not answer may never end, and the replicas wait for it.
+  const bool silent = !plan.node->running() && !plan.task_running(TaskKind::stop);
   // `status` lacks the WAL since the last heartbeat. So it does not prove that a server which was
   // started without the agent has the newest data.
-  if (older || plan.node->never_led || plan.node->last_lsn() < plan.cluster->status.optime)
+  if (older || silent || plan.node->never_led ||
+      plan.node->last_lsn() < plan.cluster->status.optime)
     plan.kill(std::move(why));
   else
     plan.start(Task{.kind = TaskKind::stop, .reason = std::move(why)});

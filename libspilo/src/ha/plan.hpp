@@ -490,8 +490,8 @@ bool lock_renamed(Plan& plan);
 bool adopt_primary(Plan& plan);
 bool role_is_assumed(const Plan& plan);
 bool was_paused(const Plan& plan);
-// Kills the primary if `older` is true, if it was started without an agent, or if its WAL ends before
-// the position in `status`. Otherwise stops it in order.
+// Kills the primary if `older` is true, if it was started without an agent, if it does not answer, or
+// if its WAL ends before the position in `status`. Otherwise stops it in order.
 void stop_or_kill(Plan& plan, std::string why, bool older = false);
 std::span<const RuleEntry> replica_rules() noexcept;
 
