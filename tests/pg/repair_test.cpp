@@ -245,6 +245,29 @@ TEST_CASE("a replica is copied again if the archive does not have its next WAL, 
   CHECK(b.observe_until(Node::streams));
 }
 
+TEST_CASE("a replica is copied again if it needs removed WAL to finish its start") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(b.stop());
+  REQUIRE(a.observe_until([](const NodeView& v) { return v.wal_senders.empty(); }));
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  forget_wal(a);
+  std::filesystem::remove_all(b.options.data_dir + "/pg_wal");
+  std::filesystem::create_directory(b.options.data_dir + "/pg_wal");
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = a.as_upstream();
+  start.timeout = 3s;
+  REQUIRE(b.perform(start).has_error());
+  CHECK(b.observe_until([&](const NodeView& view) {
+    return view.waits_for_primary && b.perform(ha::TaskKind::rejoin, a).has_value();
+  }));
+  CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
+  CHECK(b.observe_until(Node::streams));
+}
+
 TEST_CASE("a standby whose replay is paused is not copied anew") {
   Bench bench;
   Pair pair(bench);

@@ -178,6 +178,13 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        waits,
        "server-starting",
        {}},
+      {"a replica that waits for WAL without consistent data is checked for removed WAL",
+       [&](Case& c) {
+         waits(c);
+         c.node().received = Lsn{};
+       },
+       "start-lacks-wal",
+       {"start-task rejoin upstream=n2"}},
       {"the start of a replica that waits for WAL is cancelled once another node leads",
        [&](Case& c) {
          waits(c);

@@ -369,6 +369,26 @@ bool started_alone(Plan& plan) {
                   plan.cluster->leader->holder.str());
 }
 
+// A replica without consistent data waits for ever if its upstream has removed the next WAL. A rejoin
+// checks this, and stops the server only for a copy.
+bool start_lacks_wal(Plan& plan) {
+  constexpr Duration pause = 30s;
+  if (!plan.leader_other || plan.paused || !plan.node->waits_for_primary) return false;
+  const auto upstream = upstream_of(plan);
+  if (plan.node->has_started() || upstream.conn_url.empty() || !follows(plan, upstream))
+    return false;
+  const auto& last = plan.f.last_task;
+  const auto at = (last ? last->finished : plan.mem.started_at) + pause;
+  if (plan.now < at) {
+    plan.wake_at(at);
+    return false;
+  }
+  plan.start(
+      Task{.kind = TaskKind::rejoin, .upstream = upstream, .reason = "its start waits for WAL"});
+  return plan.say("checking whether {} has the WAL that PostgreSQL needs to start",
+                  upstream.name.str());
+}
+
 bool server_starting(Plan& plan) {
   if (plan.node->running()) return false;
   // A replica that only waits for a primary can become the primary itself.
@@ -422,6 +442,9 @@ constexpr std::array crash_table = {
         "started-alone",
         "A replica that does not finish its start is started again if another node leads now.",
         started_alone},
+    RuleEntry{"start-lacks-wal",
+              "A replica is copied anew if its upstream has removed WAL that it needs to start.",
+              start_lacks_wal},
     RuleEntry{
         "server-starting", "A server that is starting or stopping is waited for.", server_starting},
 };

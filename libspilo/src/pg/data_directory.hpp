@@ -73,4 +73,7 @@ std::vector<NewFile> standby_signal(const std::string& directory, bool standby);
 // will replace it. Waits for the disk.
 Result<void> set_standby_signal(const std::string& directory, bool standby);
 
+// Returns a mount point in /etc/fstab to which `path` belongs, and that is not mounted. Empty: none.
+std::string missing_mount_of(const std::string& path);
+
 }  // namespace spilo::pg

@@ -200,6 +200,7 @@ struct PgController::Impl {
   Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
   Async<void> repair(ha::Task task, RejoinDecision decision, bool upstream_answers = true);
   bool wal_is_gone() const;
+  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
   Lsn outside_end{};           // end of the external server's log when it was asked last
   bool wal_gone = false;       // the upstream of this rejoin has removed WAL that this node needs
   bool needs_archive = false;  // the same, but the archive may still have this WAL

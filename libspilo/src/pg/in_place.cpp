@@ -158,18 +158,23 @@ Result<void> DataDirectory::mark_rewinding(bool begins) {
   return write_file(path, first + std::string(begins ? rewinding : ""), info.st_mode & 0777);
 }
 
+std::string missing_mount_of(const std::string& path) {
+  const auto mounted = mounts_of("/proc/self/mounts");
+  for (const auto& place : mounts_of("/etc/fstab"))
+    if ((path + "/").starts_with(place + "/") && std::ranges::find(mounted, place) == mounted.end())
+      return place;
+  return {};
+}
+
 // Fails if /etc/fstab has a file system for data_dir that is not mounted. If it were mounted later,
 // it would hide the new files.
 Result<void> DataDirectory::may_be_built() const {
-  const auto mounted = mounts_of("/proc/self/mounts");
-  for (const auto& place : mounts_of("/etc/fstab"))
-    if ((places_.data_dir() + "/").starts_with(place + "/") &&
-        std::ranges::find(mounted, place) == mounted.end())
-      return Error(errc::unavailable,
-                   fmt::format("the file system for {} in /etc/fstab, to which {} belongs, is not "
-                               "mounted: mount it, or remove its line from /etc/fstab",
-                               place,
-                               places_.data_dir()));
+  if (const auto place = missing_mount_of(places_.data_dir()); !place.empty())
+    return Error(errc::unavailable,
+                 fmt::format("the file system for {} in /etc/fstab, to which {} belongs, is not "
+                             "mounted: mount it, or remove its line from /etc/fstab",
+                             place,
+                             places_.data_dir()));
   return {};
 }
 

@@ -154,6 +154,21 @@ bool PgController::Impl::wal_is_gone() const {
   return server_log.last_words_of_receiver().find("has already been removed") != std::string::npos;
 }
 
+// Whether this standby can't become consistent, because its upstream has removed WAL that it lacks.
+// Such a server accepts no connections, so only its files tell the position.
+boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream) {
+  // The WAL may be on a volume that is not mounted yet.
+  const auto wal = without_links(options.data_dir + "/pg_wal");
+  if (!exists(wal + "/archive_status") || !missing_mount_of(wal).empty()) co_return false;
+  const auto gap = gap_before_start(options.data_dir);
+  if (!gap) co_return false;
+  const auto removed = co_await upstream_log.has_removed(upstream, *gap);
+  NodeView position;
+  position.replayed = *gap;
+  const bool refused = removed.has_value() && *removed;
+  co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
+}
+
 Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   const bool unmatched = !task.upstream.remote && !follows(task.upstream);
   if (unmatched && live != nullptr && live->replays && task.synchronous) {
@@ -320,6 +335,13 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       }
       seen = co_await observe_now(answer_due());
       if (seen.has_value() && seen->running()) live = &*seen;
+      const bool starting =
+          seen.has_value() && seen->process == NodeView::Process::starting && !seen->has_started();
+      if (starting && !task.force && !task.upstream.remote && follows(task.upstream)) {
+        wal_gone = co_await lacks_wal_to_start(task.upstream);
+        if (!wal_gone)
+          co_return Error(errc::unavailable, "rejoin: this server needs more WAL to start");
+      }
       // Read the server's log before the server is stopped. Afterwards its last lines are about the
       // shutdown.
       if (live != nullptr && live->problem.empty()) {
@@ -358,6 +380,8 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   // copy would replace good data.
   const auto present = read_control_file(options.data_dir);
   if (present.has_error() && present.error().is(errc::not_found)) co_return co_await clone(task);
+  if (!wal_gone && !task.force && !task.upstream.remote)
+    wal_gone = co_await lacks_wal_to_start(task.upstream);
   for (int round = 0; round < 3; ++round) {
     if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
     say("comparing our history with " + task.upstream.name.str());

@@ -61,14 +61,33 @@ std::optional<Lsn> gap_in_wal(const std::string& data_dir, Lsn begin, const Cont
   return {};
 }
 
-std::optional<Lsn> gap_after_rewind(const std::string& data_dir) {
+namespace {
+
+// Returns the position in backup_label at which the recovery begins. Empty: there is no such file.
+std::optional<Lsn> start_of_backup(const std::string& data_dir) {
   constexpr std::string_view mark = "START WAL LOCATION: ";
-  const auto control = read_control_file(data_dir);
   const auto label = read_file(data_dir + "/backup_label");
-  if (control.has_error() || label.has_error() || !label->starts_with(mark)) return {};
-  const auto begin =
-      parse_lsn(label->substr(mark.size(), label->find(' ', mark.size()) - mark.size()));
-  return begin ? gap_in_wal(data_dir, *begin, *control) : std::nullopt;
+  if (label.has_error() || !label->starts_with(mark)) return {};
+  return parse_lsn(label->substr(mark.size(), label->find(' ', mark.size()) - mark.size()));
+}
+
+}  // namespace
+
+std::optional<Lsn> gap_after_rewind(const std::string& data_dir) {
+  const auto control = read_control_file(data_dir);
+  const auto begin = start_of_backup(data_dir);
+  if (control.has_error() || !begin) return {};
+  return gap_in_wal(data_dir, *begin, *control);
+}
+
+std::optional<Lsn> gap_before_start(const std::string& data_dir) {
+  const auto control = read_control_file(data_dir);
+  if (control.has_error()) return {};
+  const auto backup = start_of_backup(data_dir);
+  if (!backup && !control->was_in_recovery()) return {};
+  const auto begin = backup.value_or(control->redo);
+  if (!has_wal(data_dir, begin)) return begin;
+  return gap_in_wal(data_dir, begin, *control);
 }
 
 bool has_wal(const std::string& data_dir, Lsn from) {

@@ -20,6 +20,9 @@ bool has_wal(const std::string& data_dir, Lsn from);
 std::optional<Lsn> gap_in_wal(const std::string& data_dir, Lsn begin, const ControlData& control);
 // Calls gap_in_wal() for the recovery that must follow pg_rewind.
 std::optional<Lsn> gap_after_rewind(const std::string& data_dir);
+// Returns the first position that a standby or a backup needs to become consistent, and that pg_wal
+// lacks. Empty: no such position is known.
+std::optional<Lsn> gap_before_start(const std::string& data_dir);
 
 // Replaces the placeholders in archive_command or restore_command as PostgreSQL does. %f is the name
 // of the file in the archive, and %p its path, relative to the data directory.
