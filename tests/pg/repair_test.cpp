@@ -222,6 +222,35 @@ TEST_CASE(
   CHECK(b.observe_until([](const NodeView& v) { return v.streaming; }));
 }
 
+TEST_CASE("a backup whose next WAL was removed is not restored again and again") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(b.stop());
+  const std::string backup = bench.directory / "backup";
+  REQUIRE(std::system(fmt::format("cp -a {} {}", b.options.data_dir, backup).c_str()) == 0);
+  const std::string program = bench.directory / "restore.sh";
+  std::ofstream(program) << "#!/bin/sh\nfor a; do case $a in --datadir=*) cp -a " << backup
+                         << " \"${a#*=}\" && touch " << backup << ".used;; esac; done\n";
+  std::filesystem::permissions(program, std::filesystem::perms::owner_all);
+  b.options.replica_methods.resize(2);
+  b.options.replica_methods[0].name = "restore";
+  b.options.replica_methods[0].command = program;
+  b.options.replica_methods[1].name = "basebackup";
+  b.agent();
+  REQUIRE(a.observe_until([](const NodeView& v) { return v.wal_senders.empty(); }));
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  forget_wal(a);
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  CHECK(b.observe_until([&](const NodeView&) {
+    return b.perform(ha::TaskKind::rejoin, a).has_value() &&
+           b.value("SELECT count(*) FROM t") == "1";
+  }));
+  CHECK(std::filesystem::exists(backup + ".used"));
+}
+
 TEST_CASE("a replica is copied again if the archive does not have its next WAL, either") {
   Bench bench;
   Pair pair(bench);

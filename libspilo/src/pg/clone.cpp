@@ -81,6 +81,12 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     wanted = *made;
   }
   auto methods = copy_methods(task, local, options, dynamic);
+  // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
+  // restore the same backup again, whose next WAL no longer exists.
+  if (wal_gone && replay.lacks_wal_again())
+    std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
+      return one.command.empty();
+    });
   // The old data must stay usable until the new copy is complete. This does not apply to files that
   // are useless already.
   const bool usable = !data.mixed_files() && read_control_file(options.data_dir).has_value();

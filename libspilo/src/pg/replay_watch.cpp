@@ -40,7 +40,10 @@ bool ReplayWatch::refuses_log(const NodeView& live, bool ended, TimePoint now) {
 bool ReplayWatch::lacks_wal(const NodeView& live, bool refused, bool restores, TimePoint now) {
   const bool stuck = refused && !live.replay_paused;
   const auto since = missing_log_.lasts(stuck, live.replayed, now);
-  return stuck && (!restores || since >= restore_patience);
+  if (!stuck || (restores && since < restore_patience)) return false;
+  lacks_again_ = live.replayed <= lacked_at_;
+  lacked_at_ = live.replayed;
+  return true;
 }
 
 }  // namespace spilo::pg

@@ -25,6 +25,8 @@ class ReplayWatch {
   // this WAL. `restores`: the archive might still have it, so the standby gets 10 minutes to find it
   // there. False while the replay is paused, because an operator might need the data as they are.
   bool lacks_wal(const NodeView& live, bool refused, bool restores, TimePoint now);
+  // True if the standby got no further between the last two times that lacks_wal() was true.
+  bool lacks_wal_again() const noexcept { return lacks_again_; }
 
  private:
   bool busy_ = false;
@@ -37,6 +39,8 @@ class ReplayWatch {
   TimePoint stalled_since_{};
   Standstill refused_log_;
   Standstill missing_log_;
+  Lsn lacked_at_{};
+  bool lacks_again_ = false;
 };
 
 }  // namespace spilo::pg
