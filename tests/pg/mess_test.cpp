@@ -367,6 +367,26 @@ TEST_CASE("a data_dir that is a link stays one, and the data stay on the disk th
   CHECK_FALSE(has_sibling(b.options.data_dir, ".old-"));
 }
 
+TEST_CASE("a tablespace is copied although its parent directory is not writable") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  const std::string disk = bench.directory / "disk";
+  const auto space = disk + "/space";
+  fs::create_directories(space);
+  REQUIRE_OK(a.sql("CREATE TABLESPACE s LOCATION '" + space + "'"));
+  REQUIRE_OK(a.sql("CREATE TABLE t TABLESPACE s AS SELECT 1 AS i"));
+  fs::permissions(disk, fs::perms::owner_read | fs::perms::owner_exec);
+  const auto copied = b.perform(ha::TaskKind::clone, a);
+  fs::permissions(disk, fs::perms::owner_all);
+  REQUIRE_OK(copied);
+  const auto place =
+      b.value("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 's'");
+  CHECK(place.starts_with(space + "/copy.spilo-"));
+  CHECK(b.value("SELECT i FROM t") == "1");
+}
+
 TEST_CASE("a tablespace inside of the data directory is copied to a place of its own") {
   Bench bench;
   Node a(bench, "n1");

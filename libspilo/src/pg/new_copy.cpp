@@ -102,8 +102,9 @@ std::string NewCopy::free_place(const std::string& path) const {
         name.starts_with(prefix))
       name.erase(0, prefix.size());
     configured = places_.beside() + "." + name;
-  } else if (is_mount_point(configured)) {
-    configured += "/copy";  // a place beside a mount point is on another disk
+  } else if (is_mount_point(configured) || !is_writable(parent_of(configured))) {
+    // A place beside a mount point is on another disk. The parent directory often belongs to root.
+    configured += "/copy";
   }
   // Two nodes on one host might start a copy in the same second. So the name of the new place also
   // depends on the data directory.

@@ -29,7 +29,7 @@ class NewCopy {
   // Removes the files that an interrupted copy or creation has left.
   Async<void> clean_leftovers();
   // Returns `path`, a place for a tablespace or pg_wal outside of the data directory, if it is
-  // free. Otherwise returns a new place beside it.
+  // free. Otherwise returns a new place beside it or below it.
   std::string free_place(const std::string& path) const;
   // Marks new_dir as an incomplete copy that this agent makes. `made_for_it`: directories outside
   // of new_dir that are created for the copy.
