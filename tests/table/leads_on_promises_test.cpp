@@ -183,6 +183,24 @@ TEST_CASE("machine: replicas learn the position of a leader that can't write `st
   CHECK(machine.memory().optime_heard == Lsn{});
 }
 
+TEST_CASE("machine: a request whose promise has expired tells only the leader's position") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().term.reserved = TimelineId{2};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  FailsafeQuestion question;
+  question.leader = NodeName("n2");
+  question.term = c.cluster().term.number - 1;
+  question.optime = Lsn{50'000'000};
+  machine.step(t0 + 1s, {}, ha::FailsafeHeard{question, true});
+  CHECK(machine.memory().optime_heard == Lsn{});
+  question.term = c.cluster().term.number;
+  machine.step(t0 + 2s, {}, ha::FailsafeHeard{question, true});
+  CHECK(machine.memory().optime_heard == question.optime);
+  CHECK(machine.memory().promises.empty());
+}
+
 TEST_CASE("decide: the lag of a replica counts from the leader's last request for a promise") {
   check({
       {"a replica that fell behind while the leader led on promises does not take the lock",

@@ -7,6 +7,13 @@
 namespace spilo::ha {
 
 void AddEvent::operator()(FailsafeHeard& event) {
+  if (event.expired) {
+    // The position of an earlier grant can be from another history.
+    if (f_.cluster && f_.cluster->term.number == event.question.term &&
+        f_.cluster->term.holder == event.question.leader)
+      m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
+    return;
+  }
   // A leader that can't reach the store asks the other members for promises. Its question contains
   // the present positions of its log and its slots, which are newer than those in the store. Its key
   // may have expired by now.

@@ -497,8 +497,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     // our name that this agent did not request, another node uses our name.
     supervisor->post(ha::ClusterRead{*view});
     if (stand_in)
-      for (auto& question : stand_in->promised())
-        supervisor->post(ha::FailsafeHeard{std::move(question)});
+      for (auto& heard : stand_in->heard()) supervisor->post(std::move(heard));
     if (!open_rest()) {
       co_await end_second_primary(std::move(*view));
       co_return 1;

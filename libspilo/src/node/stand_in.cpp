@@ -127,10 +127,20 @@ std::pair<int, std::string> StandIn::hear_failsafe(const FailsafeQuestion& quest
   if (status->node->alive() && status->node->role != NodeView::Role::replica)
     return {500, "Running as a leader"};
   auto& promise = promises_[question.leader];
+  // A leader whose server hangs knows only the position of its last checkpoint.
+  const auto before = promise.question.term == question.term ? promise.question.optime : Lsn{};
   promise.question = question;
+  promise.question.optime = std::max(before, question.optime);
   promise.question.request = 0;  // this class answers the question itself
   promise.until = clock_.now() + std::max(identity_.timing.ttl, question.ttl);
   return {200, "Accepted"};
+}
+
+std::vector<ha::FailsafeHeard> StandIn::heard() const {
+  std::vector<ha::FailsafeHeard> out;
+  for (const auto& [leader, promise] : promises_)
+    out.push_back(ha::FailsafeHeard{promise.question, clock_.now() >= promise.until});
+  return out;
 }
 
 std::vector<FailsafeQuestion> StandIn::promised() const {

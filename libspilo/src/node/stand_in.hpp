@@ -44,15 +44,17 @@ class StandIn {
   boost::asio::awaitable<void> refresh(Duration age, TimePoint deadline);
   // Answers POST /failsafe, like Supervisor::hear_failsafe.
   std::pair<int, std::string> hear_failsafe(const FailsafeQuestion& question);
-  // Returns the questions of leaders whose promises have not expired. The supervisor gets these
-  // questions when it starts, so that it keeps the promises.
-  std::vector<FailsafeQuestion> promised() const;
+  // Returns the last question of each leader. The supervisor gets these questions when it starts, so
+  // that it keeps the promises, and knows how far the leader's log reached.
+  std::vector<ha::FailsafeHeard> heard() const;
 
  private:
   struct Promise {
     FailsafeQuestion question;
     TimePoint until{};
   };
+  // Returns the questions of leaders whose promises have not expired.
+  std::vector<FailsafeQuestion> promised() const;
   void show(NodeView view);
   boost::asio::awaitable<void> start_replica();
   void end_without_lease();

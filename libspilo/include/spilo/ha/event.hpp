@@ -47,6 +47,8 @@ struct SessionLost {
 // it is taking the lock at this moment.
 struct FailsafeHeard {
   FailsafeQuestion question;
+  // The promise has expired before the first read of the store. Only the leader's position counts.
+  bool expired = false;
 };
 // Events that report the end of an effect.
 struct ClusterRead {
