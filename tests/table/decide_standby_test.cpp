@@ -380,6 +380,16 @@ TEST_CASE("decide: a standby cluster keeps the commits that its external server 
        },
        "follow",
        {}},
+      {"the leader of a demoted site records a timeline that it has restored from an archive",
+       [&](Case& c) {
+         kept(c, 59s);
+         c.cluster().term.own_history = true;
+         c.cluster().term.timeline = TimelineId{1};
+         c.cluster().term.lsn = Lsn{900};
+         c.node().history = {HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{900}}};
+       },
+       "note-standby",
+       {"acquire-lock rebind term=3 follows-outside"}},
       {"the leader of a standby cluster with own commits compares the histories every minute",
        [&](Case& c) {
          kept(c, 60s);

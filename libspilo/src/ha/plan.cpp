@@ -516,6 +516,13 @@ Lsn Plan::timeline_began(const NodeName& member, TimelineId timeline) const {
   return current ? known->second.timeline_began : Lsn{};
 }
 
+bool Plan::has_left_timeline_after(Lsn position) const {
+  const auto& term = cluster->term;
+  return term.lsn != Lsn{} && std::ranges::any_of(node->history, [&](const HistoryLine& line) {
+           return line.timeline == term.timeline && line.switch_lsn >= std::max(position, term.lsn);
+         });
+}
+
 bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
   const auto& term = cluster->term;
   if (term.followed == TimelineId{}) return false;

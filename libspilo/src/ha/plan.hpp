@@ -232,6 +232,9 @@ struct Plan {
 
   // ---- building the decision ------------------------------------------------------------------
   void emit(Effect effect) { effects.push_back(std::move(effect)); }
+  // Whether this server is on a later timeline than that of the last grant, and has that earlier
+  // timeline up to `position` and up to the position of the grant.
+  bool has_left_timeline_after(Lsn position) const;
   // Emits the effect if may_send() permits this.
   void emit_once(InFlight kind, Effect effect);
   void wake_at(TimePoint at) {

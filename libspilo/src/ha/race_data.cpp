@@ -263,10 +263,7 @@ bool race_behind(Plan& plan) {
   // A member that has restored the other site's timeline can be ahead, and still lack these commits.
   // The member has all of them if that timeline began at the end of this cluster's log.
   const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
-  const bool has_all = std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
-    return line.timeline == term.timeline && term.lsn != Lsn{} &&
-           line.switch_lsn >= std::max(Lsn{last}, term.lsn);
-  });
+  const bool has_all = plan.has_left_timeline_after(Lsn{last});
   if (term.own_history && compares && plan.node->timeline > term.timeline && !has_all)
     return plan.say(
         "not racing: this node is on the timeline of the other site, which may lack commits of "

@@ -39,7 +39,10 @@ bool note_standby(Plan& plan) {
   const bool moved =
       term.followed != TimelineId{} && plan.streams_from_outside() &&
       (plan.node->timeline != term.followed || (began != Lsn{} && began != term.followed_began));
-  if (noted && !moved) return false;
+  // This leader has restored the other site's timeline from an archive, so `status` has a position on
+  // that timeline. Record the timeline, or race_behind() would let no member on it lead.
+  const bool from_archive = term.own_history && plan.has_left_timeline_after(term.lsn);
+  if (noted && !moved && !from_archive) return false;
   plan.take_lock(plan.cluster->leader->version);
   return plan.say("noting that this cluster follows an external server");
 }
