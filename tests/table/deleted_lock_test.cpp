@@ -144,6 +144,28 @@ TEST_CASE("machine: a leader key that disappears before its lease expires was de
   }
 }
 
+TEST_CASE("machine: a replica whose session ended early waits for the lease of the leader") {
+  Reader reader;
+  auto view = healthy().cluster();
+  reader.machine.step(reader.at, {}, ha::LeaseRenewed{SessionId("s1"), reader.at + 10s});
+  reader.read(view);
+  view.leader.reset();
+  remove(view, "n2");
+  const auto lose_session = [&reader] {
+    reader.machine.step(reader.at, {}, ha::SessionLost{Error(errc::session_lost, "revoked")});
+    reader.machine.step(reader.at, {}, ha::LeaseRenewed{SessionId("s9"), reader.at + 10s});
+  };
+  SUBCASE("the leader key vanishes first") {
+    reader.read(view);
+    lose_session();
+  }
+  SUBCASE("the replica's session ends first") {
+    lose_session();
+    reader.read(view);
+  }
+  CHECK(reader.machine.memory().lease_may_last == reader.at + view.config->timing.ttl);
+}
+
 TEST_CASE("machine: an agent that never read a leader key recognises that it was deleted") {
   auto gone = healthy().cluster();
   gone.leader.reset();

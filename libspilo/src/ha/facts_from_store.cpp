@@ -98,6 +98,16 @@ void AddEvent::operator()(LeaseRenewed& event) {
     f_.lock_changed_at = f_.now;
     f_.cluster_stale = true;
   }
+  // The store has ended our session before its lease expired, so it may have ended the leader's session, too. An old leader
+  // of etcd does this after its disk has hung (etcd #15247). The leader may rely on its lease for up to a ttl.
+  if (f_.session.empty() && f_.now < f_.lease_end && f_.cluster) {
+    const auto& view = *f_.cluster;
+    const auto ttl = std::max(timing(id_, f_).ttl, view.term.ttl);
+    m_.lease_told = f_.now + ttl;  // for a leader key that vanishes later: see note_lease()
+    const auto& last = last_leader(view, m_);
+    if (!view.leader && !last.empty() && last != id_.node && !view.term.released_by(last))
+      m_.lease_may_last = std::max(m_.lease_may_last, m_.unlocked_since + ttl);
+  }
   f_.session = std::move(event.session);
   f_.session_valid_until = f_.lease_end = event.valid_until;
 }
