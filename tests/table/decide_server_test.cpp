@@ -652,6 +652,34 @@ TEST_CASE("decide: an orderly stop") {
   });
 }
 
+TEST_CASE("decide: a replica that hangs") {
+  // The server has hung for an hour, and no node has led for `time`.
+  const auto hangs = [](Case& c, Duration time) {
+    c.nobody_leads();
+    c.config().primary_start_timeout = 5min;
+    c.node().process = NodeView::Process::hung;
+    c.memory.hung_since = t0 - 1h;
+    c.memory.unlocked_since = t0 - time;
+  };
+  check({
+      {"a hung replica is killed if no node has led for primary_start_timeout",
+       [&](Case& c) { hangs(c, 6min); },
+       "replica-hung",
+       {"kill-server: it does not answer, and no node leads"}},
+      {"a hung replica is not killed as soon as the lock is free",
+       [&](Case& c) { hangs(c, 1min); },
+       "server-hung",
+       {}},
+      {"a hung replica is not killed while another node leads",
+       [&](Case& c) {
+         hangs(c, 6min);
+         c.lead("n2", "s2");
+       },
+       "server-hung",
+       {}},
+  });
+}
+
 TEST_CASE("decide: a server that stops without a task") {
   check({
       {"a server that stops without a task is killed after a while (385)",

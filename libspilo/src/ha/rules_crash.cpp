@@ -337,6 +337,28 @@ bool start_server(Plan& plan) {
                       : "starting as a secondary, no node leads yet");
 }
 
+// A hung replica does not race for the lock, but it may be the only member that can lead. Its next
+// start replays all WAL on its disk. While a node leads, the replica may still confirm commits, so it
+// is left alone.
+bool replica_hung(Plan& plan) {
+  const auto& node = *plan.node;
+  if (node.process != NodeView::Process::hung || node.role != NodeView::Role::replica ||
+      node.data_dir != NodeView::DataDir::initialized || !plan.unlocked || plan.paused)
+    return false;
+  // A leader without a key may still lead on our promise.
+  for (const auto& [leader, promise] : plan.mem.promises)
+    if (plan.now < promise.until) return false;
+  // A server that was started again gets the whole time again.
+  const auto& last = plan.f.last_task;
+  const auto since =
+      std::max({plan.mem.hung_since, plan.mem.unlocked_since, last ? last->finished : TimePoint{}});
+  const auto limit = std::max<Duration>(plan.config.primary_start_timeout, plan.t.retry_timeout);
+  if (node.observed_at < since + limit) return false;
+  plan.kill("it does not answer, and no node leads");
+  return plan.say("ending PostgreSQL at once: no node leads, and it has not answered for {:.0f}s",
+                  in_seconds(plan.now - plan.mem.hung_since));
+}
+
 bool server_hung(Plan& plan) {
   if (plan.node->process != NodeView::Process::hung || plan.paused) return false;
   return plan.say("PostgreSQL has not answered for {:.0f}s: {}",
@@ -434,6 +456,9 @@ constexpr std::array crash_table = {
               "A node that has released the lock gives other members a few seconds to take it.",
               wait_for_candidate},
     RuleEntry{"start-server", "A server that is down is started as a replica.", start_server},
+    RuleEntry{"replica-hung",
+              "A hung replica is killed if no node has led for primary_start_timeout.",
+              replica_hung},
     RuleEntry{"server-hung", "A server that does not answer is reported.", server_hung},
     RuleEntry{"stop-stuck",
               "A server is killed if its stop does not end and no task waits for it.",
