@@ -109,6 +109,23 @@ TEST_CASE("machine: a primary that crashes without the store is started again on
   CHECK(n1.step(t0 + 13s, ha::ClusterRead{std::move(view)}).rule == "reclaim-lock");
 }
 
+TEST_CASE("machine: a primary that was killed in a smart shutdown is started again on promises") {
+  Leader n1;
+  const auto asked = t0 + 8s;
+  n1.step(asked, ha::RenewalFailed{Error(errc::unavailable, "no answer")});
+  n1.promised(asked + 10ms, asked);
+  n1.c.node().process = NodeView::Process::stopping;
+  n1.c.node().control_state = "in production";
+  n1.observed(t0 + 9s);
+  REQUIRE(n1.observed(t0 + 13100ms).rule == "stop-stuck");
+  n1.c.crashed();
+  const auto killed = n1.observed(t0 + 13200ms);
+  CHECK(killed.rule == "restart-in-place");
+  const auto* start = effect_of<ha::StartTask>(killed);
+  REQUIRE(start != nullptr);
+  CHECK(start->task.as_primary);
+}
+
 TEST_CASE(
     "machine: a primary that starts again on promises takes the lock once the store answers") {
   for (const bool crashes : {true, false}) {

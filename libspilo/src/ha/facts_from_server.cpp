@@ -143,8 +143,10 @@ void AddEvent::operator()(PostgresObserved& event) {
     m_.reclaim_until = TimePoint{};
     // The other members have promised this primary not to take the lock. If the server is no longer
     // a primary, their promises are not needed. During a restart and after a crash they still are,
-    // because the server will be a primary again. This does not apply if this agent has killed it.
-    const bool crashed = view.down() && m_.crashed_at != TimePoint{} && m_.killed_at == TimePoint{};
+    // because the server will be a primary again. This does not apply if this agent has killed it,
+    // unless the server was already stopping without a task: see stop_stuck().
+    const bool killed = m_.killed_at != TimePoint{} && m_.stopping_since == TimePoint{};
+    const bool crashed = view.down() && m_.crashed_at != TimePoint{} && !killed;
     if (!crashed && (!f_.task || f_.task->task.kind != TaskKind::restart))
       m_.failsafe_until = m_.failsafe_asked_at = TimePoint{};
     // With these promises it can also take the lock again as soon as the store answers.
