@@ -297,6 +297,53 @@ TEST_CASE("a replica is copied again if it needs removed WAL to finish its start
   CHECK(b.observe_until(Node::streams));
 }
 
+TEST_CASE("a replica is copied again if it has only a part of the WAL that it needs to start") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  const auto wal = b.options.data_dir + "/pg_wal/";
+  const char* next = "SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')";
+  SUBCASE("the oldest segment is missing") {
+    for (int i = 0; i < 3; ++i) REQUIRE_OK(a.sql(next));
+    REQUIRE_OK(a.sql("CREATE TABLE last_one AS SELECT 1 AS i"));
+    REQUIRE(b.observe_until([&](const NodeView&) {
+      return b.value("SELECT count(*) FROM pg_class WHERE relname = 'last_one'") == "1";
+    }));
+    const auto removed = a.value("SELECT redo_wal_file FROM pg_control_checkpoint()");
+    REQUIRE_OK(b.stop());
+    REQUIRE(std::filesystem::remove(wal + removed));
+  }
+  SUBCASE("the end of a backup is missing") {
+    REQUIRE_OK(b.stop());
+    std::filesystem::remove_all(b.options.data_dir);
+    // The end of this backup is never written.
+    REQUIRE_OK(a.sql("CHECKPOINT"));
+    const auto label = a.value(
+        "SELECT format(E'START WAL LOCATION: %s (file %s)\\nCHECKPOINT LOCATION: %s\\n"
+        "BACKUP METHOD: streamed\\nBACKUP FROM: primary\\n', redo_lsn, redo_wal_file, "
+        "checkpoint_lsn) FROM pg_control_checkpoint()");
+    const auto copy = fmt::format("cp -a {0} {1}; rm -rf {1}/postmaster.pid {1}/pg_replslot/*",
+                                  a.options.data_dir,
+                                  b.options.data_dir);
+    REQUIRE(std::system(copy.c_str()) == 0);
+    std::ofstream(b.options.data_dir + "/backup_label") << label;
+  }
+  REQUIRE(a.observe_until([](const NodeView& v) { return v.wal_senders.empty(); }));
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  forget_wal(a);
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = a.as_upstream();
+  start.timeout = 3s;
+  REQUIRE(b.perform(start).has_error());
+  CHECK(b.observe_until([&](const NodeView& view) {
+    return view.waits_for_primary && !view.has_started() &&
+           b.perform(ha::TaskKind::rejoin, a).has_value();
+  }));
+  CHECK(b.observe_until(Node::streams));
+}
+
 TEST_CASE("a standby whose replay is paused is not copied anew") {
   Bench bench;
   Pair pair(bench);

@@ -160,8 +160,13 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   // The WAL may be on a volume that is not mounted yet.
   const auto wal = without_links(options.data_dir + "/pg_wal");
   if (!exists(wal + "/archive_status") || !missing_mount_of(wal).empty()) co_return false;
-  const auto gap = gap_before_start(options.data_dir);
-  if (!gap) co_return false;
+  auto gap = gap_before_start(options.data_dir);
+  // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
+  // after its own.
+  const auto control = read_control_file(options.data_dir);
+  if (!gap && control.has_value() && control->backup_start != Lsn{} && postmaster.live())
+    gap = log_end(options.data_dir, *control);
+  if (!gap || *gap == Lsn{}) co_return false;
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
   NodeView position;
   position.replayed = *gap;

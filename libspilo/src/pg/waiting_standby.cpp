@@ -76,14 +76,15 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   }
   const auto end = co_await own_log.last_record_end(*control, near, deadline);
   if (end.has_error()) co_return end.error();
-  if (*end && is_on_earlier_segment(title, **end, control->wal_segment_size))
-    co_return Result<void>{};
+  // If pg_wal has a gap, the server waits there and never reaches the last segment.
+  const bool earlier = *end && is_on_earlier_segment(title, **end, control->wal_segment_size);
+  if (earlier && !gap_before_start(options.data_dir)) co_return Result<void>{};
   view->waits_for_primary = true;
   seen_conninfo = configuration.last_conninfo();
   view->upstream = host_and_port(seen_conninfo);
   // Before its data are consistent, PostgreSQL would end instead of being promoted.
   const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
-  if (!*end || !consistent) co_return Result<void>{};
+  if (!*end || earlier || !consistent) co_return Result<void>{};
   view->received = **end;
   view->timeline = line;
   view->history = timelines.history(line);
