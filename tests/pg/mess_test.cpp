@@ -387,6 +387,29 @@ TEST_CASE("a tablespace is copied although its parent directory is not writable"
   CHECK(b.value("SELECT i FROM t") == "1");
 }
 
+TEST_CASE("the agent does not advise to empty a directory that contains the new tablespace") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  const std::string disk = bench.directory / "disk";
+  const auto space = disk + "/space";
+  fs::create_directories(space);
+  REQUIRE_OK(a.sql("CREATE TABLESPACE s LOCATION '" + space + "'"));
+  REQUIRE_OK(a.sql("CREATE TABLE t TABLESPACE s AS SELECT 1 AS i"));
+  fs::permissions(disk, fs::perms::owner_read | fs::perms::owner_exec);
+  CHECK(b.perform(ha::TaskKind::clone, a).has_value());
+  CHECK(b.observe_until(Node::streams));
+  CHECK(a.stop().has_value());
+  CHECK(b.perform(ha::TaskKind::promote).has_value());
+  CHECK(a.perform(reinit_from(b)).has_value());
+  fs::permissions(disk, fs::perms::owner_all);
+  CHECK(a.observe_until([&](const NodeView&) {
+    return a.logged.find("this server uses " + space + "/copy.spilo-") != std::string::npos;
+  }));
+  CHECK(a.logged.find("empty it") == std::string::npos);
+}
+
 TEST_CASE("a tablespace inside of the data directory is copied to a place of its own") {
   Bench bench;
   Node a(bench, "n1");

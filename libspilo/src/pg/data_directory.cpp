@@ -105,13 +105,21 @@ Async<void> DataDirectory::remove(std::string path) {
   const auto found = places_elsewhere(path);
   if (found.has_error()) co_return found.error();
   std::vector<std::string> places(found->begin(), found->end());
-  for (const auto& place : places)
-    if (!own_place(place) && !in_use->contains(place))
-      log_.warning(
-          "{} is removed, but its files in {} are kept, because this agent did not create that "
-          "directory; empty it if no other server uses it",
-          path,
-          place);
+  for (const auto& place : places) {
+    if (own_place(place) || in_use->contains(place)) continue;
+    // NewCopy::free_place() may have put the new files below the old ones.
+    std::string advice = "empty it if no other server uses it";
+    for (const auto& used : *in_use)
+      if (used.starts_with(place + "/"))
+        advice = fmt::format(
+            "this server uses {}, so keep that; remove the rest if no other server uses it", used);
+    log_.warning(
+        "{} is removed, but its files in {} are kept, because this agent did not create that "
+        "directory; {}",
+        path,
+        place,
+        advice);
+  }
   auto removed = co_await remove_places(std::move(places));
   if (removed.has_error()) co_return removed.error();
   co_return co_await remove_tree(path);
