@@ -268,6 +268,33 @@ TEST_CASE("decide: commits wait for one standby, which then may lead") {
        {"warn No active replication connections from Patroni members and synchronous_mode_strict "
         "is "
         "requested. Commits will be delayed."}},
+      {"in strict mode commits wait for a starting standby if there is no other one",
+       [](Case& c) {
+         leads(c, "on", "", 0, "__patroni_strict_sync_replica_placeholder__");
+         c.config().synchronous_mode_strict = true;
+         c.cluster().members[1].state = "starting";
+         streams(c, "n2");
+       },
+       "keep-lock",
+       {"set-sync-names 'n2'"}},
+      {"in strict mode a running standby comes before a starting one",
+       [](Case& c) {
+         leads(c, "on", "", 0, "__patroni_strict_sync_replica_placeholder__");
+         c.config().synchronous_mode_strict = true;
+         c.cluster().members[1].state = "starting";
+         streams(c, "n2");
+         streams(c, "n3", 950);
+       },
+       "keep-lock",
+       {"set-sync-names 'n3'"}},
+      {"without strict mode commits do not wait for a starting standby",
+       [](Case& c) {
+         leads(c, "on", "", 0, "");
+         c.cluster().members[1].state = "starting";
+         streams(c, "n2");
+       },
+       "keep-lock",
+       {}},
       {"in strict mode a leader warns only once that commits wait",
        [](Case& c) {
          leads(c, "on", "2", 0, "n2");

@@ -58,6 +58,13 @@ bool may_confirm(const Plan& plan, const Member& member) {
   return member.name != plan.id.node && member.state == "running" && !member.tags.nosync;
 }
 
+// Whether commits can wait for `member` although its server is still starting. A standby accepts no
+// connections while a transaction with more than 64 subtransactions is open. In strict mode this
+// transaction ends only when a standby confirms its commit.
+bool may_confirm_early(const Plan& plan, const Member& member) {
+  return plan.config.synchronous_mode_strict && member.state == "starting" && !member.tags.nosync;
+}
+
 // Moves the standbys that can't be elected to the end of the list.
 void prefer_candidates(std::vector<Standby>& standbys) {
   // clang 14 can't compile std::ranges::stable_partition, so use the older function.
@@ -91,7 +98,8 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     const auto member = std::ranges::find_if(plan.cluster->members, [&](const Member& one) {
       return one.name != plan.id.node && same_name(one.name, sender.application_name);
     });
-    if (member == plan.cluster->members.end() || !may_confirm(plan, *member)) continue;
+    if (member == plan.cluster->members.end()) continue;
+    if (!may_confirm(plan, *member) && !may_confirm_early(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
     // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
     // dead. So use the member's slowest connection.
@@ -121,6 +129,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
   if (!plan.config.synchronous_mode_strict)
     std::erase_if(out, [&](const Standby& one) { return !is_certain(one); });
   keep([&](const Standby& one) { return !is_silent(plan, *one.sender); });
+  keep([&](const Standby& one) { return may_confirm(plan, *one.member); });
   // If only the network between this node and its last standby fails, the standby's member key does
   // not expire. Treat such a standby like a lost machine.
   if (!plan.config.synchronous_mode_strict)
