@@ -121,6 +121,22 @@ TEST_CASE("a renewal that the server received late extends the lease only after 
   CHECK(w.clock.now() >= late + delay + ttl / 4);
 }
 
+TEST_CASE("a renewal after a quarter of the ttl extends the lease from the previous renewal" *
+          no_zookeeper) {
+  ZookeeperEnsemble ensemble;
+  ZookeeperWorld w;
+  auto& store = w.store(ZookeeperWorld::servers(ensemble));
+  REQUIRE(w.renew(store, 8s).has_value());
+  const auto previous = w.clock.now();
+  REQUIRE(w.renew(store, 8s).has_value());
+  const auto due = w.in(2s);
+  run_until(
+      w.io, [&] { return w.clock.now() >= due; }, 30s);
+  const auto lease = w.renew(store, 8s);
+  REQUIRE_MESSAGE(lease.has_value(), lease.error().text());
+  CHECK(lease->valid_until >= previous + 8s);
+}
+
 // A server that has lost its data counts its changes from zero. It refuses clients that have
 // already seen a higher number.
 TEST_CASE("if a server comes back empty, the session is lost, and another one is opened" *

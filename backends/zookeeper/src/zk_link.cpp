@@ -343,8 +343,10 @@ void Link::prove(TimePoint sent, TimePoint received) {
 TimePoint Link::next_proof(TimePoint now) const {
   const Duration told = told_after(timeout());
   TimePoint due = now;
+  // Also wait if this renewal is a little too early. Otherwise it would give a lease of only half the
+  // timeout, and the caller would therefore send all further renewals too early.
   for (const Sign& sign : signs_)
-    if (sign.sent + told <= now) due = std::max<TimePoint>(due, sign.received + told);
+    if (sign.sent + told * 2 / 3 <= now) due = std::max<TimePoint>(due, sign.received + told);
   return due;
 }
 

@@ -126,7 +126,7 @@ class Link : public std::enable_shared_from_this<Link> {
   // server had certainly received it at `received`.
   void prove(TimePoint sent, TimePoint received);
   // When to send the next renewal. This is later than `now` if the server received the last renewal
-  // late, so that the next one would not prove it yet.
+  // late or a short time ago, so that the next one would not prove it yet.
   TimePoint next_proof(TimePoint now) const;
   std::uint64_t connection() const noexcept { return connections_; }
   TimePoint heard() const noexcept { return heard_; }  // when a server last sent something
