@@ -39,6 +39,17 @@ TEST_CASE("decide: a member on the other site's timeline leads if it has all com
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
 }
 
+TEST_CASE("decide: a member waits only a limited time for one on the other site's timeline") {
+  auto c = without_leader();
+  c.answered("n3", 5000).timeline = TimelineId{to_int(c.node().timeline) + 2};
+  const auto takes_lock = [&] {
+    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("taking the lock");
+  };
+  CHECK_FALSE(takes_lock());
+  c.memory.unlocked_since = t0 - 10min;
+  CHECK(takes_lock());
+}
+
 TEST_CASE("decide: a site keeps its commits although its store was emptied") {
   auto c = without_leader();
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;

@@ -108,7 +108,12 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
   const bool listed = !failsafe_is_kept(plan) || plan.cluster->failsafe->contains(peer.node);
   const bool reaches_store =
       plan.cluster->member(peer.node) != nullptr || peer.timeline > plan.node->timeline;
-  return (listed && reaches_store) || plan.now < since + times::absent_rival(plan.t.ttl);
+  // A member that has restored the other site's timeline may lack commits of this site. Then it does not race: see race_behind().
+  const auto& term = plan.cluster->term;
+  const bool of_other_site = term.own_history && plan.standby != nullptr &&
+                             peer.timeline > term.timeline && plan.node->timeline <= term.timeline;
+  return (listed && reaches_store && !of_other_site) ||
+         plan.now < since + times::absent_rival(plan.t.ttl);
 }
 
 // Whether this node can take the lock without waiting for the answers of all members. If it has the
