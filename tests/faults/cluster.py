@@ -94,10 +94,10 @@ class Node(Host):
             wait_until(lambda: self.agent is None or self.agent.poll() is not None, seconds,
                        f'the agent of {self.name} ends on signal {how}')
 
-    def status(self) -> dict[str, Any]:
-        """Its answer to GET /patroni; empty without one."""
+    def status(self, path: str = 'patroni') -> dict[str, Any]:
+        """Its answer to a GET of this path; empty without one."""
         try:
-            with urllib.request.urlopen(f'http://{self.address}:{REST_PORT}/patroni',
+            with urllib.request.urlopen(f'http://{self.address}:{REST_PORT}/{path}',
                                         timeout=3) as answer:
                 out = json.load(answer)
         except urllib.error.HTTPError as error:
@@ -180,8 +180,11 @@ class Cluster:
         return ''
 
     def is_recorded(self) -> bool:
-        """Whether the store names the leader and, in a synchronous mode, a standby that can lead.
-        Until then the loss of a node's data can need an operator, as guarantees.md says."""
+        """Whether the store names the leader, all nodes in `failsafe` and, in a synchronous mode,
+        a standby that can lead. Until then the loss of a node's data can need an operator, as
+        guarantees.md says."""
+        if set(self.last_leader.status('failsafe')) != {node.name for node in self.nodes}:
+            return False
         members = self.ctl('list', '-o', 'json', seconds=20)[1]
         return '"Role": "Leader"' in members and (self.settings.mode == 'async' or ' Standby"' in members)
 
