@@ -69,6 +69,8 @@ class Disk:
         self.attach()
         run('chown', OWNER, str(self.top))
         self.top.chmod(0o700)
+        # A power failure must not undo the change of the owner.
+        run('sync', '--file-system', str(self.top))
 
     def attach(self) -> None:
         if self.on_device:
