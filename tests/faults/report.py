@@ -13,7 +13,9 @@ INTRODUCTION = """## Random faults
 `tests/faults/run.py` plays faults that are drawn from a seed on clusters whose nodes are hosts of
 their own, several at a time, and checks what clients were told. Each column is the last long run
 that passed with that store and mode. A write outage is a time of at least 1 s in which no node
-acknowledged a row; the time to heal begins when the last fault is over."""
+acknowledged a row; the time to heal begins when the last fault is over. In a synchronous mode a run
+may lose rows only if its operator names a leader with `failover --candidate`, or switches the mode
+off. Several runs share one machine, so their times are no measure of speed."""
 
 
 @dataclass
