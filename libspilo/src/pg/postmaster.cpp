@@ -195,12 +195,12 @@ void Postmaster::accept_stale_file(Command& command) const {
   if (!file || guard::directory_id(places_.data_dir().c_str(), id) != 0) return;
   if (guard::is_server_process(file->pid, id) || guard::is_hidden(file->pid)) return;
   command.env("PG_GRANDPARENT_PID", std::to_string(file->pid));
-  // A single-user server replaces postmaster.pid, so a later start does not find this directory there.
+  // A single-user server replaces postmaster.pid, so a later start can't read the socket's directory there.
   remove_stale_socket_locks(file->socket_dir, file->port);
 }
 
-// Such a file begins with the postmaster's process id and its data directory. PostgreSQL removes it
-// only if no process has that id.
+// The lock file of a socket begins with the postmaster's process id and its data directory. PostgreSQL
+// removes this file only if no process has that id.
 void Postmaster::remove_stale_socket_locks(std::string_view directories, int port) const {
   while (!directories.empty()) {
     auto directory = directories.substr(0, directories.find(','));
