@@ -181,41 +181,51 @@ TEST_CASE("machine: replicas learn the position of a leader that can't write `st
   auto c = healthy();
   c.nobody_leads();
   c.cluster().status_version = {5, 5};
-  c.cluster().term.reserved = TimelineId{2};
+  auto& term = c.cluster().term;
+  term.reserved = TimelineId{2};
   ha::Machine machine(c.id);
-  look(machine, c, t0);
+  auto now = t0;
+  const auto heard_after_read = [&] {
+    look(machine, c, now += 1s);
+    return machine.memory().optime_heard;
+  };
+  REQUIRE(heard_after_read() == Lsn{});
   FailsafeQuestion question;
   question.leader = NodeName("n2");
+  question.term = term.number;
   question.request = 1;
   question.optime = Lsn{50'000'000};
-  machine.step(t0 + 1s, {}, ha::FailsafeHeard{question});
-  look(machine, c, t0 + 2s);
-  CHECK(machine.memory().optime_heard == question.optime);
+  SUBCASE("a request whose promise has expired tells only the position") {
+    --question.term;
+    machine.step(now, {}, ha::FailsafeHeard{question, true});
+    CHECK(heard_after_read() == Lsn{});
+    ++question.term;
+    machine.step(now, {}, ha::FailsafeHeard{question, true});
+    CHECK(heard_after_read() == question.optime);
+    CHECK(machine.memory().promises.empty());
+    return;
+  }
+  machine.step(now, {}, ha::FailsafeHeard{question});
+  CHECK(heard_after_read() == question.optime);
   c.cluster().status_version = {5, 6};  // written just before the store failed
-  look(machine, c, t0 + 3s);
-  CHECK(machine.memory().optime_heard == question.optime);
-  c.cluster().status_version = {5, 7};
-  c.cluster().status.optime = question.optime;
-  look(machine, c, t0 + 4s);
-  CHECK(machine.memory().optime_heard == Lsn{});
-}
-
-TEST_CASE("machine: a request whose promise has expired tells only the leader's position") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.cluster().term.reserved = TimelineId{2};
-  ha::Machine machine(c.id);
-  look(machine, c, t0);
-  FailsafeQuestion question;
-  question.leader = NodeName("n2");
-  question.term = c.cluster().term.number - 1;
-  question.optime = Lsn{50'000'000};
-  machine.step(t0 + 1s, {}, ha::FailsafeHeard{question, true});
-  CHECK(machine.memory().optime_heard == Lsn{});
-  question.term = c.cluster().term.number;
-  machine.step(t0 + 2s, {}, ha::FailsafeHeard{question, true});
-  CHECK(machine.memory().optime_heard == question.optime);
-  CHECK(machine.memory().promises.empty());
+  CHECK(heard_after_read() == question.optime);
+  SUBCASE("`status` reaches the position") {
+    c.cluster().status_version = {5, 7};
+    c.cluster().status.optime = question.optime;
+    CHECK(heard_after_read() == Lsn{});
+  }
+  SUBCASE("a node takes the lock and writes its position later") {
+    SUBCASE("the same leader") {}
+    SUBCASE("another node") {
+      term.holder = NodeName("n3");
+    }
+    ++term.number;
+    CHECK(heard_after_read() == question.optime);
+    c.cluster().status_version = {5, 7};  // a release writes the old position again
+    CHECK(heard_after_read() == question.optime);
+    c.cluster().status.optime = Lsn{40'000'000};
+    CHECK(heard_after_read() == Lsn{});
+  }
 }
 
 TEST_CASE("decide: the lag of a replica counts from the leader's last request for a promise") {

@@ -7,11 +7,16 @@
 namespace spilo::ha {
 
 void AddEvent::operator()(FailsafeHeard& event) {
+  const auto note_position = [&] {
+    // A leader whose server hangs knows only the position of its last checkpoint.
+    m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
+    m_.optime_heard_in = event.question.term;
+  };
   if (event.expired) {
     // The position of an earlier grant can be from another history.
     if (f_.cluster && f_.cluster->term.number == event.question.term &&
         f_.cluster->term.holder == event.question.leader)
-      m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
+      note_position();
     return;
   }
   // A leader that can't reach the store asks the other members for promises. Its question contains
@@ -22,8 +27,7 @@ void AddEvent::operator()(FailsafeHeard& event) {
     const auto& last = last_leader(cluster, m_);
     if (event.question.leader == (cluster.leader ? cluster.leader->holder : last)) {
       for (const auto& [name, at] : event.question.slots) cluster.status.slots[name] = at;
-      // A leader whose server hangs knows only the position of its last checkpoint.
-      m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
+      note_position();
     }
   }
   f_.failsafe_questions.push_back(std::move(event.question));

@@ -47,6 +47,16 @@ bool is_renamed(const ClusterView& view) {
          !named->home.empty() && named->role == "replica" && named->session != view.leader->session;
 }
 
+// Whether this read makes `optime_heard` obsolete. A position in `status` that this node has not read
+// yet can still be older than the leader's request. A new grant is not enough either, because its holder
+// can be lost before it writes a position.
+bool replaces_position(const ClusterView& view, const ClusterView& before, const Memory& memory) {
+  const bool later_grant =
+      before.term.number > memory.optime_heard_in || view.term.holder != before.term.holder;
+  return view.status.optime >= memory.optime_heard ||
+         (later_grant && view.status.optime != before.status.optime);
+}
+
 // Returns this node's saved configuration, with the store's settings for synchronous replication where
 // those are stricter. This node may have been down while they were changed.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
@@ -227,10 +237,7 @@ void AddEvent::operator()(ClusterRead& event) {
   // are newer than those in `status`, until a leader writes this key again.
   if (f_.cluster && view.status_version == f_.cluster->status_version)
     view.status.slots = f_.cluster->status.slots;
-  // A version of `status` that this node has not read yet can still be older than the leader's request.
-  if (view.status.optime >= m_.optime_heard ||
-      (f_.cluster && view.term.number != f_.cluster->term.number))
-    m_.optime_heard = Lsn{};
+  if (f_.cluster && replaces_position(view, *f_.cluster, m_)) m_.optime_heard = Lsn{};
   // Forget the member lists that this node tried to write to `failsafe`. Each write could only
   // replace the old version of the key. The version has changed, so none of them can still take
   // effect.

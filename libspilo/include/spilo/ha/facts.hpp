@@ -342,6 +342,7 @@ struct LockMemory {
   TimePoint promise_reported_at{};
   // The highest position in the last leader's requests for a failsafe promise. Zero: `status` is newer.
   Lsn optime_heard{};
+  std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
