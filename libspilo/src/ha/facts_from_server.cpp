@@ -57,8 +57,9 @@ void note_disk(ServerMemory& memory, const NodeView& view, const NodeView* befor
 }
 
 // Notes what an observation says about synchronous replication. `settled`: the observation began
-// after the latest change of synchronous_standby_names.
-void note_sync(SyncMemory& memory, const NodeView& view, bool settled) {
+// after the latest change of synchronous_standby_names. `restarted`: it shows another postmaster than
+// the previous one.
+void note_sync(SyncMemory& memory, const NodeView& view, bool settled, bool restarted) {
   if (view.role == NodeView::Role::primary) memory.sync_before.reset();
   // A server that refuses the agent's login does not tell which standbys commits wait for, or where
   // its log ends. Then keep the values that were noted before.
@@ -81,7 +82,8 @@ void note_sync(SyncMemory& memory, const NodeView& view, bool settled) {
     memory.sync_floor = view.flushed;
     memory.sync_floor_due = false;
   }
-  if (view.down() || view.role == NodeView::Role::replica) memory.confirmed_ahead = Lsn{};
+  if (restarted || view.down() || view.role == NodeView::Role::replica)
+    memory.confirmed_ahead = Lsn{};
   for (const auto& sender : view.wal_senders)
     if (sender.ahead && sender.sync_priority > 0)
       memory.confirmed_ahead = std::max(memory.confirmed_ahead, sender.flush_lsn);
@@ -191,12 +193,12 @@ void AddEvent::operator()(PostgresObserved& event) {
   if (streams) m_.attempt_failures = 0;
   if (view.streaming && f_.node && f_.node->streaming && f_.node->received < view.received)
     f_.wal_came_after = f_.node->observed_at;
-  if (f_.node && view.postmaster_pid != 0 && f_.node->postmaster_pid != 0 &&
-      view.postmaster_pid != f_.node->postmaster_pid)
-    m_.confirmed_ahead = Lsn{};
+  const bool restarted = f_.node && view.postmaster_pid != 0 && f_.node->postmaster_pid != 0 &&
+                         view.postmaster_pid != f_.node->postmaster_pid;
   note_sync(m_,
             view,
-            view.observed_at >= f_.node_changed_at && !f_.in_flight.contains(InFlight::sync_names));
+            view.observed_at >= f_.node_changed_at && !f_.in_flight.contains(InFlight::sync_names),
+            restarted);
   note_confirmations(m_, view, f_.now);
   // A reload removes a person's value from postgresql.auto.conf. Otherwise the promotion would
   // remove it, and would have to wait for the checkpointer.
