@@ -1,4 +1,5 @@
 #include "config/address.hpp"
+#include "core/comma_list.hpp"
 #include "fuzz/targets.hpp"
 #include "spilo/config/load.hpp"
 #include "spilo/net/http.hpp"
@@ -23,8 +24,7 @@ void url(std::string_view bytes) {
     static_cast<void>(config::is_wildcard(address->host));
     static_cast<void>(config::is_loopback(address->host));
   }
-  for (const auto& one : config::split_list(bytes))
-    must(!one.empty(), "no item of a list is empty");
+  for (const auto& one : split_list(bytes)) must(!one.empty(), "no item of a list is empty");
   static_cast<void>(config::parse_store_url(bytes));
 }
 

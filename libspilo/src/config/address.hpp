@@ -4,7 +4,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "spilo/config/config.hpp"
 
@@ -16,7 +15,5 @@ namespace spilo::config {
 std::optional<Address> parse_address(std::string_view text, int otherwise);
 bool is_wildcard(std::string_view host) noexcept;  // "", "*", "0.0.0.0", "::"
 bool is_loopback(std::string_view host) noexcept;
-// "a, b,c" -> a b c
-std::vector<std::string> split_list(std::string_view text);
 
 }  // namespace spilo::config

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "../core/comma_list.hpp"
 #include "address.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"

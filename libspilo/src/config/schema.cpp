@@ -7,6 +7,7 @@
 #include <filesystem>
 #include <span>
 
+#include "../core/comma_list.hpp"
 #include "address.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"

@@ -6,6 +6,7 @@
 #include <cstring>
 #include <filesystem>
 
+#include "../core/comma_list.hpp"
 #include "address.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"

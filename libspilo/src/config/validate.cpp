@@ -22,6 +22,7 @@
 #include <memory>
 #include <optional>
 
+#include "../core/comma_list.hpp"
 #include "address.hpp"
 #include "reporter.hpp"
 #include "spilo/config/installed_postgres.hpp"

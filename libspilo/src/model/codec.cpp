@@ -1,4 +1,5 @@
 #include "spilo/model/codec.hpp"
+#include "../core/comma_list.hpp"
 
 #include <fmt/format.h>
 
@@ -102,14 +103,7 @@ Member legacy_member(NodeName name, std::string_view url) {
 
 std::vector<NodeName> names_of(std::string_view list) {
   std::vector<NodeName> out;
-  while (!list.empty()) {
-    const auto comma = list.find(',');
-    auto name = list.substr(0, comma);
-    list.remove_prefix(comma == std::string_view::npos ? list.size() : comma + 1);
-    while (!name.empty() && name.front() == ' ') name.remove_prefix(1);
-    while (!name.empty() && name.back() == ' ') name.remove_suffix(1);
-    if (!name.empty()) out.emplace_back(std::string(name));
-  }
+  for (auto& name : split_list(list)) out.emplace_back(std::move(name));
   return out;
 }
 

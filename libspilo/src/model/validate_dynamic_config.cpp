@@ -6,6 +6,7 @@
 #include <array>
 #include <iterator>
 
+#include "../core/comma_list.hpp"
 #include "checker.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/dynamic_config.hpp"
@@ -140,12 +141,9 @@ void check_methods(Checker& check, const json::Value& section, std::string_view 
 // Whether one of the addresses, which are separated by commas, has a port. An IPv6 address has more
 // than one colon.
 bool has_port(std::string_view addresses) {
-  while (!addresses.empty()) {
-    const auto end = std::min(addresses.find(','), addresses.size());
-    if (std::ranges::count(addresses.substr(0, end), ':') == 1) return true;
-    addresses.remove_prefix(std::min(end + 1, addresses.size()));
-  }
-  return false;
+  return std::ranges::any_of(split_list(addresses), [](const std::string& address) {
+    return std::ranges::count(address, ':') == 1;
+  });
 }
 
 void check_standby_cluster(Checker& check) {

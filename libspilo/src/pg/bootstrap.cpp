@@ -8,6 +8,7 @@
 #include <cstring>
 #include <utility>
 
+#include "../core/comma_list.hpp"
 #include "files.hpp"
 #include "impl.hpp"
 
@@ -116,12 +117,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
 // hours of copying or creating its data.
 Result<void> PgController::Impl::check_port() {
   if (postmaster.live()) return {};  // our own server uses the port
-  std::string_view rest = options.listen;
-  while (!rest.empty()) {
-    const auto comma = rest.find(',');
-    std::string host(rest.substr(0, comma));
-    rest.remove_prefix(comma == rest.npos ? rest.size() : comma + 1);
-    std::erase(host, ' ');
+  for (auto& host : split_list(options.listen)) {
     if (host == "*") host = "0.0.0.0";
     if (host == "localhost") host = "127.0.0.1";
     boost::system::error_code ec;

@@ -13,6 +13,7 @@
 #include <cstring>
 #include <filesystem>
 
+#include "../core/comma_list.hpp"
 #include "answer_due.hpp"
 #include "configuration.hpp"
 #include "files.hpp"
@@ -87,15 +88,12 @@ bool may_return(std::string_view name, std::string_view value) {
 // Returns the names of the libraries in `list` that PostgreSQL would not find.
 std::string missing_libraries(std::string_view list, const std::string& directory) {
   std::string out;
-  while (!directory.empty() && !list.empty()) {
-    const auto comma = list.find(',');
-    std::string name(list.substr(0, comma));
-    list.remove_prefix(comma == list.npos ? list.size() : comma + 1);
-    std::erase_if(name, [](char c) { return c == ' ' || c == '"'; });
+  if (directory.empty()) return out;
+  for (const auto& name : split_list(list, " \"")) {
     auto path = name;
     if (path.starts_with("$libdir/")) path.replace(0, std::strlen("$libdir"), directory);
     if (path.find('/') == path.npos) path = directory + "/" + path;
-    if (name.empty() || exists(path) || exists(path + ".so")) continue;
+    if (exists(path) || exists(path + ".so")) continue;
     out += (out.empty() ? "" : ", ") + name;
   }
   return out;

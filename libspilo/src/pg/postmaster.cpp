@@ -15,6 +15,7 @@
 #include <string_view>
 #include <vector>
 
+#include "../core/comma_list.hpp"
 #include "files.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -202,11 +203,7 @@ void Postmaster::accept_stale_file(Command& command) const {
 // The lock file of a socket begins with the postmaster's process id and its data directory. PostgreSQL
 // removes this file only if no process has that id.
 void Postmaster::remove_stale_socket_locks(std::string_view directories, int port) const {
-  while (!directories.empty()) {
-    auto directory = directories.substr(0, directories.find(','));
-    directories.remove_prefix(std::min(directory.size() + 1, directories.size()));
-    directory = directory.substr(0, directory.find_last_not_of(" \"") + 1);
-    directory.remove_prefix(std::min(directory.find_first_not_of(" \""), directory.size()));
+  for (const auto& directory : split_list(directories, " \"")) {
     if (!directory.starts_with('/')) continue;
     const auto path = fmt::format("{}/.s.PGSQL.{}.lock", directory, port);
     const auto text = read_file(path);

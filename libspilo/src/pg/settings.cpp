@@ -7,6 +7,7 @@
 #include <cctype>
 #include <map>
 
+#include "../core/comma_list.hpp"
 #include "conninfo.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/shared_parameters.hpp"
@@ -553,13 +554,7 @@ std::string passfile_text(const PgOptions& options) {
 
 std::string local_address(std::string_view listen_addresses) {
   std::string first;
-  while (!listen_addresses.empty()) {
-    const auto comma = listen_addresses.find(',');
-    std::string address(listen_addresses.substr(0, comma));
-    listen_addresses.remove_prefix(comma == std::string_view::npos ? listen_addresses.size()
-                                                                   : comma + 1);
-    address.erase(0, address.find_first_not_of(' '));
-    address.erase(address.find_last_not_of(' ') + 1);
+  for (const auto& address : split_list(listen_addresses)) {
     if (address == "*" || address == "localhost" || address == "0.0.0.0" || address == "127.0.0.1")
       return "localhost";
     if (first.empty()) first = address;
