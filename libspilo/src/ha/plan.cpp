@@ -301,68 +301,6 @@ bool Plan::paused_when_last_seen() const {
   return remembered && remembered->pause;
 }
 
-TimelineId Plan::cluster_timeline() const {
-  if (cluster == nullptr) return TimelineId{};
-  auto newest = cluster->newest_timeline();
-  if (!synchronous && !config.check_timeline) return newest;
-  for (const auto& [name, member] : f.known_members)
-    if (name != id.node && member.own_history != Member::by_hand && is_forgotten(member.timeline))
-      newest = std::max(newest, member.timeline);
-  return newest;
-}
-
-bool Plan::is_forgotten(TimelineId timeline) const {
-  const auto recorded = recorded_timeline();
-  return recorded != TimelineId{} && timeline > recorded;
-}
-
-TimelineId Plan::recorded_timeline() const {
-  if (cluster == nullptr) return {};
-  const auto& term = cluster->term;
-  // The record has gaps if the last leader ran Patroni, which reserves no number. If the store once
-  // lost all its keys, it also lacks the timelines of data from before that. A cluster that was
-  // adopted or restored has `losses` for ever, so `losses` alone shows no gap.
-  const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
-    return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
-  });
-  const bool all_since_loss =
-      cluster->losses.empty() || (mem.remembered.origin == term.origin && !keeps_old_data);
-  const bool complete = term.reserved != TimelineId{} && !term.holder.empty() && all_since_loss &&
-                        !term.follows_outside && standby == nullptr;
-  return complete ? std::max({cluster->timeline(), term.timeline, term.reserved}) : TimelineId{};
-}
-
-TimelineId Plan::timeline_to_reserve() const {
-  const auto highest = std::max(
-      {cluster->timeline(), cluster->term.timeline, cluster->term.reserved, node->timeline});
-  // A primary that starts again under its lock is not promoted. With a new number, `term` would no
-  // longer show that this node has written its present timeline: see has_our_log().
-  const bool restarts = lock_mine && node->down() && node->role == NodeView::Role::primary &&
-                        outside == nullptr && !restored && !cluster->term.follows_outside;
-  if (writable || restarts) return highest;
-  auto next = to_int(highest) + 1;
-  // If the external server is promoted, it gives the next number to its new timeline. That timeline
-  // might even begin at the same position as ours, and then the two could not be told apart. So
-  // skip this number.
-  const bool outside_counts = standby != nullptr || cluster->term.follows_outside;
-  if (outside_counts) next = std::max(next, to_int(node->timeline) + 2);
-  // If no store knew this cluster before, no store can have forgotten one of its promotions.
-  const bool nothing_given = mem.bootstrapped_here || (id.new_to_stores && mem.newest_grant == 0);
-  auto seen = highest;
-  for (const auto& [name, member] : f.known_members) seen = std::max(seen, member.timeline);
-  for (const auto& [name, peer] : f.peers) seen = std::max(seen, peer.timeline);
-  const bool forgetful = (store_is_blank() && !nothing_given) || restored || is_forgotten(seen);
-  if (!forgetful) return TimelineId{next};
-  // The store has forgotten which timeline numbers it gave. An absent node might have used some of
-  // these numbers, so skip a range of them. If the store is emptied once more, another node might
-  // also skip a range, without knowing our number. The length of the range depends on the node and
-  // the time, so the two nodes hardly ever choose the same number.
-  const auto here_and_now = std::hash<std::string>{}(id.node.str()) ^
-                            static_cast<std::size_t>(f.wall.time_since_epoch() / 1s);
-  const auto forgotten = 16 + static_cast<std::uint32_t>(here_and_now % 32);
-  return TimelineId{to_int(seen) + forgotten};
-}
-
 bool Plan::may_open_for_writes() const {
   // In pause the guard has no deadline. Then the end of the session shows how long the lock is
   // ours.
@@ -509,41 +447,6 @@ bool Plan::streams_from_outside() const {
          node->upstream == standby->endpoint();
 }
 
-Lsn Plan::timeline_began(const NodeName& member, TimelineId timeline) const {
-  if (member == id.node) return node->history.empty() ? Lsn{} : node->history.back().switch_lsn;
-  const auto known = f.known_members.find(member);
-  const bool current = known != f.known_members.end() && known->second.timeline == timeline;
-  return current ? known->second.timeline_began : Lsn{};
-}
-
-bool Plan::has_left_timeline_after(Lsn position) const {
-  const auto& term = cluster->term;
-  return term.lsn != Lsn{} && std::ranges::any_of(node->history, [&](const HistoryLine& line) {
-           return line.timeline == term.timeline && line.switch_lsn >= std::max(position, term.lsn);
-         });
-}
-
-bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
-  const auto& term = cluster->term;
-  if (term.followed == TimelineId{}) return false;
-  // Both sites can use one number for different timelines, so compare where the timelines began.
-  const auto began = timeline_began(member, timeline);
-  const bool compares = began != Lsn{} && term.followed_began != Lsn{};
-  if (timeline == term.followed) return compares && began != term.followed_began;
-  // A later timeline of the other site can't begin before the followed one.
-  if (timeline > term.followed && compares && began < term.followed_began) return true;
-  // The next number is probably that of the other site's next primary: a promoted site skips it.
-  if (timeline > term.followed)
-    return timeline == term.timeline ||
-           (timeline < term.timeline && to_int(timeline) > to_int(term.followed) + 1);
-  // `history` may lack its oldest lines.
-  const auto& history = cluster->history;
-  if (!history || history->empty() || timeline < history->front().timeline) return false;
-  const auto line = std::ranges::find(*history, timeline, &HistoryLine::timeline);
-  if (line == history->end() || line->switch_lsn < within_lag_of(end)) return true;
-  return began != Lsn{} && line != history->begin() && began != (line - 1)->switch_lsn;
-}
-
 bool Plan::keeps_from_outside() const {
   return leads_standby && mem.own_history && mem.own_history->outside;
 }
@@ -560,69 +463,6 @@ bool Plan::goes_on_beside() const {
   const bool stands_by =
       since != TimePoint{} && f.outside_asked_at > since && !busy(InFlight::ask_outside);
   return outside != nullptr && cluster->term.beside == outside->endpoint() && !stands_by;
-}
-
-bool Plan::on_old_timeline() const {
-  return timelines_count() && node != nullptr && node->timeline < cluster_timeline();
-}
-
-bool Plan::log_is_complete() const {
-  // Even after an orderly shutdown, compare the log with the store. The data directory might have
-  // been replaced by an older copy since this node led.
-  return node->role == NodeView::Role::primary && node->checkpoint_end != Lsn{} &&
-         node->checkpoint_end >= cluster->status.optime && node->timeline >= cluster_timeline() &&
-         cluster->sync.means(id.node, node->home);
-}
-
-bool Plan::on_other_branch() const {
-  const auto& term = cluster->term;
-  // In these cases `history` may not describe the last leader's timeline. Without a holder Patroni has
-  // led, which does not correct a position in `history`.
-  if (restored || standby != nullptr || term.follows_outside || term.holder == id.node ||
-      term.holder.empty())
-    return false;
-  if (!cluster->history || cluster->history->empty() || node->history.empty()) return false;
-  const auto& stored = cluster->history->back();
-  const auto& own = node->history.back();
-  return node->timeline == cluster->timeline() && own.timeline == stored.timeline &&
-         stored.switch_lsn != Lsn{} && own.switch_lsn != stored.switch_lsn;
-}
-
-bool Plan::has_whole_log() const {
-  const auto& term = cluster->term;
-  return term.released && term.end != Lsn{} && !restored && node->role == NodeView::Role::replica &&
-         node->timeline == term.end_timeline && node->last_lsn() >= term.end &&
-         !on_other_branch() &&
-         // If the position in `status` is higher than the one in `term`, a later leader has written
-         // `status`. That leader runs Patroni, which does not write `term`.
-         cluster->status.optime <= term.end;
-}
-
-bool Plan::confirmed_every_commit() const {
-  if (!synchronous || cluster->sync.quorum > 0 || id.plant.no_sync_check ||
-      node->role != NodeView::Role::replica)
-    return false;
-  // Once this node has the lock, `sync` names it as the leader, not as a voter.
-  const bool named = cluster->sync.names(id.node) || (lock_mine && cluster->sync.leader == id.node);
-  return named && has_all_commits(*this, id.node);
-}
-
-bool Plan::promotion_unfinished() const {
-  // A new leader soon records its timeline in `history`. If it stops in order before that, it
-  // records the end of its log when it releases the lock. A timeline above the reserved number is
-  // from a later promotion, which a restored store has forgotten.
-  const auto& term = cluster->term;
-  return !writable && term.released_by(id.node) && term.end == Lsn{} &&
-         node->timeline > cluster->newest_timeline() && node->timeline <= term.reserved;
-}
-
-bool Plan::timeline_too_old() const {
-  // An operator may name a member on an old timeline, because it might have the only copy of the
-  // data that is left.
-  const bool by_hand = request.leader.empty() && request.candidate == id.node;
-  // After a restore from a backup, the store shows an old value of `sync`, which proves nothing.
-  const bool confirmed = confirmed_every_commit() && !is_forgotten(cluster_timeline());
-  return on_old_timeline() && !by_hand && !confirmed;
 }
 
 void Plan::emit_once(InFlight kind, Effect effect) {
