@@ -206,6 +206,21 @@ TEST_CASE("a standby of a demoted site follows the other site if it is on that t
   }));
 }
 
+// The external server may have continued the same timeline from an older snapshot.
+TEST_CASE("a stopped standby that may have commits of its own starts without an upstream") {
+  Bench bench;
+  Node other(bench, "n1");
+  Node ours(bench, "n2");
+  REQUIRE_OK(other.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, other));
+  REQUIRE(ours.observe_until(Node::streams));
+  REQUIRE_OK(ours.stop());
+  ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.as_upstream()};
+  rejoin.upstream.remote = rejoin.upstream.own_history = true;
+  REQUIRE_OK(ours.perform(rejoin));
+  CHECK(ours.value("SELECT current_setting('primary_conninfo') = ''") == "t");
+}
+
 TEST_CASE("without pg_rewind a crashed primary keeps commits that the external server lacks") {
   Bench bench;
   Node ours(bench, "n1");

@@ -417,6 +417,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       // Until the external server is promoted, this server only serves reads and does not follow
       // it.
       if (*way == GiveWay::stands_by || *way == GiveWay::lags) task.follow = false;
+      // The stream would overwrite the last WAL segment of this standby. So start it without an upstream:
+      // must_stop() compares the end of its WAL after the replay. An inconsistent copy needs the stream.
+      if (facts->end_unknown && facts->local.backup_start == Lsn{}) task.follow = false;
       facts->copy_allowed = *way == GiveWay::parted && !facts->end_unknown &&
                             configuration.settings().copy_on_diverged_timelines;
       // What would be removed has no commits, or an operator has accepted the loss.
