@@ -430,6 +430,16 @@ const std::vector<RejoinRow> rows = {
        f.removable = 0x1000;
      },
      RejoinStep::keep},
+    {"an external server that went back to a snapshot and has written past our WAL since",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x3000);
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_history.clear();
+       f.removable = 0x10000;
+       f.copy_allowed = false;
+       f.begun_twice = true;
+     },
+     RejoinStep::keep},
     {"an external server that went back to a snapshot of its disk",
      [](RejoinFacts& f) {
        as_standby(f, 0x3000);
@@ -658,6 +668,17 @@ TEST_CASE("a copy for missing WAL knows which of our own WAL the archive may get
   CHECK(decision.step == RejoinStep::full_copy);
   REQUIRE(decision.parted);
   CHECK(decision.parted->at == Lsn{0x1078});
+}
+
+TEST_CASE("timeline 1 is compared with an external server that is a primary on it") {
+  auto facts = healthy();
+  as_standby(facts, 0x3000);
+  facts.upstream_timeline = TimelineId{1};
+  facts.upstream_history.clear();
+  CHECK_FALSE(common_log(facts));
+  facts.removable = 0x1000;
+  REQUIRE(common_log(facts));
+  CHECK(common_log(facts)->at == Lsn{0x3000});
 }
 
 TEST_CASE("the position up to which two logs of the same timelines must be equal") {

@@ -231,7 +231,7 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
   // have continued it. The same applies to a backup that has led since a loss of the store, and to an
   // external server that was restored from a snapshot.
   const bool stayed =
-      facts.removable && !facts.upstream_in_recovery && facts.upstream_timeline < end.timeline;
+      facts.removable && !facts.upstream_in_recovery && facts.upstream_timeline <= end.timeline;
   if (common->timeline <= TimelineId{1} && !stayed && !goes_on_elsewhere(facts, end, *common) &&
       !(facts.from_before_loss && lost_on(facts, common->timeline)))
     return std::nullopt;
@@ -300,6 +300,11 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
       if (line.timeline < parted->timeline) last_common = {line.timeline, line.end};
     if (may_be_newer(facts.losses, last_common, {end.timeline, end.end}, true)) return keep(why);
     auto decision = copy(facts, std::move(why));
+    // An external server that was restored from a snapshot continues its timeline with other WAL.
+    if (decision.step == RejoinStep::refuse && facts.removable && !end.as_primary) {
+      decision.step = RejoinStep::keep;
+      decision.why = "the upstream has other WAL than " + describe(end.timeline, end.end);
+    }
     decision.parted = Divergence{parted->timeline, last_common.lsn};
     return decision;
   }

@@ -140,9 +140,10 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   if (!common || connects) co_return facts;
   bool compared = false;
   const auto same = co_await upstream_log.is_same(task.upstream, *common, &compared);
-  // If the WAL can't be compared now, the replica can still try to follow. All other steps need the
-  // result of the comparison.
-  if (same.has_error() && step != RejoinStep::follow) co_return same.error();
+  // If the WAL can't be compared now, the replica can still try to follow, or disconnect from an external
+  // server that lacks its data. All other steps need the result of the comparison.
+  const bool leaves = step == RejoinStep::keep && task.upstream.remote;
+  if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
   facts.begun_twice = same.has_value() && !*same;
   // If the server can't replay the received WAL, that WAL may have overwritten its own.
   // Equal bytes then prove nothing.
