@@ -326,6 +326,35 @@ TEST_CASE("a standby with a refused line in an included file can follow and be p
   CHECK(b.observe_until([](const NodeView& view) { return view.configuration_problem.empty(); }));
 }
 
+TEST_CASE("a standby with a refused line in postgresql.auto.conf can be promoted") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  b.controller->configure(synchronous(true));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  std::string line;
+  SUBCASE("a value needs quotes") {
+    line = "work_mem = 64 MB\n";
+  }
+  SUBCASE("a name is misspelt") {
+    line = "wrok_mem = 64MB\n";
+  }
+  SUBCASE("the line has no line break") {
+    line = "work_mem = 64 MB";
+  }
+  const auto own = b.options.data_dir + "/postgresql.auto.conf";
+  write_text(own, "work_mem = 5MB\n" + line);
+  if (!line.ends_with('\n')) line += '\n';
+  ha::Task promote;
+  promote.kind = ha::TaskKind::promote;
+  promote.sync_names = one("n3");
+  promote.sync_names.any = true;
+  REQUIRE_OK(b.perform(promote));
+  CHECK(b.value("SHOW synchronous_standby_names") == "ANY 1 (n3)");
+  CHECK(slurp(own) == "work_mem = 5MB\n# refused by PostgreSQL: " + line);
+}
+
 TEST_CASE("an observation tells synchronous_commit as PostgreSQL's files set it") {
   Bench bench;
   Node node(bench, "n1");

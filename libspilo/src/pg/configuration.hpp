@@ -88,7 +88,8 @@ class Configuration {
   // ---- judged_files.cpp ----
   // Lets the running server read its files again. If PostgreSQL refuses a line in these files, it may
   // apply no change at all. Then this function writes one file without the refused lines. The server
-  // uses that file until a later call finds no refused line.
+  // uses that file until a later call finds no refused line. A refused line in postgresql.auto.conf
+  // becomes a comment.
   Async<void> load_files(pid_t server, TimePoint deadline);
   // Saves the configuration that the running server has accepted. With `complain`, also reports
   // what the server refuses in its files.

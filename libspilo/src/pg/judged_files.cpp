@@ -50,7 +50,9 @@ SELECT bool_or(applied),
     FILTER (WHERE error IS NOT NULL),
   json_agg(json_build_array(name, setting) ORDER BY seqno)
     FILTER (WHERE error IS NULL AND sourcefile NOT LIKE '%/postgresql.auto.conf'),
-  current_setting('config_file')
+  current_setting('config_file'),
+  string_agg(format('<%s>', sourceline), '')
+    FILTER (WHERE error IS NOT NULL AND sourcefile LIKE '%/postgresql.auto.conf')
 FROM pg_file_settings)";
 constexpr const char* hba_question =
     "SELECT line_number, error FROM pg_hba_file_rules WHERE error IS NOT NULL AND type IS NULL";
@@ -99,6 +101,21 @@ std::string missing_libraries(std::string_view list, const std::string& director
   return out;
 }
 
+// Turns the lines in `numbers`, such as "<3><7>", into comments. If the last line has a syntax error and no line break,
+// PostgreSQL can name the line before it. So such a text only gets its line break, and the next call disables the right line.
+std::string with_lines_disabled(std::string_view text, std::string_view numbers) {
+  if (!text.ends_with('\n')) return std::string(text) + '\n';
+  std::string out;
+  for (int number = 1; !text.empty(); ++number) {
+    const auto length = text.find('\n') + 1;
+    if (numbers.find(fmt::format("<{}>", number)) != numbers.npos)
+      out += "# refused by PostgreSQL: ";
+    out += text.substr(0, length);
+    text.remove_prefix(length);
+  }
+  return out;
+}
+
 }  // namespace
 
 Async<void> Configuration::save_judged(NewFile file) {
@@ -130,6 +147,8 @@ void Configuration::tell_refused(const std::string& lines) {
 
 Async<void> Configuration::leave_out_refused(TimePoint deadline) {
   const auto writes = writes_;
+  const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
+  const auto checked = read_file(auto_conf);
   const auto answer = co_await session_.ask(reload_question, deadline);
   if (answer.has_error()) co_return answer.error();
   // A server that another program has started can use a configuration file of its own.
@@ -156,6 +175,12 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
     // If the files were written again meanwhile, that caller checks them, too.
     if (writes == writes_ && ::stat(path().c_str(), &info) == 0)
       out.push_back({path(), text, info.st_mode & 0777});
+    // No other file can take the place of postgresql.auto.conf. The line numbers are valid only if this file is unchanged.
+    const auto numbers = answer->text(0, 4);
+    const auto present = read_file(auto_conf);
+    if (!numbers.empty() && checked.has_value() && present.has_value() && *checked == *present &&
+        ::stat(auto_conf.c_str(), &info) == 0)
+      out.push_back({auto_conf, with_lines_disabled(*present, numbers), info.st_mode & 0777});
     return Result<std::vector<NewFile>>(std::move(out));
   };
   co_return co_await writer_.write(std::move(files), deadline);
@@ -164,8 +189,18 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
 Async<void> Configuration::load_files(pid_t server, TimePoint deadline) {
   // A server that accepts no new sessions can still read its files, and may have to be promoted.
   const auto soon = std::min<TimePoint>(deadline, clock_.now() + 2s);
-  const auto checked = co_await leave_out_refused(soon);
-  if (checked.has_error()) log_.debug("check the configuration files: {}", checked.error().text());
+  // A change of postgresql.auto.conf can show the next refused line in it.
+  const auto auto_conf = [this] {
+    const auto text = read_file(places_.data_dir() + "/postgresql.auto.conf");
+    return text.has_value() ? *text : std::string();
+  };
+  for (int round = 0; round < 4; ++round) {
+    const auto before = auto_conf();
+    const auto checked = co_await leave_out_refused(soon);
+    if (checked.has_error())
+      log_.debug("check the configuration files: {}", checked.error().text());
+    if (checked.has_error() || auto_conf() == before) break;
+  }
   if (!postmaster_.signal(server, SIGHUP))
     co_return Error(errc::unavailable, "the postmaster is gone");
   co_return Result<void>{};
