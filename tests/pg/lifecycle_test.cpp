@@ -251,6 +251,18 @@ TEST_CASE("a server starts although the lock file of its socket names another pr
   ::waitpid(*pid, nullptr, 0);
 }
 
+TEST_CASE("a server starts although a power failure has left postmaster.pid without content") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  for (const std::size_t zero_bytes : {0U, 80U}) {
+    CAPTURE(zero_bytes);
+    REQUIRE_OK(node.stop());
+    std::ofstream(node.options.data_dir + "/postmaster.pid") << std::string(zero_bytes, '\0');
+    REQUIRE_OK(node.start_as_primary());
+  }
+}
+
 TEST_CASE("a postmaster without postmaster.pid is stopping, not starting") {
   Bench bench;
   Node node(bench, "n1");

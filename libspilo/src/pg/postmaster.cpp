@@ -193,7 +193,16 @@ pid_t Postmaster::hidden() const {
 void Postmaster::accept_stale_file(Command& command) const {
   const auto file = read_postmaster_file(places_.data_dir());
   guard::DirectoryId id;
-  if (!file || guard::directory_id(places_.data_dir().c_str(), id) != 0) return;
+  if (guard::directory_id(places_.data_dir().c_str(), id) != 0) return;
+  if (!file) {
+    // After a power failure the file can be empty, or have only zero bytes. PostgreSQL then refuses to
+    // start. A postmaster that is just writing this file has already entered the data directory.
+    const auto path = places_.data_dir() + "/postmaster.pid";
+    const auto text = read_file(path);
+    const bool blank = text.has_value() && text->find_first_not_of('\0') == std::string::npos;
+    if (blank && !guard::server_processes_exist(id)) ::unlink(path.c_str());
+    return;
+  }
   if (guard::is_server_process(file->pid, id) || guard::is_hidden(file->pid)) return;
   command.env("PG_GRANDPARENT_PID", std::to_string(file->pid));
   // A single-user server replaces postmaster.pid, so a later start can't read the socket's directory there.

@@ -96,6 +96,7 @@ class Postmaster {
   // agent: see guard::is_hidden(). Else 0.
   pid_t hidden() const;
   // Adds an environment variable to `command` that makes PostgreSQL ignore a stale postmaster.pid.
+  // Removes a postmaster.pid without content.
   void accept_stale_file(Command& command) const;
   // Removes the lock files that a dead server of this data directory has left beside its sockets.
   // `directories` has the format of unix_socket_directories.
