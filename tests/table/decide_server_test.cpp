@@ -1,7 +1,7 @@
 // Table tests of a node's decisions about its PostgreSQL server and data directory.
 #include <doctest/doctest.h>
 
-#include "rows.hpp"
+#include "sync_cases.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;
@@ -121,6 +121,17 @@ TEST_CASE("decide: a primary that is not ready hands over") {
     c.answered("n2", 1000);
     c.answered("n3", 1000);
   };
+  // The same with synchronous_mode. n2 is lost, and n3 does not answer.
+  const auto alone = [](Case& c, NodeView::Process process, const char* voters) {
+    leads(c, "on", voters, 0, "");
+    c.node().process = process;
+    c.config().primary_start_timeout = 5s;
+    c.memory.hung_since = t0 - 11s;
+    std::erase_if(c.cluster().members,
+                  [](const Member& member) { return member.name.str() == "n2"; });
+    c.unreachable("n2");
+    c.unreachable("n3");
+  };
   using enum NodeView::Process;
   const char* killed = "kill-server: another node is to lead";
   const auto waits = [](Case& c) {
@@ -237,6 +248,18 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        [&](Case& c) { unready(c, hung, 6100ms); },
        "makes-room",
        {killed}},
+      {"a hung primary is restarted if its synchronous standby is lost and no member can lead",
+       [&](Case& c) { alone(c, hung, "2"); },
+       "makes-room",
+       {"kill-server: it does not answer, and no other member can lead"}},
+      {"a hung primary whose commits wait for no lost standby is not restarted",
+       [&](Case& c) { alone(c, hung, ""); },
+       "server-hung",
+       {}},
+      {"a recovering primary is not restarted for a lost standby",
+       [&](Case& c) { alone(c, starting, "2"); },
+       "server-starting",
+       {}},
       {"a failover by an operator does not kill a primary for one slow answer",
        [&](Case& c) {
          unready(c, hung, 100ms);

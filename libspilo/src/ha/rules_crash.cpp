@@ -531,6 +531,25 @@ bool makes_room(Plan& plan) {
   auto candidates = find_candidate(plan, asked ? request.candidate : NodeName(), required, round);
   if (asked && candidates.best == nullptr && plan.now >= over)
     candidates = find_candidate(plan, {}, required, round);
+  // While this server hangs, the agent can't replace a lost synchronous standby, so all commits wait. A
+  // restart ends this, unless the disk hangs or has failed. If commits do not wait, leave the server
+  // alone: it may only be too busy to answer the agent.
+  const auto& sync = plan.cluster->sync;
+  const auto lost = std::ranges::count_if(sync.voters, [&](const NodeName& voter) {
+    const auto* member = plan.cluster->member(voter);
+    return member == nullptr || member->imported() || member->state != "running";
+  });
+  const bool restart_helps = plan.synchronous && lost > sync.quorum && hung && !disk_failed &&
+                             plan.mem.disk_waits_since == TimePoint{} && !plan.f.task;
+  const bool alone = candidates.best == nullptr && candidates.waiting_for.empty();
+  if (restart_helps && alone && plan.now >= over && !stale) {
+    const auto silent_for = plan.now - since;
+    plan.kill("it does not answer, and no other member can lead");
+    plan.mem.hung_since = plan.now;  // the next start gets the whole time again
+    return plan.say("PostgreSQL has not answered for {:.0f}s, ending it to start it again: {}",
+                    in_seconds(silent_for),
+                    candidates.problems);
+  }
   if (candidates.best == nullptr || stale) return false;
   plan.kill("another node is to lead");
   plan.mem.handover.reset();

@@ -323,7 +323,8 @@ constexpr std::array operator_table = {
     RuleEntry{"makes-room",
               "A primary that is hung, whose disk hangs or that still recovers is ended after "
               "primary_start_timeout, or "
-              "sooner if an operator requests a failover, provided that another member can lead.",
+              "sooner if an operator requests a failover, provided that another member can lead. "
+              "If none can, a hung server is restarted if its commits wait for a lost standby.",
               makes_room},
     RuleEntry{"release-shut-down",
               "After the shutdown checkpoint the lock can be released, even if PostgreSQL still "
