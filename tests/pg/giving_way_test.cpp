@@ -206,6 +206,19 @@ TEST_CASE("a standby of a demoted site follows the other site if it is on that t
   }));
 }
 
+TEST_CASE("a member of a standby cluster that streams from its leader has rejoined") {
+  Bench bench;
+  Node leader(bench, "n1");
+  Node ours(bench, "n2");
+  REQUIRE_OK(leader.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, leader));
+  REQUIRE(ours.observe_until(Node::streams));
+  const auto outside = json::Value::object().set("host", "127.0.0.1");
+  ours.controller->configure(
+      *parse_dynamic_config(json::Value::object().set("standby_cluster", outside)));
+  REQUIRE_OK(ours.perform(ha::TaskKind::rejoin, leader));
+}
+
 // The external server may have continued the same timeline from an older snapshot.
 TEST_CASE("a stopped standby that may have commits of its own starts without an upstream") {
   Bench bench;

@@ -253,8 +253,11 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     if (*freed) co_return false;
   }
   if (live != nullptr && live->replays_own_log) co_return false;  // it has not tried to stream yet
-  // For data from before a loss of the store, only the histories may have been in doubt.
-  if (live != nullptr && live->streaming && task.from_before_loss) co_return false;
+  // For data from before a loss of the store, only the histories may have been in doubt. The same
+  // applies to a former standby leader that had refused to follow the external server.
+  const bool follows_member = dynamic.standby_cluster && !task.upstream.remote;
+  if (live != nullptr && live->streaming && (task.from_before_loss || follows_member))
+    co_return false;
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !needs_archive &&
       end_old_receiver(postmaster.pid(), clock.now())) {
