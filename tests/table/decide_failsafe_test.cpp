@@ -318,6 +318,19 @@ TEST_CASE("decide: a `failsafe` list counts if it may have been written (12827, 
   CHECK(decision.memory.failsafe_offered.size() == 1);
 }
 
+TEST_CASE("decide: an imported key does not keep a silent member in `failsafe`") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().members[2].session = SessionId{};
+  c.unreachable("n3");
+  const auto offered = ha::decide(c.id, c.facts, c.memory).memory.failsafe_offered;
+  REQUIRE(offered.size() == 1);
+  CHECK(offered.back().contains(NodeName("n2")));
+  CHECK_FALSE(offered.back().contains(NodeName("n3")));
+  c.answered("n3", 1000);
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.failsafe_offered.empty());
+}
+
 TEST_CASE("decide: a member that answers stays in `failsafe` although its key has expired") {
   auto c = healthy();
   c.i_lead();

@@ -281,6 +281,18 @@ TEST_CASE("decide: keeping and losing the lock") {
        },
        "name-taken",
        {}},
+      {"a node races although an imported member key has its name and another address",
+       [](Case& c) {
+         c.nobody_leads();
+         c.unreachable("n2");
+         c.answered("n3", 900);
+         c.memory.published_at = t0 - 1min;
+         c.memory.published_session = c.facts.session;
+         c.cluster().members[0].session = SessionId{};
+         c.cluster().members[0].api_url = "http://10.0.0.9:8008/patroni";
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"a running primary takes its vanished leader key again",
        [](Case& c) {
          c.i_lead();

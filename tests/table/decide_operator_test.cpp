@@ -392,6 +392,8 @@ TEST_CASE("books: a key that was deleted from the store is written again") {
   again.published_at = t0 - 1s;
   c.memory = again;
   CHECK(published(c) == nullptr);
+  c.cluster().members[0].session = SessionId{};  // an import has replaced the key
+  CHECK(published(c) != nullptr);
   std::erase_if(c.cluster().members,
                 [&](const Member& member) { return member.name == c.id.node; });
   CHECK(published(c) != nullptr);

@@ -244,6 +244,14 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          c.node().wal_room = 599;
        },
        "n2 n3>1000"},
+      {"a leader moves that slot if only an imported key says that the member streams",
+       [&](Case& c) {
+         leads(c);
+         member(c, "n3").session = SessionId{};
+         replicates(c, "n3", "streaming");
+         crowds(c, "n3");
+       },
+       "n2 n3>1000"},
       {"a leader keeps the slot of a present member that does not stream while the disk has room",
        [&](Case& c) {
          leads(c);

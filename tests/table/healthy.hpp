@@ -137,6 +137,7 @@ inline Case healthy() {
     member.name = NodeName(name);
     member.conn_url = std::string("postgres://10.0.0.") + name[1] + ":5432/postgres";
     member.api_url = std::string("http://10.0.0.") + name[1] + ":8008/patroni";
+    member.session = SessionId(std::string("m") + name[1]);
     member.state = "running";
     member.role = name == std::string("n2") ? "primary" : "replica";
     member.timeline = TimelineId{2};

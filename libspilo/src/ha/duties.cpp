@@ -296,7 +296,7 @@ void keep_failsafe(Plan& plan) {
   std::map<NodeName, std::string> members;
   if (plan.config.failsafe_mode) {
     for (const auto& member : plan.cluster->members)
-      if (!member.api_url.empty()) members[member.name] = member.api_url;
+      if (!member.api_url.empty() && !member.imported()) members[member.name] = member.api_url;
     members[plan.id.node] = plan.id.api_url;
     // Two kinds of members stay in the list although their keys have expired. Otherwise they could
     // not lead if this node fails. One is a synchronous standby, even while it is disconnected. The
@@ -583,9 +583,10 @@ void publish(Plan& plan) {
   if (plan.namesake) return;
   auto me = member_of(plan);
   auto& before = plan.mem.published;
+  const auto* key = plan.cluster != nullptr ? plan.cluster->member(plan.id.node) : nullptr;
   const bool vanished = plan.cluster != nullptr && plan.mem.published_at != TimePoint{} &&
                         plan.cluster->read_started > plan.mem.published_at &&
-                        plan.cluster->member(plan.id.node) == nullptr && !before.left;
+                        (key == nullptr || key->imported()) && !before.left;
   const bool rebound = vanished || plan.mem.published_session != plan.f.session;
   if (!rebound && me == before) return;
   // A new position waits for the next heartbeat. A new state is written immediately.

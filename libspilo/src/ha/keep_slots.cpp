@@ -70,7 +70,8 @@ bool gives_way(const Plan& plan, const std::string& slot) {
 // days: for example, its own disk is full. While the store is away, it is unknown whether the
 // member streams from another node.
 bool gives_way(const Plan& plan, const Member& member) {
-  const bool streams = plan.f.store_answers && member.replication_state == "streaming";
+  const bool streams =
+      plan.f.store_answers && !member.imported() && member.replication_state == "streaming";
   return !member.tags.nostream && !streams && gives_way(plan, codec::slot_name(member.name));
 }
 

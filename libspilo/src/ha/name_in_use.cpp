@@ -28,9 +28,8 @@ NameInUse name_in_use(const Identity& identity,
     if (!cluster.failsafe || !cluster.failsafe->contains(identity.node)) return {};
     return {{}, cluster.failsafe->at(identity.node), true};
   }
-  // A member key without a session was imported from a backup. It never expires, so this agent can't
-  // wait for its end.
-  if (!leads && before->session.empty()) return {{}, before->api_url, true};
+  // An imported key never expires, so this agent can't wait for its end.
+  if (!leads && before->imported()) return {{}, before->api_url, true};
   // The member key names the same data on the same device of this machine, which has not rebooted
   // since. So a previous run of this agent has written the key, even if the configuration file was
   // changed since. An earlier version of the agent did not write the device, which comes last.

@@ -86,7 +86,7 @@ bool key_of_namesake(const Identity& identity,
                      const PublishedMemory& memory) noexcept {
   if (!facts.cluster || facts.in_flight.contains(InFlight::publish)) return false;
   const auto* member = facts.cluster->member(identity.node);
-  return member != nullptr && memory.published_at != TimePoint{} &&
+  return member != nullptr && !member->imported() && memory.published_at != TimePoint{} &&
          facts.cluster->read_started > memory.published_at && member->session != facts.session &&
          member->session != memory.published_session && member->api_url != identity.api_url &&
          member->api_url != memory.published.api_url;

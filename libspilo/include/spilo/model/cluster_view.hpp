@@ -51,6 +51,8 @@ struct Member {
   bool pause = false;                  // this member knows that the cluster is paused
   Tags tags;
   SessionId session;  // the session that the member key is bound to
+  // A key without a session was imported from a backup. It never expires, so it does not show that an agent runs.
+  bool imported() const noexcept { return session.empty(); }
 
   // True if the agent was shut down in order. No agent answers for this member any more. Its key
   // stays until the session expires, so that users still see the member. libspilo only.
