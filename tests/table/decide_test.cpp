@@ -19,6 +19,14 @@ TEST_CASE("decide: following") {
        [](Case& c) { c.node().upstream = "10.0.0.3:5432"; },
        "follow",
        {"start-task follow upstream=n2"}},
+      {"a replica that streams under its node's name has nothing to do",
+       [](Case& c) { c.node().streams_as = "n1"; },
+       "secondary",
+       {}},
+      {"a replica that streams under an earlier name of its node follows the leader again",
+       [](Case& c) { c.node().streams_as = "before"; },
+       "follow",
+       {"start-task follow upstream=n2"}},
       {"a replica recognizes the IPv6 address of its leader with and without brackets",
        [](Case& c) {
          c.cluster().members[1].conn_url = "postgres://[fd00::2]:5432/postgres";

@@ -217,13 +217,21 @@ Upstream next_upstream(Plan& plan) {
   return leave_sync(plan) || waited_for ? leader : wanted;
 }
 
+// Whether this replica streams under another name than this node's, because the node was renamed while
+// its server ran. The leader can't make such a replica a synchronous standby.
+bool streams_under_old_name(const Plan& plan, const Upstream& upstream) {
+  const auto& name = plan.node->streams_as;
+  return plan.node->streaming && !upstream.remote && !name.empty() && name != plan.id.node.str();
+}
+
 bool follow(Plan& plan) {
   if (!has_upstream(plan)) return false;
   const auto upstream = next_upstream(plan);  // empty if the node is tagged nostream
   if (upstream.conn_url.empty() && !plan.leads_standby && !plan.id.tags.nostream)
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
-  if (follows(plan, upstream)) return follow_again(plan, upstream);
+  const bool same = follows(plan, upstream);
+  if (same && !streams_under_old_name(plan, upstream)) return follow_again(plan, upstream);
   const bool unmatched = is_unmatched(plan, upstream);
   // Wait after a failure only if the failed attempt was with the same upstream server.
   const auto& last = plan.f.last_task;
@@ -239,11 +247,12 @@ bool follow(Plan& plan) {
   }
   // A server that does not read the agent's configuration file must be restarted. A rejoin does this.
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
+  const char* change = same ? "this node has a new name" : "the leader has changed";
   plan.start(Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
                   .upstream = upstream,
                   .reason = restarts
                                 ? "another program has started it with another configuration file"
-                                : "the leader has changed"});
+                                : change});
   return plan.say("following {}", upstream.name.str());
 }
 

@@ -60,6 +60,12 @@ bool accepts_standby(const std::string& conninfo) {
   return wanted != nullptr && *wanted == "any";
 }
 
+std::string application_name_in(const std::string& conninfo) {
+  const auto params = parse_conninfo(conninfo);
+  const auto* name = params ? params->find("application_name") : nullptr;
+  return name != nullptr ? *name : std::string();
+}
+
 void add_account(ConnectParams& params, const Credentials& account) {
   const auto add = [&](const char* key, const std::string& value) {
     if (!value.empty()) params.set(key, value);

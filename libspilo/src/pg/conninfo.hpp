@@ -16,6 +16,7 @@ std::optional<ConnectParams> parse_conninfo(const std::string& text);
 std::string host_and_port(const std::string& conninfo);  // "host:5432"; empty without a host
 // Whether the connection string names several hosts, and also accepts a standby among them.
 bool accepts_standby(const std::string& conninfo);
+std::string application_name_in(const std::string& conninfo);  // empty without one
 void add_account(ConnectParams& params, const Credentials& account);
 
 // A machine that is gone never answers, and by default a program waits for hours. With these

@@ -333,6 +333,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     seen_slot = rows.text(0, Column::slot);
     view.upstream = host_and_port(seen_conninfo);
     view.upstream_is_standby = accepts_standby(seen_conninfo);
+    view.streams_as = application_name_in(seen_conninfo);
     // Without a WAL receiver, this server does not know how much WAL its upstream has. Use the last
     // position that the agent got from the external server.
     const auto& outside = dynamic.standby_cluster;

@@ -81,6 +81,8 @@ struct NodeView {
   // Replica: several hosts are configured for the external server, and none of them was a primary
   // when this server began to follow it.
   bool upstream_is_standby = false;
+  // Replica: the application_name in its primary_conninfo. Empty: none, or unknown.
+  std::string streams_as;
   std::string restore_command;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
