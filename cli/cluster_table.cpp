@@ -353,7 +353,7 @@ std::string service_info(const json::Value& document, WallTime now) {
         out += fmt::format(
             " {0} has data that the {1} lacks, and does not follow it: {2}\n"
             "   to go on with them: {3}\n"
-            "   to give them up:    spiloctl reinit --force {4} {0}\n",
+            "   to give them up:    spiloctl reinit --force {4} {0} --from-leader\n",
             name,
             outside ? "external server" : "leader",
             data,

@@ -133,7 +133,7 @@ TEST_CASE("the leader of a standby cluster tells how to choose if its external s
   CAPTURE(info);
   CHECK(info.find("alpha has data that the external server lacks") != std::string::npos);
   CHECK(info.find("spiloctl promote-cluster\n") != std::string::npos);
-  CHECK(info.find("spiloctl reinit --force demo alpha\n") != std::string::npos);
+  CHECK(info.find("spiloctl reinit --force demo alpha --from-leader\n") != std::string::npos);
 }
 
 TEST_CASE("the age of the last backup stands below the table") {

@@ -142,7 +142,8 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
     if (kept)
       return plan.say(
           "not following {0}: {1}. To go on with the data of this site, stop the other one and run "
-          "`spiloctl promote-cluster` here. To give them up: `spiloctl reinit --force {2} {3}`",
+          "`spiloctl promote-cluster` here. To give them up: `spiloctl reinit --force {2} {3} "
+          "--from-leader`",
           upstream.name.str(),
           last->failure->detail(),
           plan.id.scope.str(),
@@ -407,7 +408,8 @@ bool own_history(Plan& plan) {
   if (!plan.paused) plan.wake_at(again);
   return plan.say(
       "not following {}, which lacks data of this server: {}. To go on with this server's data: "
-      "`spiloctl failover --candidate {}`. To give them up: `spiloctl reinit --force {} {}`",
+      "`spiloctl failover --candidate {}`. To give them up: `spiloctl reinit --force {} {} "
+      "--from-leader`",
       plan.cluster->leader->holder.str(),
       own->what,
       plan.id.node.str(),
