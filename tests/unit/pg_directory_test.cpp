@@ -447,6 +447,17 @@ TEST_CASE("timelines: the newest one with WAL, and marks that must not be a stan
   REQUIRE(timelines.history(TimelineId{3}).size() == 1);
   CHECK(!timelines.history(TimelineId{3}).back().timestamp.empty());
 
+  // A deleted history file is written again, but not for another timeline.
+  const auto history = parts.path + "/pg_wal/00000003.history";
+  marks.keep_history(TimelineId{3});
+  fs::remove(history);
+  marks.keep_history(TimelineId{4});
+  marks.keep_history(TimelineId{3});
+  parts.io.restart();
+  while (!exists(history)) REQUIRE(parts.io.run_one_for(std::chrono::seconds(30)) > 0);
+  CHECK(read_file(history).value() == std::string(promotion));
+  CHECK(!exists(parts.path + "/pg_wal/00000004.history"));
+
   marks.note_promotion(TimelineId{7});
   CHECK(read_file(parts.places.promoting_marker()).value() == "7\n");
   REQUIRE(run(parts.io, marks.end_unseen_promotion()).has_value());  // no server runs

@@ -508,6 +508,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     if (!task_running && !background.closed()) {
       if (view.role == NodeView::Role::primary)
         marks.offer_to_archive(file->pid, [this](TimelineId line) { return is_archived(line); });
+      if (primary) marks.keep_history(view.timeline);
       if (view.role == NodeView::Role::replica) marks.clean(file->pid);
     }
   }

@@ -229,6 +229,16 @@ Async<void> TimelineMarks::end_unseen_promotion() {
   co_return co_await writer_.write(std::move(note), clock_.now() + 1s);
 }
 
+void TimelineMarks::keep_history(TimelineId line) {
+  if (line <= TimelineId{1}) return;
+  const auto path = fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(line));
+  const auto text = read_file(path);
+  if (text.has_value()) history_ = NewFile{path, *text, 0600};
+  if (text.has_value() || !text.error().is(errc::not_found) || history_.path != path) return;
+  log_.warning("{} was deleted, but the replicas need it: writing it again", path);
+  background_.spawn(writer_.write(std::vector{history_}, clock_.now() + 5s), "write " + path);
+}
+
 void TimelineMarks::offer_to_archive(pid_t primary, IsArchived is_archived) {
   if (offered_by_ == primary) return;
   offered_by_ = primary;

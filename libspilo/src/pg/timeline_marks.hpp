@@ -69,6 +69,10 @@ class TimelineMarks {
   // already has a history file with this number.
   using IsArchived = std::function<boost::asio::awaitable<bool>(TimelineId)>;
   void offer_to_archive(pid_t primary, IsArchived is_archived);
+  // Remembers the primary's history file, and writes the file again if it is
+  // missing. A person who deletes old WAL often deletes this file, too. Without it, no replica can
+  // compare its history with the primary's, and pg_basebackup fails.
+  void keep_history(TimelineId line);
 
   // Writes a note about the promotion to a file. A promotion can't be cancelled after the request.
   // If this agent ends before it has checked the new timeline, the next agent finds the note and
@@ -91,6 +95,7 @@ class TimelineMarks {
   Clock& clock_;
   Background& background_;
   Logger log_;
+  NewFile history_{};     // the history file that keep_history() has read last
   pid_t offered_by_ = 0;  // the primary that has offered its marks to the archive
   pid_t clean_ = 0;       // the standby that has no marks of a cancelled promotion
   int promotions_ = 0;    // how often this agent has written marks
