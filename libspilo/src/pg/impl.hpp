@@ -316,6 +316,8 @@ struct PgController::Impl {
   bool without_remote_slot = false;
   LostSlots lost_slots{log};
   TimePoint replay_looked_at{};
+  pid_t streaming_receiver = 0;  // the WAL receiver that has streamed since `streams_since`
+  TimePoint streams_since{};
   // True if this standby has stopped its replay, because the primary has higher parameters. Only
   // noted while the cluster is paused: otherwise the server is restarted.
   bool replay_lacks_parameters = false;

@@ -492,7 +492,9 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       view.process = NodeView::Process::hung;
       view.problem = "the postmaster does not answer new connections";
     }
-    if (!task_running && view.streaming) copy.remove_replaced(view.system_id);
+    // A new WAL receiver calls itself streaming before the upstream has accepted or refused it.
+    const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
+    if (!task_running && accepted) copy.remove_replaced(view.system_id);
     if (!task_running && !background.closed()) {
       unarchived_wal.look_at_standby(view);
       unarchived_wal.go_on();

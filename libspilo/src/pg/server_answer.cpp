@@ -340,6 +340,8 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     if (view.upstream_end == Lsn{} && outside && view.upstream == outside->endpoint())
       view.upstream_end = outside_end;
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
+    const int streamer = view.streaming ? receiver : 0;
+    if (std::exchange(streaming_receiver, streamer) != streamer) streams_since = clock.now();
     if (receiver > 0 && view.streaming) postmaster.watch_receiver(receiver);
     if (!task_running) postmaster.watch_status();
   } else {
