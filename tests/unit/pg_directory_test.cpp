@@ -146,8 +146,10 @@ TEST_CASE("leftovers: a copy of ours is removed with its places, any other direc
   const auto ours = parts.directory.path() + "/space.spilo-1764035161";
   const auto foreign = parts.directory.path() + "/space";
   for (const auto& path : {copied, ours, foreign}) fs::create_directories(path);
+  fs::create_directory(foreign + "/PG_15_202209061");
   REQUIRE(parts.copy.mark_building({ours, foreign}).has_value());
   REQUIRE(run(parts.io, parts.copy.clean_leftovers()).has_value());
+  CHECK(parts.lines.back().starts_with("an interrupted copy has left files in " + foreign + ","));
   CHECK(!exists(copied));
   CHECK(!exists(ours));
   CHECK(exists(foreign));

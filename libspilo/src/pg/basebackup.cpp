@@ -106,7 +106,7 @@ Async<std::vector<Assignment>> Copier::tablespace_places(ha::Upstream upstream) 
     const std::string location(rows->text(row, 0));
     const auto given = std::ranges::find(wanted, location, &Assignment::first);
     auto place = copy_.free_place(given != wanted.end() ? given->second : location);
-    if (place != location) out.emplace_back(location, std::move(place));
+    out.emplace_back(location, std::move(place));
   }
   co_return out;
 }
@@ -148,7 +148,8 @@ Result<Command> Copier::basebackup_command(const ha::Upstream& upstream,
   if (!checkpoint_given) command.arg("--checkpoint=fast");
   for (const auto& mapping : tablespaces) {
     made_for_it.push_back(mapping.second);
-    command.arg("--tablespace-mapping=" + mapping_text(mapping));
+    if (mapping.first != mapping.second)
+      command.arg("--tablespace-mapping=" + mapping_text(mapping));
   }
   command.env("LC_ALL", "C");
   const auto marked = copy_.mark_building(made_for_it);

@@ -24,7 +24,7 @@ namespace spilo::pg {
 namespace {
 
 // First line of the marker file until the copy is complete. The lines after it name the directories
-// outside of new_dir that were created for the copy. This list is needed because the copy gets its
+// outside of new_dir into which the copy writes. This list is needed because the copy gets its
 // links to them only shortly before it is complete.
 constexpr std::string_view copy_building = "building\n";
 
@@ -66,6 +66,16 @@ Async<void> NewCopy::clean_leftovers() {
     auto removed = co_await data_.remove(places_.new_dir());
     if (removed.has_error()) co_return removed;
   }
+  // Another server may use a directory that did not get its name from the agent, so it is kept.
+  const auto in_use = places_elsewhere(places_.data_dir());
+  if (in_use.has_error()) co_return in_use.error();
+  for (const auto& place : places_in(*mark))
+    if (!own_place(place) && !in_use->contains(place) && !names_in(place).empty())
+      log_.warning(
+          "an interrupted copy has left files in {}, and the next copy may need their disk space. "
+          "Remove these files if no other server uses them, but keep names that contain {}",
+          place,
+          place_suffix);
   auto removed = co_await data_.remove_places(places_in(*mark));
   if (removed.has_value()) ::unlink(places_.copying_marker().c_str());
   co_return removed;
@@ -114,8 +124,7 @@ std::string NewCopy::free_place(const std::string& path) const {
 
 Result<void> NewCopy::mark_building(const std::vector<std::string>& made_for_it) {
   std::string mark(copy_building);
-  for (const auto& place : made_for_it)
-    if (own_place(place)) mark += place + "\n";
+  for (const auto& place : made_for_it) mark += place + "\n";
   return write_file(places_.copying_marker(), mark, 0600);
 }
 
