@@ -107,6 +107,18 @@ TEST_CASE("lease keeper: a lost answer does not end the session") {
   CHECK(w.renewed.back() - before <= ttl * 5 / 6);
 }
 
+// ZooKeeper grants a short lease if the previous renewal was long ago.
+TEST_CASE("lease keeper: a short lease does not shorten the attempts after it has expired") {
+  KeeperWorld w;
+  w.keeper.set_ttl(1s);
+  w.next();
+  w.keeper.set_ttl(ttl);
+  // An answer now takes longer than half of the short lease.
+  auto& link = w.dcs.link(w.node);
+  link.latency_min = link.latency_max = 300ms;
+  CHECK(w.next() < ttl);
+}
+
 TEST_CASE("lease keeper: after the loss of a session there is soon a new one") {
   KeeperWorld w;
   w.keeper.set_needed(false);

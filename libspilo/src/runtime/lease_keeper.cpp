@@ -41,10 +41,14 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
   // The granted ttl can be shorter than the requested one. For example, ZooKeeper limits the ttl of
   // its sessions.
   Duration granted = Duration::max();
+  TimePoint valid_until{};
   int unanswered = 0;  // renewals without an answer, in a row
   for (int lost_in_a_row = 0;;) {
     const auto sent = clock_.now();
     asked_ = false;
+    // A short lease shortens the attempts only until it expires. Otherwise all further attempts could
+    // be too short for a distant store, while they keep the session and its lock alive.
+    if (sent >= valid_until) granted = Duration::max();
     // An attempt gets a third of the ttl. After an attempt without an answer, the next one gets
     // only half of that time, the one after it a third of the ttl again, and so on. The long
     // attempts are for a slow store. The short ones are for a store that works again and answers
@@ -63,7 +67,8 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
     auto next = clock_.now() + times::store_retry(ttl_);
     if (lease.has_value()) {
       lost_in_a_row = 0;
-      granted = lease->valid_until - sent;
+      valid_until = lease->valid_until;
+      granted = valid_until - sent;
       listener_.renewed(std::move(*lease));
       if (!co_await wait_until_due(sent, granted)) co_return;
       continue;
