@@ -138,3 +138,15 @@ TEST_CASE("a transaction is built step by step, then moved") {
     CHECK(count == 1);
   }());
 }
+
+TEST_CASE("the last operand of an `if` or of a variable's value is skipped") {
+  run([]() -> asio::awaitable<void> {
+    int calls = 0;
+    const auto count = [](int* counter) -> asio::awaitable<bool> { co_return ++*counter > 0; };
+    if (calls < 0 && co_await count(&calls)) FAIL("the condition is false");
+    if (calls == 0 && (calls == 0 || !co_await count(&calls))) CHECK(calls == 0);
+    const bool skipped = calls == 0 || co_await count(&calls);
+    CHECK(skipped);
+    CHECK(calls == 0);
+  }());
+}

@@ -46,6 +46,11 @@ if [ -n "$conditional" ]; then
   printf 'no conditional expression beside co_await (g++ 12 destroys its class temporaries twice):\n%s\n\n' "$conditional"
   bad=1
 fi
+unskipped=$(grep -lPzo '\b(while \(|co_return )[^;\n]*(&&|\|\|)\s+[!(]*co_await|(&&|\|\|)\s+[!(]*co_await [\w.:>-]+(\((?:[^()]++|(?4))*\))\)*\s(&&|\|\|)' "${all[@]}")
+if [ -n "$unskipped" ]; then
+  printf 'co_await after && or || is the last operand of an `if` or an assignment (g++ 12 does not skip it elsewhere):\n%s\n\n' "$unskipped"
+  bad=1
+fi
 rule "comments name their subject: a replica, the old primary, the operator" \
   '//(.*[^`])?\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b|//(.*[.:])? Who [a-z]|//.*\bheirs?\b' "${all[@]}"
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"

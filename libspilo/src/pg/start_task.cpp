@@ -140,7 +140,8 @@ boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId 
                       (!seen || seen->restore_command != configuration.restore_command());
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
-  while (hidden && first != TimelineId{} && co_await is_archived(first, 3s)) first = after(first);
+  if (!hidden || first == TimelineId{}) co_return first;
+  while (co_await is_archived(first, 3s)) first = after(first);
   co_return first;
 }
 
