@@ -68,6 +68,13 @@ Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
   co_return opened;
 }
 
+Async<std::unique_ptr<Connection>> LocalSession::take_soon(TimePoint deadline) {
+  const auto limit = std::min<TimePoint>(deadline, clock_.now() + std::chrono::milliseconds(20));
+  while (!idle_ && clock_.now() < limit)
+    if (!co_await pause_until(clock_, limit, given_back_)) co_return Error(errc::cancelled);
+  co_return co_await take(deadline);
+}
+
 Async<Rows> LocalSession::ask(std::string statement, TimePoint deadline) {
   auto taken = co_await take(deadline);
   if (taken.has_error()) co_return taken.error();
@@ -82,6 +89,7 @@ void LocalSession::give_back(std::unique_ptr<Connection> connection) {
   if (!connection || !connection->usable() || pid == 0 || background_.closed()) return;
   idle_ = std::move(connection);
   idle_of_ = pid;
+  given_back_.notify();
 }
 
 void LocalSession::wait_for_login(const PostmasterFile& file) {

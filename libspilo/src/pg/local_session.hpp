@@ -9,6 +9,7 @@
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/options.hpp"
 #include "spilo/ports/clock.hpp"
+#include "spilo/runtime/pause.hpp"
 
 namespace spilo::pg {
 
@@ -30,6 +31,9 @@ class LocalSession {
   ConnectParams params(const PostmasterFile& file, bool statement_timeout) const;
   // Returns the connection that is kept open, or a new one.
   Async<std::unique_ptr<Connection>> take(TimePoint deadline);
+  // Like take(), but first waits a moment if another caller has the kept connection. A new login takes
+  // longer than an observation, and both ends compute the password's hash for it. One caller at a time.
+  Async<std::unique_ptr<Connection>> take_soon(TimePoint deadline);
   void give_back(std::unique_ptr<Connection> connection);
   bool has_kept_one() const noexcept { return idle_ != nullptr; }
   // Runs one statement on the connection that is kept open.
@@ -65,6 +69,7 @@ class LocalSession {
   Logger log_;
   std::unique_ptr<Connection> idle_;
   pid_t idle_of_ = 0;
+  Signal given_back_{background_.executor()};
   pid_t logging_in_to_ = 0;  // the postmaster for which log_in() runs
   std::string private_socket_;
   bool probing_ = false;

@@ -84,8 +84,14 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   }
   const auto deadline =
       clock.now() + (task.timeout > Duration{} ? task.timeout : options.pg_ctl_timeout);
-  const auto raised = co_await raise_parameters(deadline);
-  if (raised.has_error()) co_return raised.error().in("promote");
+  // The election has usually just observed this server. Unless the server has got more WAL since, do
+  // not delay the promotion by a question.
+  const bool observed = task.upstream.conn_url.empty() && seen && seen->running() &&
+                        seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
+  if (!observed || seen->replay_paused || seen->replays) {
+    const auto raised = co_await raise_parameters(deadline);
+    if (raised.has_error()) co_return raised.error().in("promote");
+  }
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "promote: PostgreSQL is not running");
   postmaster.adopt(file->pid);
@@ -113,7 +119,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   if (task.timeline_min != TimelineId{})
     possible = co_await marks.take_lower(task.timeline_min, deadline);
   const auto attempt = std::min(deadline, clock.now() + 2s);
-  auto taken = co_await session.take(attempt);
+  auto taken = co_await session.take_soon(attempt);
   if (co_await cancelled()) possible = Error(errc::cancelled, "promote");
   if (possible.has_value()) possible = may_write("promote");
   if (possible.has_error()) {
