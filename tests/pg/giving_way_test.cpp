@@ -74,7 +74,7 @@ TEST_CASE("giving way to an external server") {
   REQUIRE_OK(ours.sql("INSERT INTO t VALUES (2)"));
   const auto text = refusal();
   has(text, "n2 lacks ");
-  has(text, "To discard them, repeat `spiloctl demote-cluster` with `--discard 1@");
+  has(text, "To accept this loss, repeat `spiloctl demote-cluster` with `--discard 1@");
   const auto place = text.find("--discard ") + 10;
   upstream.discard = text.substr(place, text.find('`', place) - place);
   CHECK(*ask() == pg::GiveWay::parted);
@@ -217,6 +217,31 @@ TEST_CASE("a member of a standby cluster that streams from its leader has rejoin
   ours.controller->configure(
       *parse_dynamic_config(json::Value::object().set("standby_cluster", outside)));
   REQUIRE_OK(ours.perform(ha::TaskKind::rejoin, leader));
+}
+
+TEST_CASE("a site keeps its data if the external server ends before our timeline began") {
+  Bench bench;
+  Node other(bench, "n1");
+  Node ours(bench, "n2");
+  REQUIRE_OK(other.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, other));
+  REQUIRE(ours.observe_until(Node::streams));
+  REQUIRE_OK(ours.perform(ha::TaskKind::promote));
+  REQUIRE_OK(ours.stop());
+  OurSite site(bench, ours.options);
+  REQUIRE_OK(run(bench.io, site.programs.look()));
+  const auto own = run(bench.io, site.own_log.position(site.clock.now() + 5s));
+  REQUIRE_OK(own);
+  pg::GiveWayFacts facts = *own;
+  REQUIRE_FALSE(facts.history.empty());
+  facts.outside_timeline = facts.history.back().timeline;
+  facts.outside_flush = Lsn{to_int(facts.history.back().end) - 8};
+  auto upstream = other.as_upstream();
+  upstream.remote = true;
+  const auto way = run(bench.io, site.giving_way.decide(upstream, facts));
+  REQUIRE(way.has_error());
+  CHECK(way.error().is(errc::conflict));
+  CHECK(way.error().detail().find("restored from a backup") != std::string::npos);
 }
 
 // The external server may have continued the same timeline from an older snapshot.

@@ -75,13 +75,30 @@ Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
   if (decision.answer != GiveWay::parted || upstream.discard == place) co_return decision.answer;
   auto commits = co_await own_log_.commits_after(decision.parted, facts);
   if (commits.has_error()) co_return commits.error();
-  if (commits->empty()) co_return decision.answer;
   auto why =
       fmt::format("{} lacks {} that this cluster has committed after {}", name, *commits, place);
+  if (commits->empty()) {
+    if (decision.parted.timeline == facts.timeline) co_return decision.answer;
+    // `parted` may only be the position at which our next timeline began. A server that was restored from a snapshot also
+    // lacks WAL before this position. Our standby may have kept its data for this reason, so it needs a proof.
+    bool has_rest = facts.outside_timeline != decision.parted.timeline ||
+                    facts.outside_flush >= decision.parted.at;
+    if (has_rest && facts.in_recovery) {
+      const auto proved = co_await upstream_log_.has_our_end(upstream, decision.parted);
+      if (proved.has_error()) co_return proved.error();
+      has_rest = *proved;
+    }
+    if (has_rest) co_return decision.answer;
+    why = fmt::format(
+        "{} lacks WAL before {}, or this WAL could not be compared. That server may have been "
+        "restored from a backup",
+        name,
+        place);
+  }
   // Once the cluster is demoted, the rules of the standby cluster say what an operator can do.
   if (!upstream.own_history)
-    why += fmt::format(". To discard them, repeat `spiloctl demote-cluster` with `--discard {}`",
-                       place);
+    why += fmt::format(
+        ". To accept this loss, repeat `spiloctl demote-cluster` with `--discard {}`", place);
   co_return Error(errc::conflict, std::move(why));
 }
 
