@@ -681,6 +681,17 @@ TEST_CASE("timeline 1 is compared with an external server that is a primary on i
   CHECK(common_log(facts)->at == Lsn{0x3000});
 }
 
+TEST_CASE("timeline 1 is compared with an external server that has left it after our end") {
+  auto facts = healthy();
+  as_standby(facts, 0x3000);
+  facts.upstream_timeline = TimelineId{2};
+  facts.upstream_history = {{TimelineId{1}, Lsn{0x4000}}};
+  CHECK_FALSE(common_log(facts));
+  facts.removable = 0x1000;
+  REQUIRE(common_log(facts));
+  CHECK(common_log(facts)->at == Lsn{0x3000});
+}
+
 TEST_CASE("the position up to which two logs of the same timelines must be equal") {
   auto facts = healthy();
   CHECK_FALSE(common_log(facts));  // timeline 1 did not begin with a promotion

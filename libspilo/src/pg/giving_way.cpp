@@ -43,7 +43,8 @@ Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, G
   std::optional<Divergence> out;
   auto parted =
       find_divergence(facts.timeline, facts.history, facts.outside_timeline, facts.outside_history);
-  if (!parted || parted->timeline <= TimelineId{1}) co_return out;
+  // If both servers are still on timeline 1, decide() compares their WAL.
+  if (!parted || std::max(facts.timeline, facts.outside_timeline) <= TimelineId{1}) co_return out;
   parted->at = std::min(parted->at, facts.end);
   if (facts.outside_timeline == parted->timeline)
     parted->at = std::min(parted->at, facts.outside_flush);
@@ -51,6 +52,8 @@ Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, G
   // Without an answer, assume that equal timeline numbers mean the same timeline. Before a
   // pg_rewind the logs are compared again.
   if (same.has_error() || *same) co_return out;
+  // A server that was restored from a snapshot has continued timeline 1 from an unknown position.
+  if (parted->timeline == TimelineId{1}) out = Divergence{parted->timeline, Lsn{}};
   for (const auto& line : facts.history)
     if (line.timeline < parted->timeline) out = Divergence{line.timeline, line.end};
   co_return out;

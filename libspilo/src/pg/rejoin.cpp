@@ -230,9 +230,8 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
   // No promotion has begun timeline 1. But a standby that became a primary without a promotion may
   // have continued it. The same applies to a backup that has led since a loss of the store, and to an
   // external server that was restored from a snapshot.
-  const bool stayed =
-      facts.removable && !facts.upstream_in_recovery && facts.upstream_timeline <= end.timeline;
-  if (common->timeline <= TimelineId{1} && !stayed && !goes_on_elsewhere(facts, end, *common) &&
+  const bool external = facts.removable && !facts.upstream_in_recovery;
+  if (common->timeline <= TimelineId{1} && !external && !goes_on_elsewhere(facts, end, *common) &&
       !(facts.from_before_loss && lost_on(facts, common->timeline)))
     return std::nullopt;
   if (common->timeline == end.timeline) common->at = std::min(common->at, end.end);
