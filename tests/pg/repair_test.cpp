@@ -279,6 +279,10 @@ TEST_CASE("a replica is copied again if it needs removed WAL to finish its start
   Pair pair(bench);
   auto& a = pair.a;
   auto& b = pair.b;
+  SUBCASE("the upstream admits the account for pg_rewind") {}
+  SUBCASE("the upstream refuses the account for pg_rewind") {
+    REQUIRE_OK(a.sql("ALTER ROLE rewinder NOLOGIN"));
+  }
   REQUIRE_OK(b.stop());
   REQUIRE(a.observe_until([](const NodeView& v) { return v.wal_senders.empty(); }));
   REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));

@@ -171,7 +171,9 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
   NodeView position;
   position.replayed = *gap;
-  const bool refused = removed.has_value() && *removed;
+  // The upstream may refuse the account for pg_rewind. Then the log of the running server tells the
+  // upstream's last answer.
+  const bool refused = removed.has_value() ? *removed : (postmaster.live() && wal_is_gone());
   co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
 }
 
