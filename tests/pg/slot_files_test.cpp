@@ -43,6 +43,29 @@ class Events {
 
 }  // namespace
 
+TEST_CASE("slot files: a rewound server has the logical slots from its start") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  DynamicConfig dynamic;
+  dynamic.logical_slots.emplace_back().name = "reader";
+  use_logical_wal(a, dynamic);
+  use_logical_wal(b, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("CREATE TABLE lost AS SELECT 1 AS i"));
+  REQUIRE(a.controller->kill_now().has_value());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.logged.find("rejoin n2: rewind") != std::string::npos);
+  CHECK(a.value("SELECT slot_name FROM pg_replication_slots WHERE database IS NOT NULL") ==
+        "reader");
+}
+
 TEST_CASE("slot files: a reader continues at a promoted replica") {
   Bench bench;
   Node a(bench, "n1");

@@ -199,6 +199,7 @@ struct PgController::Impl {
   // `live`: the last answer of the server. The server may have been stopped since.
   Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
   Async<void> repair(ha::Task task, RejoinDecision decision, bool upstream_answers = true);
+  boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
   bool wal_is_gone() const;
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
   Lsn outside_end{};           // end of the external server's log when it was asked last

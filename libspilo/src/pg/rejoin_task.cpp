@@ -502,9 +502,25 @@ Async<void> PgController::Impl::archive_rest(ha::Task task, RejoinDecision decis
   co_return co_await unarchived_wal.archive(clock.now() + patience, foreign);
 }
 
+// pg_rewind removes all slots. Copy the logical slots before the server starts: if it were promoted
+// without them, their readers would miss changes. After a failure the rule copy-slots tries again.
+boost::asio::awaitable<std::vector<SlotCopy>> PgController::Impl::copy_logical_slots(
+    ha::Upstream upstream) {
+  std::vector<std::string> names;
+  for (const auto& slot : dynamic.logical_slots) names.push_back(slot.name);
+  std::vector<SlotCopy> out;
+  if (names.empty() || !dynamic.use_slots) co_return out;
+  const auto copies = co_await slot_files.read(upstream, names);
+  if (copies.has_value()) out = *copies;
+  const auto written = copies.has_value() ? slot_files.write(out) : Result<void>(copies.error());
+  if (written.has_error()) log.warning("after pg_rewind: {}", written.error().text());
+  co_return out;
+}
+
 Async<void> PgController::Impl::repair(ha::Task task,
                                        RejoinDecision decision,
                                        bool upstream_answers) {
+  std::vector<SlotCopy> copied;
   if (decision.step == RejoinStep::refuse)
     co_return Error(errc::command_failed, "rejoin: " + decision.why);
   if (decision.step == RejoinStep::keep) co_return co_await start_with_own_history(task, decision);
@@ -534,6 +550,8 @@ Async<void> PgController::Impl::repair(ha::Task task,
     }
     // The server may need more WAL of the source to become consistent, and no member may lead yet.
     if (task.upstream.remote && !task.upstream.own_history) task.follow = true;
+    if (task.follow && !dynamic.standby_cluster)
+      copied = co_await copy_logical_slots(task.upstream);
   }
   if (decision.step == RejoinStep::full_copy) co_return co_await clone(task);
   std::optional<Following> wanted;
@@ -543,7 +561,10 @@ Async<void> PgController::Impl::repair(ha::Task task,
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
-  co_return co_await start_standby(std::move(task), wanted);
+  auto started = co_await start_standby(std::move(task), wanted);
+  // The server may have refused the copied slots. Then the next start must not find them.
+  if (started.has_error() && !postmaster.live()) slot_files.remove(copied);
+  co_return started;
 }
 
 // Makes a crashed standby consistent: starts it without an upstream, and stops it again. A
