@@ -38,6 +38,37 @@ TEST_CASE("machine: a restored store does not erase the last leader's pause and 
   CHECK(machine.facts().cluster->status.optime == Lsn{20'000'000});
 }
 
+TEST_CASE("machine: a replica learns from `status` that its lost leader had left the pause") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  const NodeName leader("n2");
+  auto before = c.cluster();
+  before.status_version = dcs::Version{1, 5};
+  before.status.paused = leader;
+  for (auto& member : before.members) member.pause = true;
+  auto after = before;
+  after.leader.reset();
+  std::erase_if(after.members, [&](const Member& member) { return member.name == leader; });
+  after.status_version = dcs::Version{1, 9};
+  after.status.paused = NodeName();
+  bool still_paused = true;
+  SUBCASE("the leader has removed its name") {
+    still_paused = false;
+  }
+  SUBCASE("the leader was lost during the pause") {
+    after.status.paused = leader;
+  }
+  SUBCASE("the key was deleted") {
+    after.status_version = dcs::Version{};
+  }
+  SUBCASE("the store was restored from a backup") {
+    after.status_version = dcs::Version{1, 2};
+  }
+  machine.step(t0, {}, ha::ClusterRead{before});
+  machine.step(t0 + 1s, {}, ha::ClusterRead{after});
+  CHECK(machine.facts().known_members.at(leader).pause == still_paused);
+}
+
 TEST_CASE("machine: a release in the backup of the store is not that of the last leader") {
   auto c = healthy();
   ha::Machine machine(c.id);

@@ -215,6 +215,12 @@ void AddEvent::operator()(ClusterRead& event) {
   // Keep the known members until a node is granted the lock in a restored store: this store lacks
   // those that joined after the backup, and one that does not answer may still lead.
   if (view.leader && !restored && m_.restored_at == TimePoint{}) f_.known_members.clear();
+  // A leader removes its name from `status` when it has noticed the end of a pause. Its member key may have expired since.
+  // The copy that this node has read during the pause must then not block the election: see lost_in_pause().
+  if (f_.cluster && view.status.paused.empty() && view.status_version != dcs::Version{}) {
+    const auto resumed = f_.known_members.find(f_.cluster->status.paused);
+    if (resumed != f_.known_members.end()) resumed->second.pause = false;
+  }
   for (const auto& member : view.members) f_.known_members[member.name] = member;
   if (!view.failover.requested()) {
     m_.request_seen_at = TimePoint{};
