@@ -499,6 +499,22 @@ TEST_CASE("decide: a replica that fails at each start tells how to copy damaged 
   CHECK(advises());
 }
 
+TEST_CASE("decide: a replica tells which member has the same slot name") {
+  auto c = healthy();
+  c.node().streaming = false;
+  c.memory.not_streaming_since = t0 - 7s;
+  c.memory.attempt_not_before = t0 + 3s;
+  c.memory.last_callback_task = ha::TaskId{6};
+  c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
+                                       .task = {.kind = TaskKind::rejoin},
+                                       .finished = t0 - 100ms,
+                                       .failure = Error(errc::unavailable, "the slot is active")};
+  c.cluster().members[2].replication_state = "streaming";
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("Rename") == std::string::npos);
+  c.cluster().members[2].name = NodeName("N1");
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("Rename") != std::string::npos);
+}
+
 TEST_CASE("rules: every name is unique and has a sentence") {
   std::vector<std::string_view> names;
   for (const auto& rule : ha::rules()) {

@@ -257,6 +257,22 @@ bool follow(Plan& plan) {
   return plan.say("following {}", upstream.name.str());
 }
 
+// Returns a member that streams from `upstream` through the slot of this node, because both names give
+// the same slot name (db-1, db_1). Null: there is none.
+const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
+  if (!plan.config.use_slots || upstream.remote) return nullptr;
+  for (const auto& member : plan.cluster->members) {
+    if (member.name == plan.id.node || member.name == upstream.name ||
+        member.replication_state != "streaming" ||
+        codec::slot_name(member.name) != codec::slot_name(plan.id.node))
+      continue;
+    const auto* source = source_of(*plan.cluster, member.name, member.tags);
+    if ((source != nullptr ? source->name : plan.cluster->leader->holder) == upstream.name)
+      return &member;
+  }
+  return nullptr;
+}
+
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
   const bool streams = plan.node->streaming && !plan.mem.ahead_of_primary;
@@ -288,6 +304,11 @@ bool rejoin(Plan& plan) {
   const auto again = checked ? last->finished + archive_patience : TimePoint{};
   plan.wake_at(again);
   if (plan.backing_off() || plan.now < again) {
+    if (const auto* other = user_of_our_slot(plan, upstream))
+      return plan.say(
+          "not streaming from {}: {} has the same slot name as this node. Rename one of the two",
+          name,
+          other->name.str());
     return last && last->failure &&
            plan.say("not streaming from {}: {}", name, last->failure->text());
   }
