@@ -129,7 +129,7 @@ class Rounds:
             if why:
                 failures.append(f'{text}: {why}')
             else:
-                self.say(f'{text}, as asynchronous replication allows')
+                self.say(f'{text}, as guarantees.md allows for these faults')
         self.figures.acknowledged = len(acks)
         self.figures.lost = len(self.known_lost)
         self.figures.overlaps += len(overlaps)
