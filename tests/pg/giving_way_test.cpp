@@ -143,6 +143,7 @@ TEST_CASE("a site whose archive lacks WAL does not give way to one that has only
   CHECK(slurp(works).ends_with(last));
   REQUIRE_OK(ours.perform(ha::TaskKind::promote));
   REQUIRE_OK(ours.stop());
+  std::ofstream(ours.options.data_dir + "/pg_wal/archive_status/00000002.history.ready").close();
   ours.options.parameters.set("archive_mode", "off");
   ours.agent();
   REQUIRE_OK(ours.start_as_primary());

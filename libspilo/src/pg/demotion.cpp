@@ -46,7 +46,8 @@ Async<void> PgController::Impl::stop(ha::Task task) {
           errc::conflict,
           "PostgreSQL did not shut down in order, and starts again: its last WAL is not "
           "archived. Repeat `spiloctl demote-cluster`");
-    if (!unarchived_wal.has_waiting_files()) co_return Result<void>{};
+    // Files can still wait from a time when archive_mode was on. The operator has given them up.
+    if (mode->text(0, 0) == "off" || !unarchived_wal.has_waiting_files()) co_return Result<void>{};
     co_return Error(errc::conflict,
                     "PostgreSQL was stopped, and starts again: the archive has not taken all its "
                     "WAL, so the other site lacks commits. Repair archive_command, then repeat "
