@@ -114,6 +114,9 @@ TEST_CASE("giving way to an external server does not wait for the archiver") {
       ours.controller->perform(demotion),
       [&](const std::exception_ptr&, const Result<void>& result) { demoted = result; });
   REQUIRE(ours.observe_until([](const NodeView& view) { return view.has_shut_down(); }));
+  // The server sends its shutdown checkpoint only after it has written the control file.
+  const auto end = ours.observe().checkpoint_lsn;
+  REQUIRE(outside.observe_until([&](const NodeView& view) { return view.last_lsn() > end; }));
   CHECK_FALSE(demoted);
   REQUIRE_OK(ours.controller->kill_now());
   REQUIRE(run_until(
