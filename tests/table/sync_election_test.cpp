@@ -85,11 +85,35 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
-      {"a standby that needs votes does not take the lock on an older timeline",
+      {"a standby on an older timeline takes the lock if no voter has reached the newer one",
+       [&](Case& c) {
+         lost(c, "13", 1);
+         c.node().timeline = TimelineId{1};
+         older(c).lsn = Lsn{900};
+       },
+       "acquire-lock",
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+      {"a standby on an older timeline gets no vote from a member on the newer one",
+       [&](Case& c) {
+         lost(c, "13", 1);
+         c.node().timeline = TimelineId{1};
+         c.answered("n3", 900).home = "its@boot";
+       },
+       "acquire-lock",
+       {}},
+      {"a standby on an older timeline gets no vote from a Patroni node",
        [&](Case& c) {
          lost(c, "13", 1);
          c.node().timeline = TimelineId{1};
          c.answered("n3", 900).timeline = TimelineId{1};
+       },
+       "acquire-lock",
+       {}},
+      {"a replica that is no voter does not take the lock on an older timeline",
+       [&](Case& c) {
+         lost(c, "34", 1);
+         c.node().timeline = TimelineId{1};
+         older(c).lsn = Lsn{900};
        },
        "race-behind",
        {}},
@@ -341,6 +365,25 @@ TEST_CASE("decide: a candidate that could not be promoted restores the old value
   c.node().timeline = TimelineId{2};
   c.cluster().sync.version = {61, 61};  // written by another node
   CHECK_FALSE(given());
+}
+
+TEST_CASE("decide: a standby that was elected on an older timeline keeps the lock") {
+  auto c = healthy();
+  c.lead("n1", "s1");
+  c.config().synchronous_mode = c.config().quorum_mode = true;
+  c.cluster().sync = {.leader = NodeName("n1"),
+                      .voters = {NodeName("n2"), NodeName("n3")},
+                      .quorum = 1,
+                      .version = {9, 9}};
+  c.node().timeline = TimelineId{1};
+  const auto releases = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    return effect_of<ha::ReleaseLock>(decision) != nullptr;
+  };
+  c.cluster().term.reserved = TimelineId{3};
+  CHECK_FALSE(releases());
+  c.cluster().term.reserved = TimelineId{2};  // n1 has begun timeline 2, and has lost it since
+  CHECK(releases());
 }
 
 TEST_CASE("decide: a standby without enough votes tells why the others do not answer") {

@@ -142,6 +142,9 @@ struct Plan {
   // Whether every acknowledged commit waited for this server, according to `sync`. If so, timelines
   // that this server lacks have no acknowledged commits.
   bool confirmed_every_commit() const;
+  // Whether this replica can win, or has just won, an election with quorum commit. The votes then show
+  // whether a newer timeline has acknowledged commits: a voter with such a commit gives no vote.
+  bool relies_on_votes() const;
   // Whether this replica is on a timeline that its own last promotion has begun, but not completed.
   // No client could write there.
   bool promotion_unfinished() const;

@@ -145,6 +145,17 @@ bool Plan::confirmed_every_commit() const {
   return named && has_all_commits(*this, id.node);
 }
 
+bool Plan::relies_on_votes() const {
+  const auto& sync = cluster->sync;
+  if (!synchronous || sync.quorum == 0 || restored || id.plant.no_sync_check ||
+      node->role != NodeView::Role::replica ||
+      !has_its_commits(*this, id.node, node->home, node->last_lsn()))
+    return false;
+  // Once this node has the lock, `sync` names it as the leader. The timeline of its grant has not begun yet.
+  if (lock_mine) return sync.leader == id.node && cluster->term.reserved > cluster_timeline();
+  return sync.names(id.node) && !node->replays_own_log;
+}
+
 bool Plan::promotion_unfinished() const {
   // A new leader soon records its timeline in `history`. If it stops in order before that, it
   // records the end of its log when it releases the lock. A timeline above the reserved number is
@@ -155,12 +166,14 @@ bool Plan::promotion_unfinished() const {
 }
 
 bool Plan::timeline_too_old() const {
+  if (!on_old_timeline()) return false;
   // An operator may name a member on an old timeline, because it might have the only copy of the
   // data that is left.
   const bool by_hand = request.leader.empty() && request.candidate == id.node;
   // After a restore from a backup, the store shows an old value of `sync`, which proves nothing.
-  const bool confirmed = confirmed_every_commit() && !is_forgotten(cluster_timeline());
-  return on_old_timeline() && !by_hand && !confirmed;
+  const bool confirmed =
+      (confirmed_every_commit() || relies_on_votes()) && !is_forgotten(cluster_timeline());
+  return !by_hand && !confirmed;
 }
 
 }  // namespace spilo::ha

@@ -159,14 +159,14 @@ bool is_on_our_line(const NodeView& node, const PeerStatus& peer) {
 // `peer` can only have more WAL that was never acknowledged, for example because it was the leader
 // before. This does not apply to a timeline that a person has begun: the store has no record of it.
 bool is_behind(const Plan& plan, const PeerStatus& peer) {
-  if (peer.lsn == Lsn{}) return false;
+  // A Patroni node reports the timeline that it has replayed, and may have received WAL of a newer
+  // one. Only libspilo's nodes report `home`.
+  if (peer.lsn == Lsn{} || (peer.home.empty() && plan.on_old_timeline())) return false;
   const auto& node = *plan.node;
   if (!plan.timelines_count() || peer.timeline == node.timeline) return peer.lsn <= node.last_lsn();
   const auto& term = plan.cluster->term;
   const auto recorded = std::max({plan.cluster->timeline(), term.timeline, term.reserved});
   const bool granted = !plan.mem.own_history && node.timeline <= recorded;
-  // A Patroni node reports the timeline that it has replayed, and may have received WAL of a newer
-  // one. Only libspilo's nodes report `home`.
   const bool older =
       !peer.home.empty() && peer.timeline != TimelineId{} && peer.timeline < node.timeline;
   return is_on_our_line(node, peer) || (granted && older);
@@ -409,9 +409,9 @@ bool acquire_lock(Plan& plan) {
         missing,
         plan.id.node.str());
   const bool has_own = has_its_commits(plan, plan.id.node, plan.node->home, mine);
-  const bool knows_all = !plan.synchronous || sync.quorum == 0 ||
-                         (sync.leader == plan.id.node && has_own) || plan.has_whole_log() ||
-                         plan.id.plant.no_sync_check;
+  const bool knows_all =
+      !plan.synchronous || sync.quorum == 0 || (sync.leader == plan.id.node && has_own) ||
+      (plan.has_whole_log() && !plan.on_old_timeline()) || plan.id.plant.no_sync_check;
   const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
   if (!knows_all && behind_us < needed)
     return plan.say(
