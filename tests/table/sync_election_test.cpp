@@ -339,6 +339,36 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
   });
 }
 
+TEST_CASE("decide: a standby that failed before its promotion is elected again") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n1"), .version = {9, 9}};
+  c.unreachable("n2");
+  c.unreachable("n3");
+  c.node().timeline = TimelineId{1};
+  c.cluster().status.optime = Lsn{100'000'000};
+  auto& term = c.cluster().term;
+  term.holder = c.memory.last_leader = c.id.node;
+  term.lsn = Lsn{1000};
+  term.reserved = TimelineId{3};
+  const auto races = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    return effect_of<ha::AcquireLock>(decision) != nullptr;
+  };
+  CHECK(races());
+  SUBCASE("not if it has led on the reserved timeline") {
+    term.reserved = TimelineId{2};
+  }
+  SUBCASE("not if it was elected on a newer timeline") {
+    term.timeline = TimelineId{2};
+  }
+  SUBCASE("not if it was elected with much more WAL") {
+    term.lsn = Lsn{100'000'000};
+  }
+  CHECK_FALSE(races());
+}
+
 TEST_CASE("decide: a candidate that could not be promoted restores the old value of `sync`") {
   auto c = healthy();
   c.lead("n1", "s1");

@@ -140,8 +140,15 @@ bool Plan::confirmed_every_commit() const {
   if (!synchronous || cluster->sync.quorum > 0 || id.plant.no_sync_check ||
       node->role != NodeView::Role::replica)
     return false;
-  // Once this node has the lock, `sync` names it as the leader, not as a voter.
-  const bool named = cluster->sync.names(id.node) || (lock_mine && cluster->sync.leader == id.node);
+  // Once this node has the lock, `sync` names it as the leader, not as a voter. If this node then fails before its promotion, no
+  // commit is added. The position in `term` shows whether this node still has the data with which it was elected.
+  const auto& term = cluster->term;
+  const bool unused_grant = term.holder == id.node && !restored && term.lsn != Lsn{} &&
+                            term.reserved > std::max(cluster_timeline(), node->timeline) &&
+                            node->timeline >= term.timeline &&
+                            node->last_lsn() >= within_lag_of(term.lsn);
+  const bool elected = cluster->sync.leader == id.node && (lock_mine || unused_grant);
+  const bool named = cluster->sync.names(id.node) || elected;
   return named && has_all_commits(*this, id.node);
 }
 
