@@ -119,6 +119,17 @@ TEST_CASE("lease keeper: a short lease does not shorten the attempts after it ha
   CHECK(w.next() < ttl);
 }
 
+TEST_CASE("lease keeper: the session expires while its renewals are suspended") {
+  KeeperWorld w;
+  w.keeper.set_suspended(true);
+  w.world.run_for(ttl * 2);
+  CHECK(w.renewed.size() == 1);
+  w.keeper.set_suspended(false);
+  w.next();
+  CHECK(w.lost == 1);
+  CHECK(w.sessions.back() != w.sessions.front());
+}
+
 TEST_CASE("lease keeper: after the loss of a session there is soon a new one") {
   KeeperWorld w;
   w.keeper.set_needed(false);

@@ -273,3 +273,16 @@ TEST_CASE("decide: a node without a guard does not lead") {
        {"release-lock "}},
   });
 }
+
+TEST_CASE("blocks_lock: the holder of the lock is not a primary and can't read the store") {
+  auto c = healthy();
+  c.facts.read_failed_at = c.facts.now;
+  CHECK_FALSE(ha::blocks_lock(c.id, c.facts));  // another node leads
+  c.lead("n1", "s1");
+  CHECK(ha::blocks_lock(c.id, c.facts));
+  c.facts.read_failed_at = TimePoint{};
+  CHECK_FALSE(ha::blocks_lock(c.id, c.facts));
+  c.i_lead();
+  c.facts.read_failed_at = c.facts.now;
+  CHECK_FALSE(ha::blocks_lock(c.id, c.facts));
+}

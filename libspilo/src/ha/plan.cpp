@@ -247,6 +247,12 @@ bool needs_session(const Identity& identity, const Facts& facts, const Memory& m
          facts.in_flight.contains(InFlight::initialize);
 }
 
+bool blocks_lock(const Identity& identity, const Facts& facts) noexcept {
+  if (facts.read_failed_at == TimePoint{} || may_be_writable(facts)) return false;
+  return facts.cluster && facts.cluster->leader && facts.cluster->leader->holder == identity.node &&
+         facts.cluster->leader->session == facts.session;
+}
+
 Plan::Plan(const Identity& identity, const Facts& facts, const Memory& memory)
     : id(identity),
       f(facts),

@@ -16,6 +16,11 @@ void LeaseKeeper::set_needed(bool needed) {
   needed_ = needed;
 }
 
+void LeaseKeeper::set_suspended(bool suspended) {
+  if (!suspended && suspended_) wake_.notify();
+  suspended_ = suspended;
+}
+
 void LeaseKeeper::ask_now() {
   asked_ = true;
   wake_.notify();
@@ -25,6 +30,11 @@ void LeaseKeeper::ask_now() {
 // was cancelled.
 boost::asio::awaitable<bool> LeaseKeeper::wait_until_due(TimePoint sent, Duration granted) {
   for (;;) {
+    if (suspended_ && !asked_) {
+      const bool woken = co_await wake_.wait();
+      if (!woken) co_return false;
+      continue;
+    }
     auto period = std::min<Duration>(
         needed_ ? times::renewal_period(ttl_) : times::idle_renewal_period(ttl_), granted / 2);
     if (needed_ && margin_ > Duration{})

@@ -61,6 +61,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
     keeper->set_ttl(ha::timing(machine.identity(), machine.facts()).ttl);
     keeper->set_margin(machine.facts().watchdog_margin);
     keeper->set_needed(ha::needs_session(machine.identity(), machine.facts(), machine.memory()));
+    keeper->set_suspended(ha::blocks_lock(machine.identity(), machine.facts()));
     // Update the guard's deadline before any action starts. Otherwise a server could begin to
     // accept writes without a deadline.
     parts->fencing.update();

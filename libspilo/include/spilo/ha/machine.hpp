@@ -63,6 +63,10 @@ std::optional<TimePoint> guard_limit(const Identity& identity, const Facts& fact
 // lock or the claim on `initialize`, if it has just requested one of them, or if its server might
 // be a primary.
 bool needs_session(const Identity& identity, const Facts& facts, const Memory& memory) noexcept;
+// Whether our session keeps a lock that this node can't use: its server is not a primary, and its
+// last read of the store has failed. Renewals can succeed while reads fail, for example if the
+// network drops large packets. They would keep the lock from all other nodes.
+bool blocks_lock(const Identity& identity, const Facts& facts) noexcept;
 
 // What the data directory must store about the cluster now. Null if the stored data need no change.
 // Until this agent has read the cluster from the store, the data directory keeps what the agent's

@@ -50,6 +50,9 @@ class LeaseKeeper {
   // which still leaves time for a second attempt. After a change back to true, the next renewal is
   // sent a third of the ttl after the previous one, or immediately if that time has passed.
   void set_needed(bool needed);
+  // With true, a successful renewal is not followed by another one, so the session can expire. A
+  // failed renewal is still repeated, because some stores refuse reads until a renewal succeeds.
+  void set_suspended(bool suspended);
   // Sends a renewal immediately. Call this if the store has answered another request with
   // errc::session_lost.
   void ask_now();
@@ -64,6 +67,7 @@ class LeaseKeeper {
   Listener listener_;
   Signal wake_;
   bool needed_ = true;
+  bool suspended_ = false;
   bool asked_ = false;
 };
 
