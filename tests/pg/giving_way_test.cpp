@@ -223,7 +223,7 @@ TEST_CASE("a member of a standby cluster that streams from its leader has rejoin
   REQUIRE_OK(ours.perform(ha::TaskKind::rejoin, leader));
 }
 
-TEST_CASE("a site keeps its data if the external server ends before our timeline began") {
+TEST_CASE("a site keeps its data if the external server may lack WAL from before our timeline") {
   Bench bench;
   Node other(bench, "n1");
   Node ours(bench, "n2");
@@ -239,9 +239,19 @@ TEST_CASE("a site keeps its data if the external server ends before our timeline
   pg::GiveWayFacts facts = *own;
   REQUIRE_FALSE(facts.history.empty());
   facts.outside_timeline = facts.history.back().timeline;
-  facts.outside_flush = Lsn{to_int(facts.history.back().end) - 8};
+  facts.outside_flush = facts.history.back().end;
   auto upstream = other.as_upstream();
   upstream.remote = true;
+  const auto with_proof = run(bench.io, site.giving_way.decide(upstream, facts));
+  REQUIRE_OK(with_proof);
+  CHECK(*with_proof == pg::GiveWay::parted);
+  SUBCASE("its WAL ends earlier") {
+    facts.outside_flush = Lsn{to_int(facts.outside_flush) - 8};
+  }
+  SUBCASE("its WAL can't be compared") {
+    for (const auto& file : std::filesystem::directory_iterator(other.options.data_dir + "/pg_wal"))
+      if (file.is_regular_file()) std::filesystem::remove(file);
+  }
   const auto way = run(bench.io, site.giving_way.decide(upstream, facts));
   REQUIRE(way.has_error());
   CHECK(way.error().is(errc::conflict));

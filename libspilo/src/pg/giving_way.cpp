@@ -83,10 +83,10 @@ Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
   if (commits->empty()) {
     if (decision.parted.timeline == facts.timeline) co_return decision.answer;
     // `parted` may only be the position at which our next timeline began. A server that was restored from a snapshot also
-    // lacks WAL before this position. Our standby may have kept its data for this reason, so it needs a proof.
+    // lacks WAL before this position. So that server must prove that it has this WAL.
     bool has_rest = facts.outside_timeline != decision.parted.timeline ||
                     facts.outside_flush >= decision.parted.at;
-    if (has_rest && facts.in_recovery) {
+    if (has_rest) {
       const auto proved = co_await upstream_log_.has_our_end(upstream, decision.parted);
       if (proved.has_error()) co_return proved.error();
       has_rest = *proved;
