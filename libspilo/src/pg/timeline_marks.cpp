@@ -236,7 +236,11 @@ void TimelineMarks::keep_history(TimelineId line) {
   if (text.has_value()) history_ = NewFile{path, *text, 0600};
   if (text.has_value() || !text.error().is(errc::not_found) || history_.path != path) return;
   log_.warning("{} was deleted, but the replicas need it: writing it again", path);
-  background_.spawn(writer_.write(std::vector{history_}, clock_.now() + 5s), "write " + path);
+  // The write waits for earlier ones. If the server has ended by then, its data directory may have been replaced.
+  DiskWriter::Files files = [this, file = history_, server = postmaster_.pid()] {
+    return postmaster_.pid() == server ? std::vector{file} : std::vector<NewFile>{};
+  };
+  background_.spawn(writer_.write(std::move(files), clock_.now() + 5s), "write " + path);
 }
 
 void TimelineMarks::offer_to_archive(pid_t primary, IsArchived is_archived) {
