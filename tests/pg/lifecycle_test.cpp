@@ -227,7 +227,7 @@ TEST_CASE("a killed postmaster that cannot be reaped counts as down, and so do i
   }
 }
 
-TEST_CASE("a server starts although the lock file of its socket names another process") {
+TEST_CASE("a server starts although the lock file of its socket is stale") {
   Bench bench;
   Node node(bench, "n1");
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
@@ -240,6 +240,11 @@ TEST_CASE("a server starts although the lock file of its socket names another pr
   const auto lock = bench.directory / fmt::format(".s.PGSQL.{}.lock", node.options.port);
   SUBCASE("the file is of this data directory") {
     std::ofstream(lock) << *pid << "\n" << node.options.data_dir << "\n";
+    CHECK(node.start_as_primary().has_value());
+  }
+  SUBCASE("a power failure has left the file without content") {
+    std::ofstream(lock) << std::string(80, '\0');
+    std::filesystem::last_write_time(lock, std::filesystem::last_write_time(lock) - 1min);
     CHECK(node.start_as_primary().has_value());
   }
   SUBCASE("the file of another data directory stays") {

@@ -1,6 +1,7 @@
 #include "postmaster.hpp"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -12,6 +13,7 @@
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
+#include <ctime>
 #include <string_view>
 #include <vector>
 
@@ -21,6 +23,21 @@
 #include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
+
+namespace {
+
+// After a power failure a lock file can be empty, or have only zero bytes. PostgreSQL then refuses to start.
+bool is_blank(const Result<std::string>& text) {
+  return text.has_value() && text->find_first_not_of('\0') == std::string::npos;
+}
+
+// A postmaster writes a lock file right after it has created the file.
+bool is_new(const std::string& path) {
+  struct stat status {};
+  return ::stat(path.c_str(), &status) != 0 || std::abs(std::time(nullptr) - status.st_mtime) < 10;
+}
+
+}  // namespace
 
 std::optional<PostmasterFile> read_postmaster_file(const std::string& data_dir) {
   const auto text = read_file(data_dir + "/postmaster.pid");
@@ -195,12 +212,9 @@ void Postmaster::accept_stale_file(Command& command) const {
   guard::DirectoryId id;
   if (guard::directory_id(places_.data_dir().c_str(), id) != 0) return;
   if (!file) {
-    // After a power failure the file can be empty, or have only zero bytes. PostgreSQL then refuses to
-    // start. A postmaster that is just writing this file has already entered the data directory.
+    // A postmaster that is just writing this file has already entered the data directory.
     const auto path = places_.data_dir() + "/postmaster.pid";
-    const auto text = read_file(path);
-    const bool blank = text.has_value() && text->find_first_not_of('\0') == std::string::npos;
-    if (blank && !guard::server_processes_exist(id)) ::unlink(path.c_str());
+    if (is_blank(read_file(path)) && !guard::server_processes_exist(id)) ::unlink(path.c_str());
     return;
   }
   if (guard::is_server_process(file->pid, id) || guard::is_hidden(file->pid)) return;
@@ -216,6 +230,7 @@ void Postmaster::remove_stale_socket_locks(std::string_view directories, int por
     if (!directory.starts_with('/')) continue;
     const auto path = fmt::format("{}/.s.PGSQL.{}.lock", directory, port);
     const auto text = read_file(path);
+    if (is_blank(text) && !is_new(path)) ::unlink(path.c_str());
     if (text.has_error() || !names_data_dir(*text)) continue;
     const pid_t pid = std::atoi(text->c_str());
     // A server keeps its socket if its data directory is moved away.

@@ -98,7 +98,7 @@ class Postmaster {
   // Adds an environment variable to `command` that makes PostgreSQL ignore a stale postmaster.pid.
   // Removes a postmaster.pid without content.
   void accept_stale_file(Command& command) const;
-  // Removes the lock files that a dead server of this data directory has left beside its sockets.
+  // Removes the lock files that a dead server of this data directory has left beside its sockets, and those without content.
   // `directories` has the format of unix_socket_directories.
   void remove_stale_socket_locks(std::string_view directories, int port) const;
   // Watches this postmaster from now on, instead of any other.
