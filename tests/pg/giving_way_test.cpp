@@ -97,7 +97,10 @@ TEST_CASE("giving way to an external server does not wait for the archiver") {
   Bench bench;
   Node ours(bench, "n1");
   Node outside(bench, "n2");
-  ours.options.parameters.set("archive_mode", "on").set("archive_command", "sleep 3600");
+  // The command outlives the server that is killed, and ends with the test's directory.
+  ours.options.parameters.set("archive_mode", "on")
+      .set("archive_command",
+           "while test -d " + ours.options.data_dir + "; do sleep 1; done; false");
   ours.agent();
   REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
   outside.options.scope = Scope("other_site");
