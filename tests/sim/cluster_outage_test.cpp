@@ -68,6 +68,25 @@ TEST_CASE("cluster: a node without the right to write can still give up the lock
   check_clean(cluster);
 }
 
+// Renewals are small, so they pass a network that drops large packets.
+TEST_CASE("cluster: a leader that can't read the store keeps the lock only with a primary") {
+  for (std::uint64_t seed = 1; seed <= 10; ++seed) {
+    CAPTURE(seed);
+    auto chosen = options(seed);
+    chosen.failsafe = seed % 2 == 0;
+    HealthyCluster cluster(chosen);
+    const auto old = *cluster.leader();
+    cluster.dcs().link(cluster.node(old)).loses_reads = true;
+    cluster.world().run_for(30s);
+    CHECK(cluster.leader() == old);
+    cluster.server(old).lose_data();
+    CHECK(new_leader(cluster, old, 60s));
+    cluster.heal();
+    CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
+    check_clean(cluster);
+  }
+}
+
 // A store that is full also answers reads and refuses writes.
 TEST_CASE("cluster: a store that refuses the lock is not asked without a pause") {
   HealthyCluster cluster(options(10));

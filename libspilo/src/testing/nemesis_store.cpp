@@ -27,6 +27,7 @@ void Nemesis::store_flaky() {
   link.lose_request_permille = static_cast<unsigned>(rng_.below(300));
   link.lose_answer_permille = static_cast<unsigned>(rng_.below(300));
   link.stale_permille = static_cast<unsigned>(rng_.below(500));
+  link.loses_reads = link.stale_permille >= 450;  // in one of ten faults; no read is stale then
   link.stale_max = rng_.between(milliseconds(1), seconds(10));
   link.slow_permille = static_cast<unsigned>(rng_.below(300));
   link.slow_max = rng_.between(milliseconds(10), ttl());

@@ -276,7 +276,8 @@ void SimDcs::carry(NodeId node,
     return;
   }
   if (sending.cut || rng_.chance(sending.lose_request_permille)) return;
-  const bool lose_answer = rng_.chance(sending.lose_answer_permille);
+  const bool lose_answer =
+      rng_.chance(sending.lose_answer_permille) || (sending.loses_reads && verb == "read");
   world_.after(delay(node), [this, node, verb, answer, serve, refuse, lose_answer] {
     if (link(node).cut || down_ == Down::silent) return;
     if (down_ == Down::refusing) {

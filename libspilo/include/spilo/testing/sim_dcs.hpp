@@ -50,6 +50,7 @@ struct StoreLink {
   Duration stale_max{};         // the maximum age of such a read
   bool cut = false;             // a partition: no message arrives, and none is refused
   bool read_only = false;       // commits fail with errc::denied, but the session can be renewed
+  bool loses_reads = false;     // reads get no answer, as on a network that drops large packets
 };
 
 class SimDcs {
