@@ -57,6 +57,12 @@ bool replaces_position(const ClusterView& view, const ClusterView& before, const
          (later_grant && view.status.optime != before.status.optime);
 }
 
+// Whether the leader has removed its name from `status` since the read `before`. An export from before the pause lacks this name,
+// too, and its import gives the key a new version. Only a higher position proves that the value is newer.
+bool has_left_pause(const ClusterView& view, const ClusterView& before) {
+  return view.status.paused.empty() && view.status.optime > before.status.optime;
+}
+
 // Returns this node's saved configuration, with the store's settings for synchronous replication where
 // those are stricter. This node may have been down while they were changed.
 std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
@@ -212,12 +218,18 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.handover.reset();
     m_.released_at = f_.now;
   }
+  // An imported key does not show that its member has noticed the end of a pause.
+  for (auto& member : view.members) {
+    const auto known = f_.known_members.find(member.name);
+    if (member.imported() && known != f_.known_members.end() && known->second.pause)
+      member.pause = true;
+  }
   // Keep the known members until a node is granted the lock in a restored store: this store lacks
   // those that joined after the backup, and one that does not answer may still lead.
   if (view.leader && !restored && m_.restored_at == TimePoint{}) f_.known_members.clear();
   // A leader removes its name from `status` when it has noticed the end of a pause. Its member key may have expired since.
   // The copy that this node has read during the pause must then not block the election: see lost_in_pause().
-  if (f_.cluster && view.status.paused.empty() && view.status_version != dcs::Version{}) {
+  if (f_.cluster && has_left_pause(view, *f_.cluster)) {
     const auto resumed = f_.known_members.find(f_.cluster->status.paused);
     if (resumed != f_.known_members.end()) resumed->second.pause = false;
   }
