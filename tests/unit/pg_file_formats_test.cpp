@@ -1,0 +1,66 @@
+// Reads PostgreSQL's control file and its history files.
+#include <doctest/doctest.h>
+
+#include <cstring>
+
+#include "spilo/pg/control_file.hpp"
+#include "spilo/pg/rejoin.hpp"
+
+using namespace spilo;
+using namespace spilo::pg;
+
+TEST_CASE("timeline history files") {
+  const auto history =
+      parse_timeline_history("# comment\n1\t0/1078\tno recovery target specified\n\n2\t1/A0\tx\n");
+  CHECK(history ==
+        std::vector<TimelineEnd>{{TimelineId{1}, Lsn{0x1078}}, {TimelineId{2}, Lsn{0x1000000A0}}});
+  CHECK(parse_timeline_history("").empty());
+  // A history with an invalid line is refused as a whole. Without this line it would look like the
+  // history of another server.
+  for (const char* broken : {"1\t0/1078\tx\nodd\n",
+                             "1\t0/1078\tx\n2\n",
+                             "1\t0/1078\tx\n2\tnowhere\tx\n",
+                             "2\t0/1078\tx\n1\t0/2000\tx\n",
+                             "0\t0/1078\tx\n"}) {
+    CAPTURE(broken);
+    CHECK(parse_timeline_history(broken).empty());
+  }
+  const auto lines = parse_history_lines("1\t0/1078\tno recovery target specified \n2\t0/2000\n");
+  REQUIRE(lines.size() == 2);
+  CHECK(lines[0].reason == "no recovery target specified");
+  CHECK(lines[0].switch_lsn == Lsn{0x1078});
+  CHECK(lines[1].timeline == TimelineId{2});
+  CHECK(lines[1].reason.empty());
+}
+
+TEST_CASE("control file: checksum, and the end of a checkpoint record across pages") {
+  CHECK(crc32c("123456789") == 0xE3069283U);
+  CHECK(parse_control_file("short").error().is(errc::protocol));
+  std::string other(8192, '\0');
+  CHECK(parse_control_file(other).error().is(errc::unsupported));
+  other[8] = 0x14;
+  other[9] = 0x05;  // version 1300
+  CHECK(parse_control_file(other).error().is(errc::protocol));
+  // The control files of PostgreSQL 13 to 18. In version 18 the checksum is at another place.
+  for (const auto& layout :
+       {std::pair{1300U, 288U}, std::pair{1700U, 288U}, std::pair{1800U, 292U}}) {
+    const auto version = layout.first;
+    const auto offset = layout.second;
+    CAPTURE(version);
+    std::memcpy(other.data() + 8, &version, sizeof version);
+    const auto sum = crc32c(std::string_view(other).substr(0, offset));
+    std::memcpy(other.data() + offset, &sum, sizeof sum);
+    CHECK(parse_control_file(other).has_value());
+  }
+  ControlData data;
+  data.checkpoint = Lsn{0x1000028};
+  CHECK(checkpoint_record_end(data) == Lsn{0x10000A0});
+  data.checkpoint =
+      Lsn{0x1001FF0};  // 16 bytes before the next page, which begins with a header of 24 bytes
+  CHECK(checkpoint_record_end(data) == Lsn{0x1001FF0 + 120 + 24});
+  data.checkpoint =
+      Lsn{0x1FFFFF0};  // 16 bytes before the next segment, which begins with a header of 40 bytes
+  CHECK(checkpoint_record_end(data) == Lsn{0x1FFFFF0 + 120 + 40});
+  data.checkpoint = Lsn{};
+  CHECK(checkpoint_record_end(data) == Lsn{});
+}
