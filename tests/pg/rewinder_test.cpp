@@ -87,6 +87,30 @@ TEST_CASE("rewinder: an interruption at any step leaves data that are usable, or
   CHECK(a.value("SELECT count(*) FROM t") == "1000");
 }
 
+TEST_CASE("rewinder: the data become consistent although the source's WAL ends with a switch") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.start_as_primary());
+  REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT generate_series(1, 10) AS i"));
+  REQUIRE_OK(a.stop());
+  ha::Task task;
+  task.upstream = b.as_upstream();
+  REQUIRE_OK(b.sql("CHECKPOINT"));
+  REQUIRE_OK(b.sql("SELECT pg_switch_wal()"));
+  FormerPrimary node(bench, a.options);
+  REQUIRE_OK(node.rewind(task));
+  const auto control = pg::read_control_file(a.options.data_dir);
+  REQUIRE(control.has_value());
+  const auto needed = to_text(control->min_recovery_point);
+  CHECK(b.value("SELECT pg_current_wal_flush_lsn() >= '" + needed + "'") == "t");
+}
+
 TEST_CASE("rewinder: a standby of the new primary can be the source") {
   Bench bench;
   Node a(bench, "n1");

@@ -92,6 +92,9 @@ Async<void> Rewinder::rewind(ha::Task task) {
   const auto remade = places_.make();  // pg_rewind removes what its source does not have
   if (done.has_error()) co_return done.error();
   if (remade.has_error()) co_return remade.error();
+  // An error is no reason to give up these files: the source's next commit also flushes this WAL.
+  const auto flushed = co_await upstream_log_.flush_needed(upstream);
+  if (flushed.has_error()) log_.warning("after pg_rewind: {}", flushed.error().text());
   // pg_rewind removes WAL that its source does not have. If that includes the WAL with which
   // recovery begins, the server would wait for it for ever.
   const auto gap = gap_after_rewind(places_.data_dir());

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "answer_due.hpp"
+#include "conninfo.hpp"
 #include "files.hpp"
 #include "wal_files.hpp"
 
@@ -163,6 +164,34 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   const auto answer = co_await connection->query(statement, answer_due(clock_, options_, 5s));
   if (answer.has_error()) co_return answer.error();
   co_return answer->is_true(0, 0);
+}
+
+// pg_rewind requires WAL up to the position of the source's next record. If the last record ends with
+// its page, as after archive_timeout, that position is after the next page's header. Only another
+// record reaches it, and an idle primary writes none. So write a commit without changes.
+Async<void> UpstreamLog::flush_needed(ha::Upstream upstream) {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
+  auto params = others_.params_for(upstream, others_.rewind_account());
+  params.set("options", fmt::format("-c synchronous_commit=local {}", isolation_option));
+  const auto deadline = answer_due(clock_, options_, 5s);
+  auto opened = co_await Connection::open(clock_, params, deadline);
+  if (opened.has_error()) co_return opened.error();
+  const auto connection = std::move(*opened);
+  const auto statement = fmt::format(
+      "SELECT txid_current() WHERE CASE WHEN pg_is_in_recovery() THEN false ELSE "
+      "pg_current_wal_flush_lsn() < '{}' END",
+      to_text(control->min_recovery_point));
+  for (;;) {
+    const auto written = co_await connection->query(statement, deadline);
+    if (written.has_error()) co_return written.error();
+    if (written->empty()) co_return Result<void>{};
+    // PostgreSQL flushes such a commit in the background.
+    const bool slept = co_await sleep_until(clock_, clock_.now() + 50ms);
+    if (!slept) co_return Error(errc::cancelled, "pg_rewind");
+    if (clock_.now() >= deadline)
+      co_return Error(errc::timed_out, upstream.name.str() + " does not flush its WAL");
+  }
 }
 
 Async<void> UpstreamLog::fetch_since(ha::Upstream upstream, Lsn begin) {

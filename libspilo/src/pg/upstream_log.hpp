@@ -32,6 +32,8 @@ class UpstreamLog {
   // this one. Files that PostgreSQL keeps for reuse do not matter: their names continue the newest
   // segment without a gap.
   Async<bool> has_removed(ha::Upstream upstream, Lsn position);
+  // Lets the upstream flush WAL up to the position that our server needs after pg_rewind.
+  Async<void> flush_needed(ha::Upstream upstream);
   // Fetches the WAL from `begin` on, which the upstream wrote while pg_rewind copied its files. Our
   // server needs this WAL to become consistent. Afterwards it can do without the upstream.
   Async<void> fetch_since(ha::Upstream upstream, Lsn begin);
