@@ -235,6 +235,23 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "note-standby",
        {"acquire-lock rebind term=3 follows-outside"}},
+      {"the leader of a standby cluster removes `discard` once it streams",
+       [](Case& c) {
+         i_lead_it(c);
+         standby(c, R"({"host":"10.9.9.9","discard":"1@0/384"})");
+       },
+       "standby-leader",
+       {R"(write config={"standby_cluster":{"host":"10.9.9.9"},"failsafe_mode":true} fenced)"}},
+      {"the leader of a standby cluster keeps `discard` while it has commits of its own",
+       [](Case& c) {
+         i_lead_it(c);
+         standby(c, R"({"host":"10.9.9.9","discard":"1@0/384"})");
+         c.cluster().term.own_history = true;
+         c.node().upstream.clear();
+         c.node().streaming = false;
+       },
+       "follow",
+       {"start-task rejoin upstream=10.9.9.9"}},
       {"the leader reserves a timeline after standby_cluster was removed",
        [](Case& c) {
          i_lead_it(c);

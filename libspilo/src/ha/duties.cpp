@@ -391,7 +391,13 @@ void keep_config(Plan& plan) {
   // Patroni's nodes. So store that it is on.
   const bool untold = document.find("failsafe_mode") == nullptr;
   const bool readable = cluster.config && cluster.unusable_config.is_null();
-  if (stored && !(untold && readable && plan.f.store_answers)) return;
+  // `discard` applies to one demotion, which is complete once this leader streams. An external server that
+  // is restored later can differ from this cluster at the same position, so remove the setting.
+  auto* section = document.find("standby_cluster");
+  const bool discarded = plan.streams_from_outside() && cluster.term.follows_outside &&
+                         !cluster.term.own_history && section != nullptr &&
+                         section->erase("discard");
+  if (stored && !((untold || discarded) && readable && plan.f.store_answers)) return;
   if (untold) document.set("failsafe_mode", true);
   // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
   const auto own = parse_dynamic_config(document);
