@@ -226,6 +226,34 @@ TEST_CASE("a member of a standby cluster that streams from its leader has rejoin
   REQUIRE_OK(ours.perform(ha::TaskKind::rejoin, leader));
 }
 
+TEST_CASE("a segment switch does not hide that the WAL of the external server differs") {
+  Bench bench;
+  Node other(bench, "n1");
+  Node ours(bench, "n2");
+  REQUIRE_OK(other.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.sql("CREATE TABLE t AS SELECT generate_series(1, 10000)"));
+  SUBCASE("our WAL ends within a segment") {}
+  SUBCASE("our WAL ends with a switch") {
+    REQUIRE_OK(ours.sql("SELECT pg_switch_wal()"));
+  }
+  const auto position = [](Node& node) {
+    return parse_lsn(node.value("SELECT pg_current_wal_flush_lsn()")).value();
+  };
+  const pg::Divergence end{TimelineId{1}, position(ours)};
+  while (position(other) < end.at) {
+    REQUIRE_OK(other.sql("SELECT txid_current()"));
+    REQUIRE_OK(other.sql("SELECT pg_switch_wal()"));
+  }
+  OurSite site(bench, ours.options);
+  const auto with_other = run(bench.io, site.upstream_log.is_same(other.as_upstream(), end));
+  REQUIRE_OK(with_other);
+  CHECK_FALSE(*with_other);
+  const auto with_itself = run(bench.io, site.upstream_log.has_our_end(ours.as_upstream(), end));
+  REQUIRE_OK(with_itself);
+  CHECK(*with_itself);
+}
+
 TEST_CASE("a site keeps its data if the external server may lack WAL from before our timeline") {
   Bench bench;
   Node other(bench, "n1");

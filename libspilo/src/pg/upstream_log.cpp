@@ -95,18 +95,26 @@ Async<bool> UpstreamLog::is_same(ha::Upstream upstream, Divergence end, bool* co
   const std::uint64_t size = control->wal_segment_size;
   const std::uint64_t page = control->wal_block_size;
   if (size == 0 || page == 0 || end.at == Lsn{}) co_return true;
-  const auto last = to_int(end.at) - 1;
-  const auto last_page = last / page * page;
-  const auto begin = last_page % size == 0 ? last_page : last_page - page;
+  auto last = to_int(end.at) - 1;
   const auto segment = segment_with(Lsn{last}, size);
   // Several timelines can have this segment. Read the newest file: it begins with a copy of the
   // older timeline's segment.
   std::string newest;
   for (const auto& name : names_in(places_.data_dir() + "/pg_wal"))
     if (name.size() == 24 && name.ends_with(segment)) newest = std::max(newest, name);
+  if (newest.empty()) co_return true;
+  const auto path = places_.data_dir() + "/pg_wal/" + newest;
+  // A segment that was switched early ends with empty pages. Compare the pages before them.
+  const auto is_empty = [&](std::uint64_t at) {
+    return !is_written(hex_of(path, at % size, 16), at, page);
+  };
+  if (to_int(end.at) % size == 0)
+    while (last % size >= page && is_empty(last + 1 - page)) last -= page;
+  const auto last_page = last / page * page;
+  const auto begin = last_page % size == 0 ? last_page : last_page - page;
   const auto length = last + 1 - begin;
-  const auto ours = hex_of(places_.data_dir() + "/pg_wal/" + newest, begin % size, length);
-  if (newest.empty() || !is_written(ours, begin, page)) co_return true;
+  const auto ours = hex_of(path, begin % size, length);
+  if (!is_written(ours, begin, page)) co_return true;
   const auto file = fmt::format(
       "(SELECT max(f COLLATE \"C\") FROM pg_ls_dir('pg_wal', true, false) AS f "
       "WHERE f ~ '^[0-9A-F]{{8}}{}$')",
@@ -117,26 +125,17 @@ Async<bool> UpstreamLog::is_same(ha::Upstream upstream, Divergence end, bool* co
   if (theirs.has_error() && theirs.error().is(errc::denied)) co_return true;
   if (theirs.has_error()) co_return theirs.error();
   if (compared != nullptr) *compared = is_written(*theirs, begin, page);
-  co_return !is_written(*theirs, begin, page) || *theirs == ours;
+  if (theirs->empty()) co_return true;
+  if (is_written(*theirs, begin, page)) co_return *theirs == ours;
+  // If a primary has this segment, but not these pages, it has switched segments earlier. So its WAL differs.
+  // A standby may still be receiving these pages.
+  const auto on_primary = fmt::format("(CASE WHEN NOT pg_is_in_recovery() THEN {} END)", file);
+  const auto first_page = co_await read_there(upstream, on_primary, 0, 16);
+  if (first_page.has_error()) co_return first_page.error();
+  co_return !is_written(*first_page, begin / size * size, page);
 }
 
 Async<bool> UpstreamLog::has_our_end(ha::Upstream upstream, Divergence end) {
-  const auto control = read_control_file(places_.data_dir());
-  if (control.has_error() || control->wal_block_size == 0 || end.at == Lsn{}) co_return false;
-  const std::uint64_t size = control->wal_segment_size;
-  const std::uint64_t page = control->wal_block_size;
-  auto at = to_int(end.at);
-  const auto path = fmt::format("{}/pg_wal/{:08X}{}",
-                                places_.data_dir(),
-                                to_int(end.timeline),
-                                segment_with(Lsn{at - 1}, size));
-  // A segment that was switched early ends with empty pages.
-  const auto is_empty = [&](std::uint64_t begin) {
-    return !is_written(hex_of(path, begin % size, 16), begin, page);
-  };
-  if (at % size == 0)
-    while ((at - page) % size != 0 && is_empty(at - page)) at -= page;
-  end.at = Lsn{at};
   bool compared = false;
   const auto same = co_await is_same(upstream, end, &compared);
   if (same.has_error()) co_return same.error();

@@ -24,7 +24,7 @@ class UpstreamLog {
   // Compares the last page or two before `end` in the WAL of both servers. Their timelines have the
   // same number, but another site, or a cluster whose store was lost, might have begun one of them.
   // True if the pages are the same, or if one of the servers no longer has them: then nothing shows
-  // a difference. `compared` is true if both servers had the pages.
+  // a difference. `compared` is true if both servers had the pages. The upstream's WAL must reach `end`.
   Async<bool> is_same(ha::Upstream upstream, Divergence end, bool* compared = nullptr);
   // True only if both servers still have the last written pages before `end`, and these are the same.
   Async<bool> has_our_end(ha::Upstream upstream, Divergence end);
