@@ -57,7 +57,7 @@ TEST_CASE("callbacks: a newer one ends an older one, except on_reload") {
   boost::asio::io_context io;
   Log log;
   Callbacks callbacks(io.get_executor(), log.logger());
-  callbacks.run("sleep 1000", "on_start", "replica", Scope("demo"));
+  callbacks.run("sh -c 'exec sleep 1000' sh", "on_start", "replica", Scope("demo"));
   callbacks.run("sh -c 'echo reloaded >" + out + "' sh", "on_reload", "replica", Scope("demo"));
   callbacks.run("true", "on_role_change", "primary", Scope("demo"));
   io.run();  // returns only when all callbacks have ended, `sleep` too
