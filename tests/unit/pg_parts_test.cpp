@@ -305,4 +305,20 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   tail[page_size + 16] = 16;
   REQUIRE(write_file(wal + "000000010000000000000003", tail, 0600).has_value());
   CHECK(log_end(directory.path(), control) == Lsn{0x302028});
+
+  // Timeline 2 begins on page 5 of this segment, and a standby has received only two of its pages.
+  auto shared = put("000000010000000000000003", 0x300000, 8).substr(0, 0xA400);
+  shared.resize(segment_size);
+  put("000000020000000000000003", 0x300000, 2);
+  REQUIRE(write_file(wal + "00000002.history", "1\t0/30A400\tpromoted\n", 0600).has_value());
+  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, false).has_value());
+  CHECK((read_file(wal + "000000020000000000000003").value() == shared));
+  auto with_gap = shared;
+  with_gap.replace(page_size, page_size, page_size, '\0');
+  REQUIRE(write_file(wal + "000000020000000000000003", with_gap, 0600).has_value());
+  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, true).has_value());
+  CHECK((read_file(wal + "000000020000000000000003").value() == shared));
+  const auto received = put("000000020000000000000003", 0x300000, 7);
+  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, false).has_value());
+  CHECK((read_file(wal + "000000020000000000000003").value() == received));
 }

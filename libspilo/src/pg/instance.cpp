@@ -80,7 +80,11 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   // this here for the last time.
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   if (wanted && !wanted->conninfo.empty()) slot_files.remove_without_logical_wal();
-  if (!as_primary) marks.remove_unused();
+  if (!as_primary) {
+    marks.remove_unused();
+    const auto completed = marks.complete_newest(true);
+    if (completed.has_error()) co_return completed.error();
+  }
   marks.remove_topmost();
   marks.forget_promotion();  // that promotion was the previous server's
   // The file of a primary has no recovery targets. If a standby had them only from its file,

@@ -17,6 +17,7 @@
 
 #include "bytes.hpp"
 #include "files.hpp"
+#include "wal_files.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -197,6 +198,50 @@ Result<void> trim_log(const std::string& data_dir,
     }
   }
   sync_directory(data_dir + "/pg_wal");
+  return {};
+}
+
+Result<void> complete_first_segment(const std::string& data_dir,
+                                    const ControlData& control,
+                                    TimelineId timeline,
+                                    bool may_have_gaps) {
+  const std::uint64_t size = control.wal_segment_size;
+  const std::uint64_t page_size = control.wal_block_size;
+  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(timeline)));
+  if (text.has_error() || size == 0 || page_size == 0) return {};
+  const auto history = parse_timeline_history(*text);
+  if (history.empty()) return {};
+  const Lsn began = history.back().end;
+  const std::uint64_t shared = to_int(began) % size;  // the bytes that both files have in common
+  if (shared == 0) return {};
+  const auto segment_of = [&](TimelineId line) {
+    return Segment{
+        fmt::format("{}/pg_wal/{:08X}{}", data_dir, to_int(line), segment_with(began, size)),
+        to_int(began) - shared,
+        page_size};
+  };
+  const auto parent = segment_of(history.back().timeline);
+  const auto own = segment_of(timeline);
+  const auto last = (shared - 1) / page_size;
+  if (!parent.has_page(last) || !exists(own.path)) return {};
+  std::uint64_t first = 0;  // the first page that is missing
+  if (!may_have_gaps && own.has_page(last)) return {};
+  while (first <= last && own.has_page(first)) ++first;
+  if (first > last) return {};
+  const int fd = ::open(own.path.c_str(), O_WRONLY | O_CLOEXEC);
+  if (fd < 0) return file_error("open", own.path);
+  bool done = true;
+  for (auto page = first; done && page <= last; ++page) {
+    if (own.has_page(page)) continue;
+    const auto bytes = parent.read(page, std::min(page_size, shared - page * page_size));
+    const auto offset = static_cast<off_t>(page * page_size);
+    done = !bytes.empty() &&
+           ::pwrite(fd, bytes.data(), bytes.size(), offset) == static_cast<ssize_t>(bytes.size());
+  }
+  done = done && ::fsync(fd) == 0;
+  const auto error = file_error("complete", own.path);
+  ::close(fd);
+  if (!done) return error;
   return {};
 }
 

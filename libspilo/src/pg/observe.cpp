@@ -514,6 +514,11 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       if (view.role == NodeView::Role::replica) marks.clean(file->pid);
     }
   }
+  // PostgreSQL also restarts itself, after the crash of a backend. It must find all its WAL then, too.
+  if (!task_running && view.role == NodeView::Role::replica && !view.streaming) {
+    const auto completed = marks.complete_newest();
+    if (completed.has_error()) log.warning("{}", completed.error().text());
+  }
   co_return view;
 }
 

@@ -9,6 +9,7 @@
 
 #include "data_directory.hpp"
 #include "files.hpp"
+#include "log_end.hpp"
 #include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
@@ -154,6 +155,12 @@ TimelineId TimelineMarks::newest() const {
   for (const auto& file : list_wal(places_.data_dir() + "/pg_wal"))
     if (!file.history) out = std::max(out, file.timeline);
   return TimelineId{out};
+}
+
+Result<void> TimelineMarks::complete_newest(bool may_have_gaps) {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) return {};
+  return complete_first_segment(places_.data_dir(), *control, newest(), may_have_gaps);
 }
 
 TimelineId TimelineMarks::above_standby() const {

@@ -57,6 +57,8 @@ class TimelineMarks {
   void remove_unused() { remove_above(newest()); }
   // Returns the newest timeline of which this server has WAL.
   TimelineId newest() const;
+  // Completes the first segment of that timeline: see complete_first_segment().
+  Result<void> complete_newest(bool may_have_gaps = false);
   // Removes the WAL files of timelines above `newest`. Keeps those that the control file names.
   void remove_above(TimelineId newest);
   // Returns the lowest number that the promotion of this standby can begin. Zero: it is unknown, or
