@@ -57,7 +57,7 @@ TEST_CASE("cluster: voters elect a leader if none of them has reached the newest
 TEST_CASE("cluster: a successor on an old timeline leads after a failure before its promotion") {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {
     CAPTURE(seed);
-    HealthyCluster cluster(strict(seed, "on"));
+    HealthyCluster cluster(strict(seed, seed % 2 == 0 ? "on" : "quorum"));
     auto& world = cluster.world();
     const auto lost = lose_leader_on_its_own_timeline(cluster);
     const auto elected = [&] {

@@ -357,6 +357,10 @@ TEST_CASE("decide: a standby that failed before its promotion is elected again")
     return effect_of<ha::AcquireLock>(decision) != nullptr;
   };
   CHECK(races());
+  c.config().quorum_mode = true;
+  c.cluster().sync.voters = {NodeName("n2"), NodeName("n3")};
+  c.cluster().sync.quorum = 1;
+  CHECK(races());
   SUBCASE("not if it has led on the reserved timeline") {
     term.reserved = TimelineId{2};
   }

@@ -139,6 +139,9 @@ struct Plan {
   // position. A person can begin such a timeline while the agent is stopped. WAL positions of the
   // two timelines can't be compared.
   bool on_other_branch() const;
+  // Whether this node was elected last, and has not been promoted since. `sync` then names this node as
+  // the leader, not as a voter, and no commit was added.
+  bool has_unused_grant() const;
   // Whether every acknowledged commit waited for this server, according to `sync`. If so, timelines
   // that this server lacks have no acknowledged commits.
   bool confirmed_every_commit() const;

@@ -136,18 +136,19 @@ bool Plan::has_whole_log() const {
          cluster->status.optime <= term.end;
 }
 
+bool Plan::has_unused_grant() const {
+  // The position in `term` shows whether this node still has the data with which it was elected.
+  const auto& term = cluster->term;
+  return term.holder == id.node && !restored && term.lsn != Lsn{} &&
+         term.reserved > std::max(cluster_timeline(), node->timeline) &&
+         node->timeline >= term.timeline && node->last_lsn() >= within_lag_of(term.lsn);
+}
+
 bool Plan::confirmed_every_commit() const {
   if (!synchronous || cluster->sync.quorum > 0 || id.plant.no_sync_check ||
       node->role != NodeView::Role::replica)
     return false;
-  // Once this node has the lock, `sync` names it as the leader, not as a voter. If this node then fails before its promotion, no
-  // commit is added. The position in `term` shows whether this node still has the data with which it was elected.
-  const auto& term = cluster->term;
-  const bool unused_grant = term.holder == id.node && !restored && term.lsn != Lsn{} &&
-                            term.reserved > std::max(cluster_timeline(), node->timeline) &&
-                            node->timeline >= term.timeline &&
-                            node->last_lsn() >= within_lag_of(term.lsn);
-  const bool elected = cluster->sync.leader == id.node && (lock_mine || unused_grant);
+  const bool elected = cluster->sync.leader == id.node && (lock_mine || has_unused_grant());
   const bool named = cluster->sync.names(id.node) || elected;
   return named && has_all_commits(*this, id.node);
 }
@@ -160,7 +161,8 @@ bool Plan::relies_on_votes() const {
     return false;
   // Once this node has the lock, `sync` names it as the leader. The timeline of its grant has not begun yet.
   if (lock_mine) return sync.leader == id.node && cluster->term.reserved > cluster_timeline();
-  return sync.names(id.node) && !node->replays_own_log;
+  const bool elected = sync.leader == id.node && has_unused_grant();
+  return (sync.names(id.node) || elected) && !node->replays_own_log;
 }
 
 bool Plan::promotion_unfinished() const {
