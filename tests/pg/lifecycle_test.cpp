@@ -324,6 +324,21 @@ TEST_CASE("a frozen postmaster is hung, although old connections answer") {
   CHECK(node.observe().process == State::crashed);
 }
 
+TEST_CASE("a frozen postmaster is stopping after its stop has timed out") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE(node.observe().running());
+  ::kill(node.observe().postmaster_pid, SIGSTOP);
+  REQUIRE(node.observe_until([](const NodeView& v) { return v.process == State::hung; }));
+  ha::Task task;
+  task.kind = ha::TaskKind::stop;
+  task.timeout = 1s;
+  CHECK(node.perform(task).has_error());
+  CHECK(node.observe(2s).process == State::stopping);
+  REQUIRE_OK(node.stop(ha::StopMode::immediate));
+}
+
 TEST_CASE("a slow answer of pg_rewind does not mean that it is missing") {
   Bench bench;
   Node node(bench, "n1");

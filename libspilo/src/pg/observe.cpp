@@ -488,7 +488,9 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       replay_looked_at = clock.now();
       background.spawn(resume_replay(), "resume the replay");
     }
-    if (session.silent()) {
+    // A frozen postmaster whose stop has timed out still counts as stopping, so that the rule stop-stuck kills it.
+    // The rules do not end a hung server during a handover.
+    if (session.silent() && (task_running || !postmaster.stopping())) {
       view.process = NodeView::Process::hung;
       view.problem = "the postmaster does not answer new connections";
     }
