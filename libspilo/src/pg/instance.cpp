@@ -32,8 +32,10 @@ Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<
   if (!options.krbsrvname.empty()) command.env("PGKRBSRVNAME", options.krbsrvname);
   command.env(given_data_dir_variable, places.given_data_dir());
   postmaster.accept_stale_file(command);
-  if (const auto* sockets = configuration.settings().parameter("unix_socket_directories"))
-    postmaster.remove_stale_socket_locks(*sockets, options.port);
+  // Without this parameter PostgreSQL uses a default, which depends on its distribution.
+  const auto* sockets = configuration.settings().parameter("unix_socket_directories");
+  postmaster.remove_stale_socket_locks(sockets != nullptr ? *sockets : "/var/run/postgresql,/tmp",
+                                       options.port);
   const int out = server_log.open();
   auto started = postmaster.start(command, out);
   ::close(out);
