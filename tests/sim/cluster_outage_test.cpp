@@ -87,6 +87,25 @@ TEST_CASE("cluster: a leader that can't read the store keeps the lock only with 
   }
 }
 
+TEST_CASE("cluster: a replica that can't read the store does not block the election for ever") {
+  HealthyCluster cluster(options(11));
+  const auto old = *cluster.leader();
+  const auto ahead = (old + 1) % cluster.size();
+  const auto behind = (old + 2) % cluster.size();
+  cluster.world().run_for(15s);
+  cluster.dcs().link(cluster.node(ahead)).loses_reads = true;
+  cluster.network().cut_both(old, behind);
+  cluster.world().run_for(2s);
+  cluster.restart_after = 0s;
+  cluster.kill_host(old);
+  REQUIRE(cluster.server(ahead).data().end() > cluster.server(behind).data().end());
+  CHECK(new_leader(cluster, old, 60s));
+  CHECK(cluster.leader() == behind);
+  cluster.heal();
+  CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
+  check_clean(cluster);
+}
+
 // A store that is full also answers reads and refuses writes.
 TEST_CASE("cluster: a store that refuses the lock is not asked without a pause") {
   HealthyCluster cluster(options(10));

@@ -243,6 +243,26 @@ TEST_CASE("decide: the race") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a replica waits for a member with more WAL whose read of the store has just failed",
+       [](Case& c) {
+         c.nobody_leads();
+         c.memory.unlocked_since = t0 - 11s;
+         c.answered("n2", 1001);
+         c.answered("n3", 900);
+         c.facts.peers[NodeName("n2")].read_failed = true;
+       },
+       "acquire-lock",
+       {}},
+      {"a replica does not wait for ever for a member that has a key but can't read the store",
+       [](Case& c) {
+         c.nobody_leads();
+         c.memory.unlocked_since = t0 - 61s;
+         c.answered("n2", 1001);
+         c.answered("n3", 900);
+         c.facts.peers[NodeName("n2")].read_failed = true;
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"a replica does not wait for long for a member that could not be promoted",
        [](Case& c) {
          c.nobody_leads();

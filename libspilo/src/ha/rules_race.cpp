@@ -104,10 +104,11 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
       plan.now >= since + times::candidate(plan.t.loop_wait))
     return false;
   // A member that is not listed in `failsafe` takes the lock only if an operator names it. A member
-  // without a key does not reach the store, as a leader that had to stop for this reason.
+  // without a key does not reach the store, as a leader that had to stop for this reason. A member
+  // can also keep its key while its reads fail. It then does not see that the lock is free.
   const bool listed = !failsafe_is_kept(plan) || plan.cluster->failsafe->contains(peer.node);
-  const bool reaches_store =
-      plan.cluster->member(peer.node) != nullptr || peer.timeline > plan.node->timeline;
+  const bool reads_store = plan.cluster->member(peer.node) != nullptr && !peer.read_failed;
+  const bool reaches_store = reads_store || peer.timeline > plan.node->timeline;
   // A member that has restored the other site's timeline may lack commits of this site. Then it does not race: see race_behind().
   const auto& term = plan.cluster->term;
   const bool of_other_site = term.own_history && plan.standby != nullptr &&

@@ -554,6 +554,7 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     out.home = own->get_string("home");
     out.timeline = timeline_of(own->find("timeline"));
     out.from_backup = set_to_true(*own, "from_backup");
+    out.read_failed = set_to_true(*own, "read_failed");
     out.sync_read = {static_cast<std::uint64_t>(own->get_int("sync_era").value_or(0)),
                      static_cast<std::uint64_t>(own->get_int("sync_count").value_or(0))};
   }

@@ -83,6 +83,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
     const auto& read = status.cluster->sync.version;
     out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
   }
+  if (status.read_failed) out.set("read_failed", true);
   if (status.node && status.node->running() && status.node->replays_own_log)
     out.set("replays_own_log", true);
   if (status.node && status.node->down() && status.node->from_backup && status.cluster &&

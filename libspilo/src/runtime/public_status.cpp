@@ -18,6 +18,7 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->node = facts.node;
   status->cluster = facts.cluster;
   status->store_answers = facts.store_answers;
+  status->read_failed = facts.read_failed_at != TimePoint{};
   status->store_problem = facts.store_problem;
   status->store_answered_at = facts.store_answered_at;
   if (facts.store_answered_at != TimePoint{}) {

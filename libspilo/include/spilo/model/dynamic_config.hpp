@@ -44,7 +44,7 @@ struct StandbyCluster {
   std::string recovery_min_apply_delay;  // applies to the standby leader only
   // Commits of this cluster that an operator allows to be discarded, so that the cluster can follow
   // the external server. "2@0/5000148" means all commits after that position of timeline 2. Empty:
-  // none.
+  // none. The leader removes this setting once it streams from the external server.
   std::string discard;
   // "host:port" of the external server, as in NodeView::upstream. Empty without a host.
   std::string endpoint() const;

@@ -45,6 +45,7 @@ struct PeerStatus {
   bool late = false;
   // If its agent gets no answer from the store: the version of `sync` that it has read last.
   dcs::Version sync_read{};
+  bool read_failed = false;  // its agent's last read of the store has failed
   bool operator==(const PeerStatus&) const = default;
 };
 
