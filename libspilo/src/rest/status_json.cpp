@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "../runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "status_facts.hpp"
 
@@ -79,19 +80,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   }
   if (!status.store_answers && !status.store_problem.empty())
     out.set("store_problem", status.store_problem);
-  if (!status.store_answers && status.cluster && status.cluster->sync.version != dcs::Version{}) {
-    const auto& read = status.cluster->sync.version;
-    out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
-  }
-  if (status.read_failed) out.set("read_failed", true);
-  if (status.node && status.node->running() && status.node->replays_own_log)
-    out.set("replays_own_log", true);
-  if (status.node && status.node->down() && status.node->from_backup && status.cluster &&
-      !status.cluster->leader)
-    out.set("from_backup", true);
-  if (status.node && !status.node->home.empty()) out.set("home", status.node->home);
-  if (status.node && status.node->down() && status.node->timeline != TimelineId{})
-    out.set("timeline", std::int64_t{to_int(status.node->timeline)});
+  add_election_facts(out, status);
   if (status.node && !status.node->configuration_problem.empty())
     out.set("configuration_problem", status.node->configuration_problem);
   if (holds_lock(status, at)) {

@@ -7,6 +7,7 @@
 #include <exception>
 #include <utility>
 
+#include "../runtime/election_facts.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
@@ -51,11 +52,9 @@ PeerStatus peer_status(const PublicStatus& status) {
     body.set("xlog", std::move(xlog));
     body.set("timeline", json::Value(std::int64_t{to_int(status.node->timeline)}));
   }
-  if (status.node) {
-    auto own = json::Value::object().set("home", status.node->home);
-    if (answers && status.node->replays_own_log) own.set("replays_own_log", true);
-    body.set("spilo", std::move(own));
-  }
+  auto own = json::Value::object();
+  add_election_facts(own, status);
+  body.set("spilo", std::move(own));
   auto peer = codec::parse_peer_status(status.identity.node, json::dump(body));
   peer.named = true;
   peer.nofailover = status.identity.tags.nofailover;

@@ -1,0 +1,13 @@
+// What an agent tells the other members for an election, beyond what Patroni tells.
+#pragma once
+
+#include "spilo/core/json.hpp"
+#include "spilo/runtime/status_board.hpp"
+
+namespace spilo {
+
+// Adds these facts to `out`, the object "spilo" of GET /patroni. Simulated agents answer with this function, too.
+// codec::parse_peer_status() reads the facts.
+void add_election_facts(json::Value& out, const PublicStatus& status);
+
+}  // namespace spilo
