@@ -361,6 +361,11 @@ TEST_CASE("decide: a standby that failed before its promotion is elected again")
   c.cluster().sync.voters = {NodeName("n2"), NodeName("n3")};
   c.cluster().sync.quorum = 1;
   CHECK(races());
+  SUBCASE("not if a voter has more WAL of the same timeline") {
+    auto& voter = c.answered("n3", 1001);
+    voter.timeline = TimelineId{1};
+    voter.home = "its@boot";
+  }
   SUBCASE("not if it has led on the reserved timeline") {
     term.reserved = TimelineId{2};
   }

@@ -34,7 +34,10 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "1048576",
      "bytes that a replica may lack to be elected without synchronous replication",
      "bytes"},
-    {"check_timeline", "`true`", "a replica on an older timeline is not elected"},
+    {"check_timeline",
+     "`true`",
+     "a replica on an older timeline is not elected, unless it is a synchronous standby with every "
+     "acknowledged commit"},
     {"failsafe_mode",
      "`true`",
      "while the store is away, the leader continues on the promises of all members"},
