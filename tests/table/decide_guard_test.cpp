@@ -278,6 +278,9 @@ TEST_CASE("blocks_lock: the holder of the lock is not a primary and can't read t
   auto c = healthy();
   c.facts.read_failed_at = c.facts.now;
   CHECK_FALSE(ha::blocks_lock(c.id, c.facts));  // another node leads
+  c.facts.lock_in_doubt = true;
+  CHECK(ha::blocks_lock(c.id, c.facts));
+  c.facts.lock_in_doubt = false;
   c.lead("n1", "s1");
   CHECK(ha::blocks_lock(c.id, c.facts));
   c.facts.read_failed_at = TimePoint{};

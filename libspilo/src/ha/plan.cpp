@@ -249,6 +249,8 @@ bool needs_session(const Identity& identity, const Facts& facts, const Memory& m
 
 bool blocks_lock(const Identity& identity, const Facts& facts) noexcept {
   if (facts.read_failed_at == TimePoint{} || may_be_writable(facts)) return false;
+  // A request for the lock may have succeeded although its answer was lost.
+  if (facts.lock_in_doubt) return true;
   return facts.cluster && facts.cluster->leader && facts.cluster->leader->holder == identity.node &&
          facts.cluster->leader->session == facts.session;
 }
