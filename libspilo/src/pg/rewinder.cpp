@@ -92,9 +92,6 @@ Async<void> Rewinder::rewind(ha::Task task) {
   const auto remade = places_.make();  // pg_rewind removes what its source does not have
   if (done.has_error()) co_return done.error();
   if (remade.has_error()) co_return remade.error();
-  // An error is no reason to give up these files: the source's next commit also flushes this WAL.
-  const auto flushed = co_await upstream_log_.flush_needed(upstream);
-  if (flushed.has_error()) log_.warning("after pg_rewind: {}", flushed.error().text());
   // pg_rewind removes WAL that its source does not have. If that includes the WAL with which
   // recovery begins, the server would wait for it for ever.
   const auto gap = gap_after_rewind(places_.data_dir());
@@ -108,6 +105,7 @@ Async<void> Rewinder::rewind(ha::Task task) {
                       to_text(*gap)));
   }
   if (kept) {
+    co_await upstream_log_.flush_needed(upstream);
     const auto fetched = co_await upstream_log_.fetch_since(upstream, begin);
     if (fetched.has_error()) co_return fetched.error();
   }
@@ -115,7 +113,11 @@ Async<void> Rewinder::rewind(ha::Task task) {
   const auto mode = co_await configuration_.in_files("archive_mode");
   if (mode.has_value() && *mode == "on") mark_archived(places_.data_dir());
   auto unmarked = data_.mark_rewinding(false);
-  if (unmarked.has_error() || !kept) co_return unmarked;
+  if (unmarked.has_error()) co_return unmarked;
+  if (!kept) {
+    co_await upstream_log_.flush_needed(upstream);
+    co_return unmarked;
+  }
   const auto removed = co_await kept_files_.remove();
   if (removed.has_error()) log_.warning("{}", removed.error().text());
   co_return unmarked;

@@ -168,7 +168,7 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
 // pg_rewind requires WAL up to the position of the source's next record. If the last record ends with
 // its page, as after archive_timeout, that position is after the next page's header. Only another
 // record reaches it, and an idle primary writes none. So write a commit without changes.
-Async<void> UpstreamLog::flush_needed(ha::Upstream upstream) {
+Async<void> UpstreamLog::commit_until_flushed(ha::Upstream upstream) {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   auto params = others_.params_for(upstream, others_.rewind_account());
@@ -191,6 +191,11 @@ Async<void> UpstreamLog::flush_needed(ha::Upstream upstream) {
     if (clock_.now() >= deadline)
       co_return Error(errc::timed_out, upstream.name.str() + " does not flush its WAL");
   }
+}
+
+boost::asio::awaitable<void> UpstreamLog::flush_needed(ha::Upstream upstream) {
+  const auto flushed = co_await commit_until_flushed(std::move(upstream));
+  if (flushed.has_error()) log_.warning("after pg_rewind: {}", flushed.error().text());
 }
 
 Async<void> UpstreamLog::fetch_since(ha::Upstream upstream, Lsn begin) {

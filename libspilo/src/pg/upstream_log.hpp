@@ -32,13 +32,15 @@ class UpstreamLog {
   // this one. Files that PostgreSQL keeps for reuse do not matter: their names continue the newest
   // segment without a gap.
   Async<bool> has_removed(ha::Upstream upstream, Lsn position);
-  // Lets the upstream flush WAL up to the position that our server needs after pg_rewind.
-  Async<void> flush_needed(ha::Upstream upstream);
+  // Lets the upstream flush WAL up to the position that our server needs after pg_rewind. A failure is only logged: the
+  // upstream's next commit also flushes this WAL.
+  boost::asio::awaitable<void> flush_needed(ha::Upstream upstream);
   // Fetches the WAL from `begin` on, which the upstream wrote while pg_rewind copied its files. Our
   // server needs this WAL to become consistent. Afterwards it can do without the upstream.
   Async<void> fetch_since(ha::Upstream upstream, Lsn begin);
 
  private:
+  Async<void> commit_until_flushed(ha::Upstream upstream);
   Async<std::string> read_there(ha::Upstream upstream,
                                 std::string file,
                                 std::uint64_t offset,
