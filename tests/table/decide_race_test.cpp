@@ -243,7 +243,7 @@ TEST_CASE("decide: the race") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"a replica waits for a member with more WAL whose read of the store has just failed",
+      {"a replica waits for a member with more WAL that can't read the store",
        [](Case& c) {
          c.nobody_leads();
          c.memory.unlocked_since = t0 - 11s;
