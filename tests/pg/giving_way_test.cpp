@@ -280,8 +280,10 @@ TEST_CASE("a site keeps its data if the external server may lack WAL from before
     facts.outside_flush = Lsn{to_int(facts.outside_flush) - 8};
   }
   SUBCASE("its WAL can't be compared") {
-    for (const auto& file : std::filesystem::directory_iterator(other.options.data_dir + "/pg_wal"))
-      if (file.is_regular_file()) std::filesystem::remove(file);
+    REQUIRE_OK(other.sql("SELECT txid_current()"));
+    REQUIRE_OK(other.sql("SELECT pg_switch_wal()"));
+    const auto name = other.value("SELECT pg_walfile_name('" + to_text(facts.outside_flush) + "')");
+    REQUIRE(std::filesystem::remove(other.options.data_dir + "/pg_wal/" + name));
   }
   const auto way = run(bench.io, site.giving_way.decide(upstream, facts));
   REQUIRE(way.has_error());
