@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
+#include <boost/asio/local/stream_protocol.hpp>
 #include <boost/asio/steady_timer.hpp>
 
 #include "pg/node.hpp"
@@ -337,6 +338,31 @@ TEST_CASE("a frozen postmaster is stopping after its stop has timed out") {
   CHECK(node.perform(task).has_error());
   CHECK(node.observe(2s).process == State::stopping);
   REQUIRE_OK(node.stop(ha::StopMode::immediate));
+}
+
+TEST_CASE("a frozen postmaster is hung, although the queue of its Unix socket is full") {
+  using Local = boost::asio::local::stream_protocol;
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.use_unix_socket = true;
+  node.options.bootstrap_pg_hba.emplace_back("local all all trust");
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  const auto view = node.observe();
+  REQUIRE(view.running());
+  ::kill(view.postmaster_pid, SIGSTOP);
+  const std::string path = bench.directory / (".s.PGSQL." + std::to_string(node.options.port));
+  const Local::endpoint address(path);
+  const auto size = static_cast<socklen_t>(address.size());
+  // A closed connection stays in the queue.
+  for (bool full = false; !full;) {
+    const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    full = ::connect(fd, address.data(), size) != 0;
+    ::close(fd);
+  }
+  CHECK(node.observe_until([](const NodeView& v) { return v.process == State::hung; }));
+  ::kill(view.postmaster_pid, SIGCONT);
+  CHECK(node.observe_until([](const NodeView& v) { return v.running(); }));
 }
 
 TEST_CASE("a slow answer of pg_rewind does not mean that it is missing") {

@@ -27,10 +27,14 @@ namespace {
 constexpr auto as_tuple = asio::as_tuple(asio::use_awaitable);
 using Endpoint = asio::generic::stream_protocol::endpoint;
 
+// False: the queue of a Unix socket is full. Linux does not let such a connection wait, as it does with
+// TCP. Depending on its version, Asio reports an error, or a success with a socket that is not connected.
 Async<bool> ask(Endpoint endpoint) {
   auto executor = co_await asio::this_coro::executor;
   asio::generic::stream_protocol::socket socket(executor);
   const auto connected = co_await socket.async_connect(endpoint, as_tuple);
+  const bool local = endpoint.protocol().family() == AF_UNIX;
+  if (local && std::get<0>(connected) == asio::error::no_buffer_space) co_return false;
   if (std::get<0>(connected))
     co_return Error(errc::unavailable, "connect: " + std::get<0>(connected).message());
   // An SSLRequest: length 8, code 80877103. The postmaster forks a backend, which answers with one
@@ -38,6 +42,7 @@ Async<bool> ask(Endpoint endpoint) {
   static constexpr std::array<unsigned char, 8> request = {0, 0, 0, 8, 4, 210, 22, 47};
   const auto out = asio::buffer(request);
   const auto sent = co_await asio::async_write(socket, out, as_tuple);
+  if (local && std::get<0>(sent) == asio::error::not_connected) co_return false;
   if (std::get<0>(sent)) co_return Error(errc::unavailable, std::get<0>(sent).message());
   char answer = 0;
   const auto in = asio::buffer(&answer, 1);
@@ -99,6 +104,13 @@ Async<bool> probe_new_connection(Clock& clock, std::string host, int port, TimeP
   Error last(errc::unsupported, "no address to ask");
   for (const auto& endpoint : endpoints) {
     auto answer = co_await with_deadline(clock, deadline, ask(endpoint));
+    // The queue of a busy server can be full for a moment, so try again until the deadline.
+    while (answer.has_value() && !*answer) {
+      if (clock.now() >= deadline) co_return false;
+      const bool slept = co_await sleep_until(clock, clock.now() + std::chrono::milliseconds(10));
+      if (!slept) co_return Error(errc::cancelled, "ask for a new connection");
+      answer = co_await with_deadline(clock, deadline, ask(endpoint));
+    }
     if (answer.has_value()) co_return true;
     if (answer.error().is(errc::timed_out)) co_return false;
     last = answer.error();
