@@ -325,6 +325,19 @@ TEST_CASE("a frozen postmaster is hung, although old connections answer") {
   CHECK(node.observe().process == State::crashed);
 }
 
+TEST_CASE("a frozen postmaster is hung, although `listen` has a host name") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.listen = "127.1";  // only getaddrinfo() turns this into 127.0.0.1
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  const auto view = node.observe();
+  REQUIRE(view.running());
+  ::kill(view.postmaster_pid, SIGSTOP);
+  CHECK(node.observe_until([](const NodeView& v) { return v.process == State::hung; }));
+  REQUIRE_OK(node.stop(ha::StopMode::immediate));
+}
+
 TEST_CASE("a frozen postmaster is stopping after its stop has timed out") {
   Bench bench;
   Node node(bench, "n1");

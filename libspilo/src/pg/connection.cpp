@@ -417,6 +417,10 @@ Async<Rows> Connection::query_prepared(std::string name,
 bool Connection::usable() const noexcept {
   return impl_->pg && PQstatus(impl_->pg.get()) == CONNECTION_OK;
 }
+std::string Connection::address() const {
+  const char* text = usable() ? PQhostaddr(impl_->pg.get()) : nullptr;
+  return text != nullptr ? text : "";
+}
 const std::string& Connection::sqlstate() const noexcept {
   return impl_->sqlstate;
 }

@@ -87,6 +87,7 @@ Async<Rows> LocalSession::ask(std::string statement, TimePoint deadline) {
 void LocalSession::give_back(std::unique_ptr<Connection> connection) {
   const auto pid = postmaster_.pid();
   if (!connection || !connection->usable() || pid == 0 || background_.closed()) return;
+  address_ = connection->address();
   idle_ = std::move(connection);
   idle_of_ = pid;
   given_back_.notify();
@@ -119,7 +120,8 @@ void LocalSession::look_for_silence(const PostmasterFile& file) {
 }
 
 Async<void> LocalSession::probe(PostmasterFile file) {
-  const auto address = host(file, options_.use_unix_socket);
+  // `listen` can have a host name, which the probe does not look up. So ask the address that has answered.
+  const std::string address = address_.empty() ? host(file, options_.use_unix_socket) : address_;
   const int port = file.port != 0 ? file.port : options_.port;
   const auto limit = clock_.now() + probe_limit;
   const auto answer = co_await probe_new_connection(clock_, address, port, limit);
@@ -142,6 +144,7 @@ Async<void> LocalSession::probe(PostmasterFile file) {
 
 void LocalSession::forget_server() {
   idle_.reset();
+  address_.clear();
   frozen_ = false;
 }
 

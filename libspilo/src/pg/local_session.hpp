@@ -69,6 +69,7 @@ class LocalSession {
   Logger log_;
   std::unique_ptr<Connection> idle_;
   pid_t idle_of_ = 0;
+  std::string address_;  // the server's IP address in the last kept connection; empty: none
   Signal given_back_{background_.executor()};
   pid_t logging_in_to_ = 0;  // the postmaster for which log_in() runs
   std::string private_socket_;

@@ -85,6 +85,8 @@ class Connection {
                              TimePoint deadline);
 
   bool usable() const noexcept;
+  // The server's IP address. Empty for a Unix socket, or if the connection is closed.
+  std::string address() const;
   const std::string& sqlstate() const noexcept;  // of the last failure; empty if there was none
 
  private:
