@@ -91,6 +91,35 @@ TEST_CASE("giving way to an external server") {
   has(refusal(), "ask the upstream n2");
 }
 
+TEST_CASE("a primary does not give way to a standby that has more WAL on the same timeline") {
+  Bench bench;
+  Node source(bench, "n1");
+  Node ours(bench, "n2");
+  Node outside(bench, "n3");
+  REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
+  outside.options.scope = Scope("other_site");
+  outside.agent();
+  REQUIRE_OK(outside.perform(ha::TaskKind::clone, source));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, source));
+  REQUIRE(ours.observe_until(Node::streams));
+  // Our server continues timeline 1 from an older position, like a restored snapshot.
+  REQUIRE_OK(ours.stop());
+  REQUIRE_OK(ours.start_as_primary());
+  REQUIRE_OK(ours.sql("CREATE TABLE later AS SELECT 1"));
+  REQUIRE_OK(source.sql("CREATE TABLE t AS SELECT generate_series(1, 100000)"));
+  REQUIRE(outside.observe_until([&](const NodeView&) {
+    return outside.value("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1";
+  }));
+  OurSite site(bench, ours.options);
+  REQUIRE_OK(run(bench.io, site.programs.look()));
+  auto upstream = outside.as_upstream();
+  upstream.remote = upstream.may_take_over = true;
+  const auto answer = run(bench.io, site.giving_way.ask(upstream));
+  REQUIRE(answer.has_error());
+  CHECK(answer.error().is(errc::conflict));
+  CHECK(answer.error().text().find("has written only up to") != std::string::npos);
+}
+
 // The agent kills a server that has shut down, but whose archive_command does not end. The demotion
 // then goes on.
 TEST_CASE("giving way to an external server does not wait for the archiver") {

@@ -150,6 +150,20 @@ Async<GiveWay> GivingWay::ask(ha::Upstream upstream) {
                                     "site",
                                     name));
     }
+    // A standby with more WAL than our primary has other WAL, so its position proves nothing. Our
+    // primary may have written more while the standby was asked, so read its position again.
+    if (standby && !facts.in_recovery && facts.outside_flush > facts.end) {
+      const auto later = co_await own_log_.position(answer_due(clock_, options_, 5s));
+      if (later.has_error()) co_return later.error();
+      if (facts.outside_flush > later->end)
+        co_return Error(errc::conflict,
+                        fmt::format("{} has WAL up to {}, but this primary has written only up to "
+                                    "{}. This site may have been restored from a backup, and that "
+                                    "server then lacks all commits since the restore",
+                                    name,
+                                    to_text(facts.outside_flush),
+                                    to_text(later->end)));
+    }
     if (standby && !upstream.may_take_over)
       co_return Error(errc::conflict,
                       decide_give_way(facts, name).why +
