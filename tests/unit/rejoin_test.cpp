@@ -160,6 +160,15 @@ const std::vector<RejoinRow> rows = {
        f.upstream_in_recovery = true;
      },
      RejoinStep::follow},
+    {"a replica is copied if its standby leader and the external server lack the end of its WAL",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x3000);
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_history.clear();
+       f.upstream_flush = Lsn{0x900};
+       f.upstream_in_recovery = f.standby_cluster = f.external_lacks_end = true;
+     },
+     RejoinStep::full_copy},
     {"a standby keeps its data if the upstream is a standby on an older timeline",
      [](RejoinFacts& f) {
        as_standby(f, 0x3000, 2);

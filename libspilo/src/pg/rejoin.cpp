@@ -108,8 +108,8 @@ bool goes_on_elsewhere(const RejoinFacts& facts, const LocalEnd& end, const Dive
 // Decides for a server on the same timeline as its upstream. Normally it can follow, because
 // servers on one timeline have the same history.
 RejoinDecision decide_same_timeline(const RejoinFacts& facts, const LocalEnd& end) {
-  if (end.known && !facts.upstream_in_recovery && facts.upstream_flush != Lsn{} &&
-      end.end > facts.upstream_flush) {
+  const bool may_lag = facts.upstream_in_recovery && !facts.external_lacks_end;
+  if (end.known && !may_lag && facts.upstream_flush != Lsn{} && end.end > facts.upstream_flush) {
     auto why =
         fmt::format("this node has WAL up to {}, the upstream only up to {} of the same timeline",
                     to_text(end.end),

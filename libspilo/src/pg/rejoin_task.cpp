@@ -118,6 +118,21 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     co_await sleep_until(clock, clock.now() + pause);
     pause = std::min<Duration>(pause * 2, 100ms);
   }
+  // The leader of a standby cluster has less WAL than this replica. The leader may only lag, or an operator
+  // has replaced its data with those of a restored external server. Only that server's position tells which.
+  const auto our_end = facts.local.min_recovery_point;
+  if (live != nullptr && !task.upstream.remote && facts.upstream_in_recovery &&
+      facts.upstream_timeline == line && facts.upstream_flush < our_end &&
+      dynamic.standby_cluster && !dynamic.standby_cluster->host.empty()) {
+    ha::Upstream external;
+    external.name = NodeName(dynamic.standby_cluster->host);
+    external.conn_url = dynamic.standby_cluster->conninfo();
+    external.remote = true;
+    const auto there = co_await others.ask(external, answer_due(5s), false);
+    facts.external_lacks_end = there.has_value() && !there->in_recovery &&
+                               there->system_id == control->system_id && there->timeline == line &&
+                               facts.upstream_flush <= there->flush && there->flush < our_end;
+  }
   // A copy that is not consistent yet needs all its WAL.
   if (was_standby && control->backup_start == Lsn{} && !postmaster.live())
     facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);

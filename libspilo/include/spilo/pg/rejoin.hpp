@@ -55,6 +55,9 @@ struct RejoinFacts {
   // True if the upstream leads a standby cluster. Its data then count even if its timeline is older
   // than ours.
   bool standby_cluster = false;
+  // True if the external server is a primary on our timeline, and has all WAL of the upstream, but not
+  // the end of ours. The upstream then does not only lag.
+  bool external_lacks_end = false;
   std::vector<TimelineEnd> upstream_history;
   // True if pg_rewind is installed and enabled, and the data have checksums or wal_log_hints.
   bool rewind_possible = false;
