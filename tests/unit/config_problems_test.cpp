@@ -134,6 +134,9 @@ TEST_CASE("config: settings without an effect are warnings") {
       {replaced(sqlite, "zookeeper: {hosts: [z1], key: /dev/null}"),
        "node.yml:5: warning: zookeeper.key: has no effect: the connection is not encrypted; set "
        "up a TLS tunnel such as stunnel\n"},
+      {replaced("name: n1", "name: 'n1 '"),
+       "node.yml:3: warning: name: begins or ends with a space, so synchronous_mode and "
+       "failsafe_mode do not work with this node; remove the space\n"},
       {replaced("name: n1", "name: n1\ntags: {nofailover: true, failover_priority: 1}"),
        "node.yml:4: warning: tags.nofailover: Conflicting configuration between nofailover: True "
        "and "

@@ -22,6 +22,11 @@ void check_name(const std::string& name, Reporter& report) {
   const auto bad = name.find_first_of("/,\"'\\\t\n");
   if (bad != std::string::npos)
     report.error("name", fmt::format("must not contain '{}', but is \"{}\"", name[bad], name));
+  // Readers of these lists and of HTTP headers remove such a space, and then get another name.
+  if (name.front() == ' ' || name.back() == ' ')
+    report.warning("name",
+                   "begins or ends with a space, so synchronous_mode and failsafe_mode do not work "
+                   "with this node; remove the space");
   if (std::ranges::any_of(name, [](unsigned char letter) { return letter >= 0x80; }))
     report.warning("name",
                    "has letters that PostgreSQL replaces in the name of a standby, so with "
