@@ -15,6 +15,7 @@
 #include "../../libspilo/src/pg/lost_slots.hpp"
 #include "../../libspilo/src/pg/pending_restart.hpp"
 #include "../../libspilo/src/pg/replay_watch.hpp"
+#include "../../libspilo/src/pg/wal_files.hpp"
 #include "config_texts.hpp"
 
 using namespace spilo;
@@ -321,4 +322,16 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   const auto received = put("000000020000000000000003", 0x300000, 7);
   REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, false).has_value());
   CHECK((read_file(wal + "000000020000000000000003").value() == received));
+}
+
+TEST_CASE("the end of a timeline is sent from the file of the next timeline") {
+  constexpr std::uint64_t size = 1 << 20;
+  const std::vector<TimelineEnd> once{{TimelineId{1}, Lsn{0x300100}}};
+  CHECK(sent_file(Lsn{0x300000}, size, once) == "0000000000000003");
+  const std::vector<TimelineEnd> twice{{TimelineId{1}, Lsn{0x300100}},
+                                       {TimelineId{2}, Lsn{0x300200}}};
+  CHECK(sent_file(Lsn{0x200000}, size, twice) == "0000000000000002");
+  CHECK(sent_file(Lsn{0x300000}, size, twice) == "000000020000000000000003");
+  CHECK(sent_file(Lsn{0x300100}, size, twice) == "0000000000000003");
+  CHECK(sent_file(Lsn{0x300200}, size, twice) == "0000000000000003");
 }

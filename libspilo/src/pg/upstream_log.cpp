@@ -146,6 +146,8 @@ Async<bool> UpstreamLog::has_our_end(ha::Upstream upstream, Divergence end) {
 Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
+  const auto state = co_await others_.ask(upstream, answer_due(clock_, options_, 5s));
+  if (state.has_error()) co_return state.error();
   const auto params = others_.params_for(upstream, others_.rewind_account());
   auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
   if (opened.has_error()) co_return opened.error();
@@ -154,12 +156,13 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   // The file is missing although the upstream has a later one, or is a primary that has written to
   // this one. A person may have deleted even the newest files.
   const auto statement = fmt::format(
-      "SELECT NOT coalesce(bool_or(right(f, 16) = '{0}'), false) AND "
+      "SELECT NOT coalesce(bool_or(f LIKE '%{2}'), false) AND "
       "(coalesce(bool_or(right(f, 16) COLLATE \"C\" > '{0}'), false) OR "
       "CASE WHEN pg_is_in_recovery() THEN false ELSE pg_current_wal_flush_lsn() > '{1}' END) "
       "FROM pg_ls_dir('pg_wal', true, false) AS f WHERE f ~ '^[0-9A-F]{{24}}$'",
       segment_with(position, size),
-      to_text(Lsn{to_int(position) / size * size}));
+      to_text(Lsn{to_int(position) / size * size}),
+      sent_file(position, size, state->history));
   const auto answer = co_await connection->query(statement, answer_due(clock_, options_, 5s));
   if (answer.has_error()) co_return answer.error();
   co_return answer->is_true(0, 0);

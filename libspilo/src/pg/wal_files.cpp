@@ -19,6 +19,19 @@ std::string segment_with(Lsn position, std::uint64_t segment_size) {
   return fmt::format("{:08X}{:08X}", segment / per_log, segment % per_log);
 }
 
+// PostgreSQL sends the last segment of a timeline only from the file of the next timeline. If that timeline also
+// ends in this segment, a promotion with archive_mode has renamed its file to NAME.partial.
+std::string sent_file(Lsn position,
+                      std::uint64_t segment_size,
+                      const std::vector<TimelineEnd>& history) {
+  const auto segment = segment_with(position, segment_size);
+  const auto line =
+      std::ranges::find_if(history, [&](const TimelineEnd& one) { return position < one.end; });
+  if (history.end() - line < 2 || segment_with(line[1].end, segment_size) != segment)
+    return segment;
+  return fmt::format("{:08X}{}", to_int(line[1].timeline), segment);
+}
+
 std::string archive_command_for(std::string_view pattern,
                                 const std::string& file,
                                 std::string_view path) {

@@ -5,14 +5,21 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "spilo/core/ids.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 
 // The name of the segment with this position, without the 8 digits of the timeline.
 std::string segment_with(Lsn position, std::uint64_t segment_size);
+// Returns the end of the name of the file from which a server with this history sends the WAL at `position`.
+// The result includes the timeline if the server may lack that file although it has the segment on other timelines.
+std::string sent_file(Lsn position,
+                      std::uint64_t segment_size,
+                      const std::vector<TimelineEnd>& history);
 // True if there is a segment with this position, on any timeline.
 bool has_wal(const std::string& data_dir, Lsn from);
 // Looks for a gap in the WAL between `begin`, where the recovery starts, and the minimum recovery
