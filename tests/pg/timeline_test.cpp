@@ -379,6 +379,24 @@ TEST_CASE("the remains of an interrupted promotion do not keep a standby from st
   }
 }
 
+TEST_CASE("the history of a promoted standby names no timeline that the standby has not reached") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  // PostgreSQL chooses this timeline as its target when it loses its stream.
+  std::ofstream(b.options.data_dir + "/pg_wal/00000002.history") << "1\t1/0\tpromoted\n";
+  REQUIRE_OK(a.stop());
+  REQUIRE(b.observe_until([](const NodeView& v) { return !v.streaming; }));
+  REQUIRE_OK(b.perform(promote_to(3)));
+  const auto view = b.observe();
+  CHECK(to_int(view.timeline) == 3);
+  REQUIRE(view.history.size() == 1);
+  CHECK(view.history[0].switch_lsn <= view.flushed);
+}
+
 TEST_CASE("a running standby loses the marks of a cancelled promotion") {
   Bench bench;
   Node a(bench, "n1");

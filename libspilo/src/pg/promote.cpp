@@ -61,6 +61,26 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
   log.info(
       "the last primary had other parameters than this standby was started with: it is restarted "
       "before its promotion");
+  co_return co_await restart_standby(deadline);
+}
+
+// A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
+// timeline. PostgreSQL would name that timeline as the parent of the new one. The new history would
+// then claim WAL that this server lacks, and other members would not be rewound far enough. A
+// restart removes the history file: see TimelineMarks::remove_unused().
+Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoint deadline) {
+  // A standby that still restores WAL from the archive may reach that timeline.
+  if (!seen || !seen->running() || (seen->replays && configuration.restores()) ||
+      seen->last_lsn() == Lsn{} || !marks.knows_unreached(first_free, seen->last_lsn()))
+    co_return Result<void>{};
+  log.info("restarting PostgreSQL before its promotion: it follows a timeline that it lacks");
+  ha::Task alone;
+  alone.newest_timeline = marks.newest();
+  co_await hide_new_timelines(alone);
+  co_return co_await restart_standby(deadline);
+}
+
+Async<void> PgController::Impl::restart_standby(TimePoint deadline) {
   auto wanted = followed_now();
   const auto stopped = co_await stop_server(ha::StopMode::fast, false, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
@@ -91,6 +111,11 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   if (!observed || seen->replay_paused || seen->replays) {
     const auto raised = co_await raise_parameters(deadline);
     if (raised.has_error()) co_return raised.error().in("promote");
+  }
+  // After receive_rest() the observed position is outdated.
+  if (task.upstream.conn_url.empty() && task.timeline_min != TimelineId{}) {
+    const auto forgotten = co_await forget_unreached(task.timeline_min, deadline);
+    if (forgotten.has_error()) co_return forgotten.error().in("promote");
   }
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "promote: PostgreSQL is not running");

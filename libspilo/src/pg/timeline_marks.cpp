@@ -11,6 +11,7 @@
 #include "files.hpp"
 #include "log_end.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -155,6 +156,18 @@ TimelineId TimelineMarks::newest() const {
   for (const auto& file : list_wal(places_.data_dir() + "/pg_wal"))
     if (!file.history) out = std::max(out, file.timeline);
   return TimelineId{out};
+}
+
+bool TimelineMarks::knows_unreached(TimelineId first_free, Lsn end) const {
+  const auto own = to_int(newest());
+  for (const auto& file : list_wal(places_.data_dir() + "/pg_wal")) {
+    if (!file.history || file.timeline <= own || file.timeline >= to_int(first_free)) continue;
+    const auto text = read_file(file.path);
+    if (text.has_error()) continue;
+    const auto history = parse_timeline_history(*text);
+    if (!history.empty() && history.back().end > end) return true;
+  }
+  return false;
 }
 
 Result<void> TimelineMarks::complete_newest(bool may_have_gaps) {
