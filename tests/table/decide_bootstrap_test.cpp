@@ -177,10 +177,35 @@ TEST_CASE("decide: a cluster that is not in the store") {
     c.cluster().initialize.reset();
     c.memory.unlocked_since = t0 - 1s;
   };
+  const auto creates = [&](Case& c) {
+    lost_cluster(c);
+    c.cluster().initialize = "";
+    c.cluster().initialize_session = c.memory.claim_session = SessionId("s1");
+    c.memory.bootstrapped_here = true;
+    c.task(ha::TaskKind::bootstrap);
+  };
   check({
       {"an empty node creates no second cluster in an emptied store if it knows of data (725)",
        lost_cluster,
        "claim-cluster",
+       {}},
+      {"the creation of a cluster is cancelled if a member with data appears",
+       creates,
+       "task-running",
+       {"cancel-task"}},
+      {"the creation of a cluster goes on beside empty members",
+       [&](Case& c) {
+         creates(c);
+         for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
+       },
+       "task-running",
+       {}},
+      {"a long restore goes on although a member with data appears",
+       [&](Case& c) {
+         creates(c);
+         c.facts.task->started = t0 - 61s;
+       },
+       "task-running",
        {}},
       {"the creator of a complete cluster whose server went down writes its system identifier "
        "(258)",

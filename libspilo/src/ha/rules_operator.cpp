@@ -195,6 +195,14 @@ bool task_running(Plan& plan) {
                     running.task.upstream.name.str(),
                     plan.cluster->leader->holder.str());
   }
+  // A store that was just emptied looks like a new one, until the members have written their keys again: see claim_cluster().
+  // Later, a restore from a backup goes on, because it may have taken hours.
+  const bool just_begun = running.task.kind == TaskKind::bootstrap && plan.unlocked &&
+                          plan.now < running.started + 2 * plan.t.ttl;
+  if (const auto* member = just_begun ? member_with_data(plan) : nullptr) {
+    plan.emit(CancelTask{running.id});
+    return plan.say("cancelling the creation of a cluster: {} has data of one", member->name.str());
+  }
   // If PostgreSQL has died since the task began, cancel a reload or a change of the upstream
   // server. The task can no longer succeed, and delays the next start of PostgreSQL.
   const bool needs_server =
