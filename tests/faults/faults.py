@@ -241,7 +241,7 @@ class Player:
                 self.stop.wait(event.lasts / 4)
 
     def lose_disk(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim('copies', f'{node.name} machine', f'{node.name} disk'):
+        with self.claim('copies', 'knowledge', f'{node.name} machine', f'{node.name} disk'):
             self.off(node, False)
             node.disk.replace()
             yield
@@ -283,7 +283,8 @@ class Player:
             store.start()
 
     def lose_store(self, _: Event, __: Node) -> Iterator[None]:
-        with self.server_of_store() as store:
+        # guarantees.md: a node with a new disk can create a new cluster in an emptied store.
+        with self.claim('knowledge'), self.server_of_store() as store:
             store.stop()
             yield
             store.start_empty()
