@@ -19,8 +19,9 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->cluster = facts.cluster;
   status->store_answers = facts.store_answers;
   // One failed read is no reason to elect a member with less WAL.
-  status->read_failed = facts.read_failed_at != TimePoint{} && facts.cluster &&
-                        facts.now >= facts.cluster->read_started + ha::timing(identity, facts).ttl;
+  const auto last_read = facts.cluster ? facts.cluster->read_started : memory.started_at;
+  status->read_failed = facts.read_failed_at != TimePoint{} &&
+                        facts.now >= last_read + ha::timing(identity, facts).ttl;
   status->store_problem = facts.store_problem;
   status->store_answered_at = facts.store_answered_at;
   if (facts.store_answered_at != TimePoint{}) {
