@@ -389,7 +389,9 @@ TEST_CASE("the history of a promoted standby names no timeline that the standby 
   // PostgreSQL chooses this timeline as its target when it loses its stream.
   std::ofstream(b.options.data_dir + "/pg_wal/00000002.history") << "1\t1/0\tpromoted\n";
   REQUIRE_OK(a.stop());
-  REQUIRE(b.observe_until([](const NodeView& v) { return !v.streaming; }));
+  REQUIRE(b.observe_until([&](const NodeView&) {
+    return slurp(b.options.log_file).find("new target timeline is 2") != std::string::npos;
+  }));
   REQUIRE_OK(b.perform(promote_to(3)));
   const auto view = b.observe();
   CHECK(to_int(view.timeline) == 3);

@@ -61,7 +61,8 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
   log.info(
       "the last primary had other parameters than this standby was started with: it is restarted "
       "before its promotion");
-  co_return co_await restart_standby(deadline);
+  auto wanted = followed_now();
+  co_return co_await restart_standby(std::move(wanted), deadline);
 }
 
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
@@ -73,15 +74,18 @@ Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoin
   if (!seen || !seen->running() || (seen->replays && configuration.restores()) ||
       seen->last_lsn() == Lsn{} || !marks.knows_unreached(first_free, seen->last_lsn()))
     co_return Result<void>{};
-  log.info("restarting PostgreSQL before its promotion: it follows a timeline that it lacks");
+  log.info(
+      "restarting PostgreSQL before its promotion: it has the history of a timeline, but none of "
+      "its WAL");
   ha::Task alone;
   alone.newest_timeline = marks.newest();
   co_await hide_new_timelines(alone);
-  co_return co_await restart_standby(deadline);
+  std::optional<Following> no_upstream = Following{};  // an upstream would send the history again
+  co_return co_await restart_standby(std::move(no_upstream), deadline);
 }
 
-Async<void> PgController::Impl::restart_standby(TimePoint deadline) {
-  auto wanted = followed_now();
+Async<void> PgController::Impl::restart_standby(std::optional<Following> wanted,
+                                                TimePoint deadline) {
   const auto stopped = co_await stop_server(ha::StopMode::fast, false, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
   co_return co_await start_server(false, std::move(wanted), deadline - clock.now());

@@ -165,7 +165,7 @@ bool TimelineMarks::knows_unreached(TimelineId first_free, Lsn end) const {
     const auto text = read_file(file.path);
     if (text.has_error()) continue;
     const auto history = parse_timeline_history(*text);
-    if (!history.empty() && history.back().end > end) return true;
+    if (!history.empty() && history.back().end != end && !is_mark(file)) return true;
   }
   return false;
 }

@@ -57,7 +57,7 @@ class TimelineMarks {
   void remove_unused() { remove_above(newest()); }
   // Returns the newest timeline of which this server has WAL.
   TimelineId newest() const;
-  // Whether pg_wal has the history of a timeline below `first_free` that begins after `end`.
+  // Whether pg_wal has only the history of a timeline below `first_free`, and this timeline does not begin at `end`.
   bool knows_unreached(TimelineId first_free, Lsn end) const;
   // Completes the first segment of that timeline: see complete_first_segment().
   Result<void> complete_newest(bool may_have_gaps = false);
