@@ -371,6 +371,7 @@ TEST_CASE("a frozen postmaster is hung, although the queue of its Unix socket is
   for (bool full = false; !full;) {
     const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
     full = ::connect(fd, address.data(), size) != 0;
+    if (full) CHECK(errno == EAGAIN);
     ::close(fd);
   }
   CHECK(node.observe_until([](const NodeView& v) { return v.process == State::hung; }));
