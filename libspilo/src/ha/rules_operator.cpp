@@ -201,7 +201,8 @@ bool task_running(Plan& plan) {
                           plan.now < running.started + 2 * plan.t.ttl;
   if (const auto* member = just_begun ? member_with_data(plan) : nullptr) {
     plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the creation of a cluster: {} has data of one", member->name.str());
+    return plan.say("cancelling the creation of a cluster: {} has data of an existing cluster",
+                    member->name.str());
   }
   // If PostgreSQL has died since the task began, cancel a reload or a change of the upstream
   // server. The task can no longer succeed, and delays the next start of PostgreSQL.

@@ -354,7 +354,7 @@ bool acquire_lock(Plan& plan) {
           peer->node.str());
     }
     // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But a synchronous standby of
-    // libspilo can, so compare the logs if it is on this node's timeline.
+    // libspilo can take it, so compare the logs if it is on this node's timeline.
     const bool is_rival = plan.synchronous && sync.names(peer->node) && !peer->home.empty() &&
                           peer->timeline == plan.node->timeline;
     if (timelines_count && peer->timeline != TimelineId{} && !is_rival &&

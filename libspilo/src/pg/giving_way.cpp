@@ -150,7 +150,7 @@ Async<GiveWay> GivingWay::ask(ha::Upstream upstream) {
                                     "site",
                                     name));
     }
-    // A standby with more WAL than our primary has other WAL, so its position proves nothing. Our
+    // A standby with more WAL than our primary has diverged, so its position proves nothing. Our
     // primary may have written more while the standby was asked, so read its position again.
     if (standby && !facts.in_recovery && facts.outside_flush > facts.end) {
       const auto later = co_await own_log_.position(answer_due(clock_, options_, 5s));
@@ -159,7 +159,8 @@ Async<GiveWay> GivingWay::ask(ha::Upstream upstream) {
         co_return Error(errc::conflict,
                         fmt::format("{} has WAL up to {}, but this primary has written only up to "
                                     "{}. This site may have been restored from a backup, and that "
-                                    "server then lacks all commits since the restore",
+                                    "server then lacks all commits since the restore. First copy "
+                                    "its site anew with `spiloctl reinit --force`",
                                     name,
                                     to_text(facts.outside_flush),
                                     to_text(later->end)));
