@@ -120,6 +120,38 @@ TEST_CASE("a primary does not give way to a standby that has more WAL on the sam
   CHECK(answer.error().text().find("has written only up to") != std::string::npos);
 }
 
+TEST_CASE("a restored primary does not give way if the other site has removed the WAL to compare") {
+  Bench bench;
+  Node source(bench, "n1");
+  Node ours(bench, "n2");
+  Node outside(bench, "n3");
+  REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, source));
+  REQUIRE(ours.observe_until(Node::streams));
+  // Our server continues timeline 1 from an older position, like a restored snapshot.
+  REQUIRE_OK(ours.stop());
+  REQUIRE_OK(ours.start_as_primary());
+  REQUIRE_OK(ours.sql("CREATE TABLE later AS SELECT 1"));
+  // A later copy does not have the segment in which our WAL ends.
+  REQUIRE_OK(source.sql("CREATE TABLE t AS SELECT 1"));
+  REQUIRE_OK(source.sql("SELECT pg_switch_wal()"));
+  REQUIRE_OK(outside.perform(ha::TaskKind::clone, source));
+  REQUIRE(outside.observe_until(Node::streams));
+  REQUIRE_OK(outside.perform(ha::TaskKind::promote));
+  OurSite site(bench, ours.options);
+  REQUIRE_OK(run(bench.io, site.programs.look()));
+  auto upstream = outside.as_upstream();
+  upstream.remote = true;
+  const auto refused = run(bench.io, site.giving_way.ask(upstream));
+  REQUIRE(refused.has_error());
+  CHECK(refused.error().is(errc::conflict));
+  CHECK(refused.error().text().find("--discard 1@0/0") != std::string::npos);
+  upstream.discard = "1@0/0";
+  const auto accepted = run(bench.io, site.giving_way.ask(upstream));
+  REQUIRE_OK(accepted);
+  CHECK(*accepted == pg::GiveWay::parted);
+}
+
 // The agent kills a server that has shut down, but whose archive_command does not end. The demotion
 // then goes on.
 TEST_CASE("giving way to an external server does not wait for the archiver") {

@@ -45,13 +45,20 @@ Async<std::optional<Divergence>> GivingWay::begun_twice(ha::Upstream upstream, G
       find_divergence(facts.timeline, facts.history, facts.outside_timeline, facts.outside_history);
   // If both servers are still on timeline 1, decide() compares their WAL.
   if (!parted || std::max(facts.timeline, facts.outside_timeline) <= TimelineId{1}) co_return out;
+  // The external server has more WAL of our timeline than our primary has written. So this site was restored from a snapshot,
+  // and only equal WAL proves that the external server has its commits. The rejoin after `--discard` needs the same answer.
+  const bool restored = !facts.in_recovery && (facts.demotes || !upstream.discard.empty()) &&
+                        parted->timeline == facts.timeline &&
+                        facts.outside_timeline != facts.timeline && facts.end < parted->at;
   parted->at = std::min(parted->at, facts.end);
   if (facts.outside_timeline == parted->timeline)
     parted->at = std::min(parted->at, facts.outside_flush);
-  const auto same = co_await upstream_log_.is_same(upstream, *parted);
+  bool compared = false;
+  const auto same = co_await upstream_log_.is_same(upstream, *parted, &compared);
+  if (restored && same.has_error()) co_return same.error();
   // Without an answer, assume that equal timeline numbers mean the same timeline. Before a
   // pg_rewind the logs are compared again.
-  if (same.has_error() || *same) co_return out;
+  if (same.has_error() || (*same && (compared || !restored))) co_return out;
   // A server that was restored from a snapshot has continued timeline 1 from an unknown position.
   if (parted->timeline == TimelineId{1}) out = Divergence{parted->timeline, Lsn{}};
   for (const auto& line : facts.history)
@@ -137,6 +144,7 @@ Async<GiveWay> GivingWay::ask(ha::Upstream upstream) {
                       state->system_id.str(),
                       control->system_id.str()));
     GiveWayFacts facts = add_outside(std::move(*own), *state);
+    facts.demotes = true;
     const auto way = co_await decide(upstream, facts);
     if (way.has_error()) co_return way.error();
     if (*way == GiveWay::same) co_return Error(errc::conflict, decide_give_way(facts, name).why);

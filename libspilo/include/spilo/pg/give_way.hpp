@@ -24,6 +24,7 @@ struct GiveWayFacts {
   // last timeline that both sites really have in common.
   std::optional<Divergence> begun_twice;
   bool in_recovery = false;  // our server is a standby
+  bool demotes = false;      // our primary runs, or was just stopped for the demotion
 };
 
 enum class GiveWay {

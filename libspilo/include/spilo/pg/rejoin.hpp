@@ -56,7 +56,7 @@ struct RejoinFacts {
   // than ours.
   bool standby_cluster = false;
   // True if the external server is a primary on our timeline, and has all WAL of the upstream, but not
-  // the end of ours. The upstream then does not only lag.
+  // the end of ours. The upstream's data were then replaced.
   bool external_lacks_end = false;
   std::vector<TimelineEnd> upstream_history;
   // True if pg_rewind is installed and enabled, and the data have checksums or wal_log_hints.
