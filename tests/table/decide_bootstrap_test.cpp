@@ -184,7 +184,18 @@ TEST_CASE("decide: a cluster that is not in the store") {
     c.memory.bootstrapped_here = true;
     c.task(ha::TaskKind::bootstrap);
   };
+  const auto may_restore = [&](Case& c) {
+    lost_cluster(c);
+    c.id.copies_without_leader = true;
+    c.cluster().initialize = system_id.str();
+    c.cluster().term = Term{};
+    c.cluster().status.optime = Lsn{};
+  };
   check({
+      {"an empty node restores no backup in an emptied store beside members with data",
+       may_restore,
+       "wait-for-leader",
+       {}},
       {"an empty node creates no second cluster in an emptied store if it knows of data (725)",
        lost_cluster,
        "claim-cluster",

@@ -176,6 +176,9 @@ bool copy_without_leader(Plan& plan) {
   if (!plan.id.copies_without_leader.value_or(plan.config.copies_without_leader)) return false;
   const auto& initialize = plan.cluster->initialize;
   if (!initialize || !is_valid(SystemId(*initialize))) return false;
+  // An emptied store does not tell which timelines in the archive are this cluster's. The copy could follow
+  // that of a cancelled creation, and would then win the election against members that have more commits.
+  if (plan.store_is_blank() && member_with_data(plan) != nullptr) return false;
   if (plan.backing_off()) return plan.say("waiting before copying again{}", last_failure(plan));
   plan.start(Task{.kind = TaskKind::clone, .reason = "the data directory is empty"});
   return plan.say("trying to bootstrap (without leader)");
