@@ -219,6 +219,15 @@ TEST_CASE("decide: commits wait for one standby, which then may lead") {
        },
        "keep-lock",
        {"set-sync-names '2 (n2,n3)'"}},
+      {"a standby with a guard replaces one that has none",
+       [](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.cluster().members[1].unguarded = true;
+         streams(c, "n2");
+         streams(c, "n3");
+       },
+       "keep-lock",
+       {"set-sync-names '2 (n2,n3)'"}},
       {"a new standby enters `sync` in place of the old one once it has all commits",
        [](Case& c) {
          leads(c, "on", "2", 0, "2 (n2,n3)");

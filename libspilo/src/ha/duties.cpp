@@ -102,6 +102,8 @@ Member member_of(const Plan& plan) {
   if (plan.disk_hangs()) me.disk_problem = plan.disk_problem();
   me.unconfirmed = plan.mem.unconfirmed;
   me.reaches = plan.mem.reaches;
+  // Only a replica reports this: the leader needs it to choose its synchronous standbys.
+  me.unguarded = plan.leader_other && plan.guard_missing();
   auto& problem = me.configuration_problem;
   problem = plan.id.certificate_problem;
   if (plan.node == nullptr) return me;

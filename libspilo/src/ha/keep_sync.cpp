@@ -65,12 +65,14 @@ bool may_confirm_early(const Plan& plan, const Member& member) {
   return plan.config.synchronous_mode_strict && member.state == "starting" && !member.tags.nosync;
 }
 
+bool can_be_elected(const Standby& one) {
+  return !one.member->tags.nofailover && !one.member->unguarded;
+}
+
 // Moves the standbys that can't be elected to the end of the list.
 void prefer_candidates(std::vector<Standby>& standbys) {
   // clang 14 can't compile std::ranges::stable_partition, so use the older function.
-  std::stable_partition(standbys.begin(), standbys.end(), [](const Standby& one) {
-    return !one.member->tags.nofailover;
-  });
+  std::stable_partition(standbys.begin(), standbys.end(), can_be_elected);
 }
 
 // Returns the standbys of a server that refuses the agent's login. The agent can't list the
@@ -160,7 +162,7 @@ SyncNames wanted_names(const Plan& plan, const std::vector<Standby>& standbys) {
   SyncNames out;
   for (const auto& one : standbys) {
     const bool enough = out.names.size() >= most;
-    if (!enough || (plan.config.quorum_mode && !one.member->tags.nofailover))
+    if (!enough || (plan.config.quorum_mode && can_be_elected(one)))
       out.names.insert(one.member->name);
   }
   if (out.names.empty()) return out;

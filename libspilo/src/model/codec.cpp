@@ -172,6 +172,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.disk_problem = data.get_string("disk_problem");
   out.unconfirmed = set_to_true(data, "unconfirmed");
   out.disk_low = set_to_true(data, "disk_low");
+  out.unguarded = set_to_true(data, "unguarded");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
     for (const auto& other : *reaches->as_array())
@@ -214,6 +215,7 @@ std::string dump_member(const Member& member) {
   if (!member.disk_problem.empty()) out.set("disk_problem", member.disk_problem);
   if (member.unconfirmed) out.set("unconfirmed", true);
   if (member.disk_low) out.set("disk_low", true);
+  if (member.unguarded) out.set("unguarded", true);
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {
     auto reaches = json::Value::array();

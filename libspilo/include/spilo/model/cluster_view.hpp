@@ -79,6 +79,8 @@ struct Member {
   // While the leader is `unconfirmed`: the other members that this member can reach. libspilo only.
   std::vector<NodeName> reaches;
   bool disk_low = false;  // as NodeView::disk_low; libspilo only
+  // True if no guard can be started on this member, so it can't be elected. libspilo only.
+  bool unguarded = false;
   // For the leader of a standby cluster: the end of the external server's log. libspilo only.
   Lsn outside_end{};
   json::Value backup;  // as NodeView::backup; libspilo only
