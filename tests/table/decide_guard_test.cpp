@@ -217,6 +217,15 @@ TEST_CASE("decide: a node without a guard does not lead") {
        },
        "unguarded",
        {}},
+      {"a primary without a guard goes on if all members lack some of its WAL",
+       [&](Case& c) {
+         c.i_lead();
+         lost(c);
+         c.answered("n2", 900);
+         c.answered("n3", 900);
+       },
+       "unguarded",
+       {}},
       {"a crashed primary waits for its guard if no member can lead",
        [&](Case& c) {
          c.i_lead();

@@ -162,9 +162,12 @@ bool handover_failed(Plan& plan) {
 bool unguarded(Plan& plan) {
   if (!plan.guard_missing() || plan.paused || plan.mem.handover) return false;
   if (!plan.lock_held || !plan.node->accepts_writes()) return false;
-  const auto since = plan.unguarded_round();
-  plan.wake_at(since + plan.t.loop_wait);
-  const auto candidates = find_candidate(plan, {}, plan.within_lag_of(plan.node->flushed), since);
+  const auto round = plan.unguarded_round();
+  plan.wake_at(round + plan.t.loop_wait);
+  // Without a guard this server can't start again if the handover fails. So the candidate must
+  // already have all WAL that this server has flushed.
+  const auto since = std::max(round, plan.node->observed_at);
+  const auto candidates = find_candidate(plan, {}, plan.node->flushed, since);
   if (candidates.best == nullptr)
     return plan.say(
         "leading without a guard, so nothing ends PostgreSQL in time if this agent hangs ({}); {}",
