@@ -399,6 +399,31 @@ TEST_CASE("the history of a promoted standby names no timeline that the standby 
   CHECK(view.history[0].switch_lsn <= view.flushed);
 }
 
+TEST_CASE("a standby gives up an unreached timeline that the next leader has not continued") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node c(bench, "n3");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  for (auto* node : {&b, &c}) {
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+    REQUIRE(node->observe_until(Node::streams));
+  }
+  // PostgreSQL chooses this timeline as its target when it loses its stream.
+  std::ofstream(c.options.data_dir + "/pg_wal/00000002.history") << "1\t1/0\tpromoted\n";
+  REQUIRE_OK(a.stop());
+  REQUIRE(c.observe_until([&](const NodeView&) {
+    return slurp(c.options.log_file).find("new target timeline is 2") != std::string::npos;
+  }));
+  REQUIRE_OK(b.perform(promote_to(3)));
+  REQUIRE_OK(c.perform(ha::TaskKind::follow, b));
+  CHECK(c.observe_until([&](const NodeView& view) {
+    if (view.streaming) return to_int(view.timeline) == 3;
+    [[maybe_unused]] const auto checked = c.perform(ha::TaskKind::rejoin, b);
+    return false;
+  }));
+}
+
 TEST_CASE("a running standby loses the marks of a cancelled promotion") {
   Bench bench;
   Node a(bench, "n1");

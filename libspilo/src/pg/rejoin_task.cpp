@@ -275,6 +275,16 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   const bool follows_member = dynamic.standby_cluster && !task.upstream.remote;
   if (live != nullptr && live->streaming && (task.from_before_loss || follows_member))
     co_return false;
+  // A standby can choose a timeline as its target before it has reached that timeline. If the next
+  // leader has not continued that timeline, PostgreSQL refuses the leader's. A restart removes the
+  // history file: see TimelineMarks::remove_unused().
+  const bool waits = live != nullptr && !live->streaming && !live->replays && !needs_archive;
+  if (waits && !task.upstream.remote &&
+      marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
+    log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
+             task.upstream.name.str());
+    co_return true;
+  }
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !needs_archive &&
       end_old_receiver(postmaster.pid(), clock.now())) {

@@ -11,7 +11,6 @@
 #include "files.hpp"
 #include "log_end.hpp"
 #include "spilo/pg/control_file.hpp"
-#include "spilo/pg/rejoin.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -166,6 +165,17 @@ bool TimelineMarks::knows_unreached(TimelineId first_free, Lsn end) const {
     if (text.has_error()) continue;
     const auto history = parse_timeline_history(*text);
     if (!history.empty() && history.back().end != end && !is_mark(file)) return true;
+  }
+  return false;
+}
+
+bool TimelineMarks::knows_abandoned(const std::vector<TimelineEnd>& upstream_history,
+                                    TimelineId upstream_timeline) const {
+  const auto own = newest();
+  for (const auto& file : list_wal(places_.data_dir() + "/pg_wal")) {
+    const TimelineId line{file.timeline};
+    if (!file.history || line <= own || line >= upstream_timeline || is_mark(file)) continue;
+    if (std::ranges::count(upstream_history, line, &TimelineEnd::timeline) == 0) return true;
   }
   return false;
 }

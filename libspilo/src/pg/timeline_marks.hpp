@@ -21,6 +21,7 @@
 #include <functional>
 
 #include "disk_writer.hpp"
+#include "spilo/pg/rejoin.hpp"
 #include "timelines.hpp"
 
 namespace spilo::pg {
@@ -59,6 +60,9 @@ class TimelineMarks {
   TimelineId newest() const;
   // Whether pg_wal has only the history of a timeline below `first_free`, and this timeline does not begin at `end`.
   bool knows_unreached(TimelineId first_free, Lsn end) const;
+  // Whether pg_wal has the history of an unreached timeline that the upstream's history skips.
+  bool knows_abandoned(const std::vector<TimelineEnd>& upstream_history,
+                       TimelineId upstream_timeline) const;
   // Completes the first segment of that timeline: see complete_first_segment().
   Result<void> complete_newest(bool may_have_gaps = false);
   // Removes the WAL files of timelines above `newest`. Keeps those that the control file names.
