@@ -479,7 +479,8 @@ TEST_CASE("machine: another machine with our name can be the last leader") {
   CHECK(reader.machine.memory().last_leader == NodeName());  // `term` tells its address
 }
 
-TEST_CASE("decide: a leader that has lost its data in a pause records the end of the pause") {
+// A person may have moved the data, and started the server where this agent does not see it.
+TEST_CASE("decide: a leader without data does not record the end of a pause") {
   auto c = healthy();
   c.i_lead();
   c.nobody_leads();
@@ -488,31 +489,19 @@ TEST_CASE("decide: a leader that has lost its data in a pause records the end of
   c.cluster().status.paused = c.id.node;
   c.node() = NodeView{};
   c.node().observed_at = t0 - 50ms;
-  bool records = false;
   SUBCASE("its data directory is empty") {
-    records = true;
+    c.node().data_dir = NodeView::DataDir::empty;
   }
   SUBCASE("its data directory is unusable") {
     c.node().data_dir = NodeView::DataDir::unusable;
-    records = true;
-  }
-  SUBCASE("the cluster is still paused") {
-    c.config().pause = true;
-  }
-  SUBCASE("its server still runs") {
-    c.node().process = NodeView::Process::hung;
-  }
-  SUBCASE("this agent has not led, so it may be on a new machine") {
-    c.memory.last_term = Term{};
   }
   bool written = false;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   for (const auto& effect : decision.effects) {
     const auto* order = std::get_if<ha::WriteKey>(&effect);
-    if (order != nullptr && order->kind == ha::InFlight::status)
-      written = codec::parse_status(order->value).paused.empty();
+    if (order != nullptr && order->kind == ha::InFlight::status) written = true;
   }
-  CHECK(written == records);
+  CHECK_FALSE(written);
 }
 
 TEST_CASE("decide: a leader that was renamed in a pause is recognised by its data") {

@@ -240,15 +240,6 @@ bool note_pause(Plan& plan) {
   return true;
 }
 
-// Whether this run of the agent has led last, and has neither a server nor usable data now. Such a node can't take the lock again,
-// and the other members can't tell it from a new machine with its name. So it must record the end of a pause without the lock.
-bool has_led_and_lost_data(const Plan& plan) {
-  const auto& term = plan.cluster->term;
-  return plan.unlocked && !plan.restored && term.holder == plan.id.node &&
-         term.version == plan.mem.last_term.version && !plan.f.task && plan.node->down() &&
-         plan.node->data_dir != NodeView::DataDir::initialized;
-}
-
 void keep_history(Plan& plan) {
   const auto& lines = plan.node->history;
   const auto& known = plan.cluster->history;
@@ -635,7 +626,6 @@ void keep_books(Plan& plan) {
   tell_restored(plan);
   tell_losses(plan);
   tell_circle(plan);
-  if (plan.f.store_answers && has_led_and_lost_data(plan)) note_pause(plan);
   if (!plan.lock_held || !plan.f.store_answers || !plan.may_write_again()) return;
   const bool pause_noted = note_pause(plan);
   if (is_transient(plan)) return;
