@@ -479,6 +479,20 @@ TEST_CASE("cluster: an agent that has just started heeds the lease of a deleted 
   check_clean(cluster);
 }
 
+TEST_CASE("cluster: a deleted leader key is not free while its holder renews and can't read") {
+  HealthyCluster cluster(options(33));
+  const auto first = *cluster.leader();
+  cluster.dcs().link(cluster.node(first)).loses_reads = true;
+  cluster.world().run_for(15s);
+  isolate(cluster, first);
+  cluster.dcs().erase(cluster.scope(), "leader");
+  cluster.world().run_for(60s);
+  CHECK(cluster.truth().holder().empty());
+  cluster.heal();
+  CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
+  check_clean(cluster);
+}
+
 TEST_CASE("cluster: a deleted leader key is not free while its holder is being promoted") {
   auto chosen = options(32);
   chosen.failsafe = false;

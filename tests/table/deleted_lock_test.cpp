@@ -19,6 +19,22 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        [](Case& c) {
          all_answer(c);
          c.memory.lease_may_last = t0;
+         remove(c.cluster(), "n2");
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
+      {"a replica leaves a lock that was deleted by hand to a silent leader whose session lives",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0 - 50ms;
+       },
+       "race-deleted",
+       {}},
+      {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0;
+         c.answered("n2", 900);
        },
        "acquire-lock",
        {"acquire-lock term=3"}},

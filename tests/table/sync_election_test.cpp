@@ -535,6 +535,7 @@ TEST_CASE(
   }
   SUBCASE("its lock was deleted") {
     c.memory.lease_may_last = t0 + 1s;
+    c.cluster().members[1].role = "demoted";  // n2 has noticed the deletion
   }
   const auto next = [&] {
     const auto decision = ha::decide(c.id, c.facts, c.memory);

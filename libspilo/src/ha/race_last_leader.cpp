@@ -129,6 +129,14 @@ bool lost_in_pause(const Plan& plan) {
   return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
 }
 
+// Whether the last leader's session lives, and its agent has not reported the loss of the lock. An agent
+// that can't read the store does not notice a deleted leader key. Its renewals still extend its lease.
+bool may_renew_lease(const Plan& plan) {
+  const auto* key = plan.cluster->member(last_leader(plan));
+  return key != nullptr && !key->imported() && !plan.cluster->term.released_by(key->name) &&
+         (key->role == "primary" || key->role == "promoted");
+}
+
 // Whether the last leader's data now belong to a replica with another name, whose agent has read that
 // the pause is over. `home` names the data, the device and the boot of the machine.
 bool is_renamed_replica(const Plan& plan) {
@@ -257,7 +265,16 @@ bool race_outlived(Plan& plan) {
 bool race_deleted(Plan& plan) {
   const auto until = plan.mem.lease_may_last;
   if (plan.id.plant.no_expiry_wait) return false;
-  if (!plan.unlocked || plan.now >= until || plan.standby != nullptr) return false;
+  if (!plan.unlocked || until == TimePoint{} || plan.standby != nullptr) return false;
+  if (plan.now >= until) {
+    if (!may_renew_lease(plan) || agents_denial(plan) != nullptr) return false;
+    plan.wake_at(round_began(plan) + round_of(plan));
+    return plan.say(
+        "not racing: the lock of {} was deleted, but its session still lives, and its member key "
+        "calls it a primary. If this lasts, that node may be unable to read the store. Then stop "
+        "its agent",
+        last_leader(plan).str());
+  }
   const auto* denial = agents_denial(plan);
   const bool standby = (denial != nullptr && denial->reachable) ||
                        plan.f.last_primary_denied_at >= plan.mem.unlocked_since;
