@@ -144,6 +144,26 @@ TEST_CASE("a promotion does not wait for a reader of a system catalogue that kee
   CHECK_FALSE(cluster.works(*blocking));
 }
 
+TEST_CASE("a query does not keep a standby from getting the other site's WAL for its promotion") {
+  Cluster cluster;
+  auto& a = cluster.a;
+  auto& b = cluster.b;
+  const auto blocking = cluster.reader("SELECT * FROM t");
+  REQUIRE_OK(a.sql("TRUNCATE t"));
+  REQUIRE(cluster.replay_waits_for("relation"));
+  REQUIRE_OK(a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication"));
+  REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming; }));
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (2)"));
+  ha::Task promote;
+  promote.kind = ha::TaskKind::promote;
+  promote.timeout = 50s;
+  promote.upstream = a.as_upstream();
+  promote.upstream.remote = true;
+  REQUIRE_OK(b.perform(promote));
+  CHECK_FALSE(cluster.works(*blocking));
+  CHECK(b.value("SELECT i FROM t") == "2");
+}
+
 TEST_CASE("in synchronous mode a query does not keep a standby from streaming again") {
   Cluster cluster;
   auto& a = cluster.a;

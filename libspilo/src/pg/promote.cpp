@@ -45,7 +45,10 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
     if (clock.now() >= limit)
       co_return Error(errc::timed_out,
                       "its WAL up to " + to_text(state->flush) + " did not arrive");
-    if (!co_await sleep_until(clock, clock.now() + 10ms)) co_return Error(errc::cancelled);
+    // PostgreSQL connects to an upstream only after it has replayed the WAL that it has. The promotion
+    // would also end the queries that hold up this replay. This call takes at least 0.1 s.
+    const auto freed = co_await free_replay();
+    if (freed.has_error()) co_return freed.error();
   }
 }
 
