@@ -99,6 +99,24 @@ TEST_CASE("decide: after a loss of the store a replica takes no newer timeline f
   CHECK(start->task.newest_timeline == c.node().timeline);
 }
 
+TEST_CASE("decide: a backup of an adopted cluster takes no newer timeline from the archive") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.id.copies_without_leader = true;
+  c.memory.remembered = ClusterMemory{};
+  c.stopped();
+  c.node().data_dir = NodeView::DataDir::empty;
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.origin = "new";
+  c.cluster().term.reserved = TimelineId{7};
+  c.cluster().losses = {{TimelineId{1}, Lsn{100}}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* copy = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(copy != nullptr, decision.summary);
+  CHECK(copy->task.kind == ha::TaskKind::clone);
+  CHECK(copy->task.newest_timeline == TimelineId{7});
+}
+
 TEST_CASE("decide: a rejoin of data from before a loss takes no newer timeline from the archive") {
   auto c = healthy();
   c.stopped();

@@ -484,9 +484,11 @@ void Plan::start(Task task) {
   if (opens_for_writes(task) && !stays_replica) task.sync_names = first_sync_names(*this);
   if (task.kind == TaskKind::stop && config.synchronous_mode && task.timeout == Duration{})
     task.timeout = config.primary_stop_timeout;
+  // A restored backup has no notes of the agent. It must follow the last leader's timeline, not a newer one in the archive.
+  const bool has_notes = mem.remembered.newest_grant != 0;
   if (task.kind == TaskKind::start || task.kind == TaskKind::restart ||
       task.kind == TaskKind::clone || task.kind == TaskKind::rejoin)
-    task.newest_timeline = recorded_timeline();
+    task.newest_timeline = has_notes ? recorded_timeline() : granted_timeline();
   // After a loss of the store, a newer timeline in the archive may come from a restored backup. A
   // replica that followed it would drop the end of its own WAL before any comparison.
   // A rejoin also starts the server without a comparison, if the leader does not answer.
@@ -494,8 +496,8 @@ void Plan::start(Task task) {
       cluster != nullptr && (store_is_blank() || mem.remembered.origin != cluster->term.origin);
   const bool starts =
       task.kind == TaskKind::start || (task.kind == TaskKind::rejoin && !task.force);
-  if (starts && after_loss && standby == nullptr && !id.tags.nostream &&
-      mem.remembered.newest_grant != 0 && task.newest_timeline == TimelineId{})
+  if (starts && after_loss && standby == nullptr && !id.tags.nostream && has_notes &&
+      task.newest_timeline == TimelineId{})
     task.newest_timeline = node->timeline;
   if (task.kind == TaskKind::rejoin) {
     task.from_before_loss = mem.remembered.origin != cluster->term.origin;

@@ -115,6 +115,8 @@ struct Plan {
   // The newest timeline that a leader has begun or may begin. Zero if the store has no complete
   // record of the promotions.
   TimelineId recorded_timeline() const;
+  // Like recorded_timeline(), but ignores the timelines from before a loss of the store.
+  TimelineId granted_timeline() const;
   Plan(const Plan&) = delete;
   Plan& operator=(const Plan&) = delete;
   // Whether a member on an older timeline counts as having older data, and must not lead. This is

@@ -18,20 +18,26 @@ bool Plan::is_forgotten(TimelineId timeline) const {
   return recorded != TimelineId{} && timeline > recorded;
 }
 
+TimelineId Plan::granted_timeline() const {
+  if (cluster == nullptr) return {};
+  const auto& term = cluster->term;
+  // The record has gaps if the last leader ran Patroni, which reserves no number.
+  const bool complete = term.reserved != TimelineId{} && !term.holder.empty() &&
+                        !term.follows_outside && standby == nullptr;
+  return complete ? std::max({cluster->timeline(), term.timeline, term.reserved}) : TimelineId{};
+}
+
 TimelineId Plan::recorded_timeline() const {
   if (cluster == nullptr) return {};
   const auto& term = cluster->term;
-  // The record has gaps if the last leader ran Patroni, which reserves no number. If the store once
-  // lost all its keys, it also lacks the timelines of data from before that. A cluster that was
+  // If the store once lost all its keys, it lacks the timelines of data from before that. A cluster that was
   // adopted or restored has `losses` for ever, so `losses` alone shows no gap.
   const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
     return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
   });
   const bool all_since_loss =
       cluster->losses.empty() || (mem.remembered.origin == term.origin && !keeps_old_data);
-  const bool complete = term.reserved != TimelineId{} && !term.holder.empty() && all_since_loss &&
-                        !term.follows_outside && standby == nullptr;
-  return complete ? std::max({cluster->timeline(), term.timeline, term.reserved}) : TimelineId{};
+  return all_since_loss ? granted_timeline() : TimelineId{};
 }
 
 TimelineId Plan::timeline_to_reserve() const {
