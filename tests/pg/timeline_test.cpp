@@ -253,6 +253,34 @@ TEST_CASE("a foreign timeline in the archive does not keep a standby from starti
   CHECK(a.observe_until(Node::streams));
 }
 
+TEST_CASE("a standby does not follow a foreign timeline before a gap in the archive") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node copy(bench, "n3");
+  Node next(bench, "n4");
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  for (auto* node : {&b, &copy, &next}) {
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+    REQUIRE(node->observe_until(Node::streams));
+  }
+  REQUIRE_OK(b.stop());
+  archive_second_timeline(copy, "CREATE TABLE test (i int)", archive);
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(next.perform(promote_to(4)));
+  // The mark of timeline 3 has not reached the archive yet.
+  const std::filesystem::path history = next.options.data_dir + "/pg_wal/00000004.history";
+  std::filesystem::copy(history, archive);
+
+  b.options.parameters.set("restore_command", "cp " + archive + "/%f %p");
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::start, next));
+  CHECK(b.observe_until([](const NodeView& v) { return to_int(v.timeline) == 4; }));
+  CHECK(b.value("SELECT count(*) FROM pg_class WHERE relname = 'test'") == "0");
+}
+
 TEST_CASE("a running standby does not follow a foreign timeline in the archive") {
   Bench bench;
   Node a(bench, "n1");

@@ -118,11 +118,16 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
     const auto state = co_await others.ask(task.upstream, answer_due(), false);
     if (state.has_value()) newest = state->timeline;
   }
-  // If the archive lacks the newest timeline, PostgreSQL would choose an older one. That might be
-  // another cluster's.
-  const bool may_ask = newest >= own && !archive_hangs;
-  if (newest != TimelineId{} && newest != own && (!may_ask || !co_await is_archived(newest)))
+  // PostgreSQL looks for history files only up to the first missing number, and chooses the timeline before
+  // that number. That timeline might be another cluster's. A new primary archives its marks only after its own history.
+  if (newest != TimelineId{} && (newest < own || archive_hangs)) newest = own;
+  // Timeline 1 has no history file.
+  for (auto line = after(std::max(own, TimelineId{1})); line <= newest; line = after(line)) {
+    const bool archived = co_await is_archived(line);
+    if (archived) continue;
     newest = own;
+    break;
+  }
   std::vector<NewFile> files;
   auto& next = files.emplace_back();
   next.path = fmt::format("{}/{}", options.data_dir, next_timeline_file);
