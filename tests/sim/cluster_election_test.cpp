@@ -78,3 +78,25 @@ TEST_CASE(
     check_clean(cluster);
   }
 }
+
+TEST_CASE("cluster: a replica that has waited for a better member in vain reports what to do") {
+  auto chosen = options(1);
+  chosen.nodes = 2;
+  chosen.maximum_lag_on_failover = 4096;
+  HealthyCluster cluster(chosen);
+  const auto leader = cluster.leader().value();
+  const auto replica = 1 - leader;
+  cluster.server(leader).faults.refuses_replication = true;
+  cluster.server(replica).kill("kill -9");
+  cluster.world().run_for(15s);
+  cluster.restart_after = 0s;
+  cluster.stop_agent(leader);
+  cluster.world().run_for(1min);
+  const auto reports = [&](std::string_view text) {
+    return std::ranges::count_if(cluster.board(replica).records(), [&](const auto& record) {
+      return record.sentence.starts_with(text);
+    });
+  };
+  CHECK(reports("leaving the lock to a member that has every commit") == 1);
+  CHECK(reports("not racing: ") == 1);
+}

@@ -21,7 +21,11 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
                          !decision.summary.starts_with("no node leads; asking ") &&
                          decision.summary != last_conclusion_;
   if (concludes || decision.rule != last_rule_) last_conclusion_ = decision.summary;
-  const bool changed = decision.rule != last_rule_ || goes_on || concludes;
+  // The rule `race-behind` first waits for a better member, and later tells an operator what to do.
+  const bool advises = decision.rule == "race-behind" &&
+                       decision.summary.starts_with("not racing") &&
+                       !last_summary_.starts_with("not racing");
+  const bool changed = decision.rule != last_rule_ || goes_on || concludes || advises;
   // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
   // the log for them.
   const auto tell = [&](LogLevel level) {
