@@ -103,6 +103,20 @@ TEST_CASE("machine: deleting the lock after its member key does not end the leas
   CHECK(reader.machine.memory().lease_may_last > reader.at);
 }
 
+TEST_CASE("machine: a leader key without a session does not end the lease of the last leader") {
+  Reader reader;
+  auto view = healthy().cluster();
+  reader.read(view);
+  view.leader->holder = NodeName("n3");
+  view.leader->session = SessionId{};
+  ++view.leader->version.count;
+  reader.read(view);
+  view.leader.reset();
+  reader.read(view);
+  CHECK(reader.machine.memory().last_leader == NodeName("n2"));
+  CHECK(reader.machine.memory().lease_may_last != TimePoint{});
+}
+
 TEST_CASE("decide: a Patroni leader that steps down is not reported as a deleted lock") {
   auto c = healthy();
   all_answer(c);

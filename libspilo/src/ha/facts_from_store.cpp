@@ -573,7 +573,10 @@ void AddEvent::note_lease(const ClusterView& view) {
       m_.lease_told = f_.now + told->lease_left;
     if (told != nullptr) m_.leader_keyless_since = TimePoint{};
     if (told == nullptr && earlier != nullptr) m_.leader_keyless_since = f_.now;
-    m_.lease_may_last = TimePoint{};
+    // A person may have written a key without a session over the leader's key. The leader can still
+    // renew its lease, so race_deleted() must check its member key once this key is gone.
+    const bool overwritten = view.leader->session.empty() && last_leader(view, m_) != id_.node;
+    m_.lease_may_last = overwritten ? f_.now : TimePoint{};
     return;
   }
   // This node has never read the leader key of the last grant, for example because its agent has just
