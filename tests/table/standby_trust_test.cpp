@@ -287,6 +287,16 @@ TEST_CASE("decide: a leader whose standbys are silent") {
        },
        "unconfirmed",
        {"start-task stop"}},
+      {"a leader with silent standbys does not stop for one that has no guard",
+       [&](Case& c) {
+         leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");
+         silent(c, "n2", 5s);
+         silent(c, "n3", 5s);
+         reaches(c, 1, {n3});
+         c.cluster().members[1].unguarded = true;
+       },
+       "unconfirmed",
+       {"set-sync-names 'ANY 1 (n3)'"}},
       {"a leader with silent standbys goes on if they reach this node",
        [&](Case& c) {
          leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");

@@ -382,7 +382,8 @@ const Member* leads_without_us(const Plan& plan) {
   const auto found = std::ranges::find_if(plan.cluster->members, [&](const Member& member) {
     const auto& reaches = member.reaches;
     if (member.name == plan.id.node || member.state != "running" || member.tags.nofailover ||
-        reaches.empty() || std::ranges::find(reaches, plan.id.node) != reaches.end())
+        member.unguarded || reaches.empty() ||
+        std::ranges::find(reaches, plan.id.node) != reaches.end())
       return false;
     const auto votes =
         std::ranges::count_if(reaches, [&](const NodeName& other) { return sync.names(other); });
