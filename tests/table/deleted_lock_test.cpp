@@ -30,6 +30,16 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "race-deleted",
        {}},
+      {"a replica leaves a deleted lock to a leader that is down and can't read the store",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0 - 50ms;
+         c.unreachable("n2");
+         auto& leader = c.facts.peers[NodeName("n2")];
+         leader.answered = leader.read_failed = true;
+       },
+       "race-deleted",
+       {}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);

@@ -266,8 +266,10 @@ bool race_deleted(Plan& plan) {
   const auto until = plan.mem.lease_may_last;
   if (plan.id.plant.no_expiry_wait) return false;
   if (!plan.unlocked || until == TimePoint{} || plan.standby != nullptr) return false;
+  const auto* denial = agents_denial(plan);
   if (plan.now >= until) {
-    if (!may_renew_lease(plan) || agents_denial(plan) != nullptr) return false;
+    const bool gave_up = denial != nullptr && (denial->reachable || !denial->read_failed);
+    if (!may_renew_lease(plan) || gave_up) return false;
     plan.wake_at(round_began(plan) + round_of(plan));
     return plan.say(
         "not racing: the lock of {} was deleted, but its session still lives, and its member key "
@@ -275,7 +277,6 @@ bool race_deleted(Plan& plan) {
         "its agent",
         last_leader(plan).str());
   }
-  const auto* denial = agents_denial(plan);
   const bool standby = (denial != nullptr && denial->reachable) ||
                        plan.f.last_primary_denied_at >= plan.mem.unlocked_since;
   // A server that is being promoted still answers that it is a standby.
