@@ -425,7 +425,7 @@ TEST_CASE("decide: a standby that was elected on an older timeline keeps the loc
   CHECK(releases());
 }
 
-TEST_CASE("decide: a standby without enough votes tells why the others do not answer") {
+TEST_CASE("decide: a standby without enough votes tells why the others give none") {
   auto c = healthy();
   c.nobody_leads();
   c.config().synchronous_mode = true;
@@ -434,11 +434,19 @@ TEST_CASE("decide: a standby without enough votes tells why the others do not an
                       .quorum = 1,
                       .version = {9, 9}};
   c.unreachable("n2");
-  c.unreachable("n3");
+  std::string reason;
+  SUBCASE("the voter is lost") {
+    c.unreachable("n3");
+    reason = "n3 does not answer (connection refused)";
+  }
+  SUBCASE("the voter has more WAL, but no guard") {
+    c.answered("n3", 1001).watchdog_failed = true;
+    reason = "n3 may have commits that this node lacks, but must not lead";
+  }
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CAPTURE(decision.summary);
   CHECK(effect_of<ha::AcquireLock>(decision) == nullptr);
-  CHECK(decision.summary.find("n3 does not answer (connection refused)") != std::string::npos);
+  CHECK(decision.summary.find(reason) != std::string::npos);
 }
 
 TEST_CASE("decide: a standby that leads without an answer says that the store may be an old one") {

@@ -346,6 +346,11 @@ bool acquire_lock(Plan& plan) {
     if (peer->nofailover || peer->watchdog_failed) {
       if (!keeps && has_our_log(plan, *peer) && waits_for_own_log(plan, *peer)) return true;
       const bool newer = std::tie(peer->timeline, peer->lsn) > std::tie(plan.node->timeline, mine);
+      if (newer && sync.names(peer->node))
+        silent += fmt::format(
+            " {} may have commits that this node lacks, but must not lead. Repair its guard or "
+            "watchdog, or remove its tag nofailover.",
+            peer->node.str());
       if (!has_more && (!newer || !all_data_count)) continue;
       return plan.say(
           "not racing: {} has newer data than this node, but must not lead. Remove its tag "
