@@ -281,6 +281,36 @@ TEST_CASE("a standby does not follow a foreign timeline before a gap in the arch
   CHECK(b.value("SELECT count(*) FROM pg_class WHERE relname = 'test'") == "0");
 }
 
+TEST_CASE("a standby follows its upstream's history up to a gap in the archive") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node next(bench, "n3");
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  for (auto* node : {&b, &next}) {
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+    REQUIRE(node->observe_until(Node::streams));
+  }
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(next.perform(promote_to(2)));
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, next));
+  REQUIRE(a.observe_until([](const NodeView& v) { return to_int(v.timeline) == 2; }));
+  REQUIRE_OK(next.stop());
+  REQUIRE_OK(a.perform(promote_to(4)));
+  for (const char* name : {"00000002.history", "00000004.history"}) {
+    const std::filesystem::path history = a.options.data_dir + "/pg_wal/" + name;
+    std::filesystem::copy(history, archive);
+  }
+
+  b.options.parameters.set("restore_command", "cp " + archive + "/%f %p");
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  CHECK(slurp(b.options.data_dir + "/pg_wal/spilo.next_timeline") == "00000003");
+}
+
 TEST_CASE("a running standby does not follow a foreign timeline in the archive") {
   Bench bench;
   Node a(bench, "n1");

@@ -122,10 +122,19 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   // that number. That timeline might be another cluster's. A new primary archives its marks only after its own history.
   if (newest != TimelineId{} && (newest < own || archive_hangs)) newest = own;
   // Timeline 1 has no history file.
-  for (auto line = after(std::max(own, TimelineId{1})); line <= newest; line = after(line)) {
+  auto line = after(std::max(own, TimelineId{1}));
+  // Without an upstream nothing tells which timelines before a gap are ours. So check only the newest one.
+  if (task.upstream.conn_url.empty()) line = std::max(line, newest);
+  for (; line <= newest; line = after(line)) {
     const bool archived = co_await is_archived(line);
     if (archived) continue;
     newest = own;
+    if (task.upstream.conn_url.empty()) break;
+    // Follow the upstream's history up to the gap. The archive may have WAL of our timeline that the upstream has given up.
+    const auto state = co_await others.ask(task.upstream, answer_due());
+    if (state.has_error()) break;
+    for (const auto& earlier : state->history)
+      if (earlier.timeline < line) newest = std::max(newest, earlier.timeline);
     break;
   }
   std::vector<NewFile> files;
