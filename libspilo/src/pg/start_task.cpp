@@ -182,8 +182,8 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
   } else if (foreign != TimelineId{}) {
     log.warning(
         "the WAL archive has timeline {}, which this cluster has not begun. Check whether another "
-        "cluster uses the same archive. PostgreSQL restores only older timelines until its next "
-        "start",
+        "cluster uses the same archive, or whether the store was restored from an older backup. "
+        "PostgreSQL restores only older timelines until its next start",
         to_int(foreign));
     // The name of a WAL file begins with the number of its timeline.
     more.push_back(fmt::format("--restore_command=[ %f \\< {:08X} ] || exit 1; {}",
