@@ -40,6 +40,15 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "race-deleted",
        {}},
+      {"a replica does not trust the role in the restored member key of a silent leader",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0 - 50ms;
+         c.memory.restored_at = t0 - 100s;
+         c.cluster().members[1].role = "replica";
+       },
+       "race-deleted",
+       {}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);
@@ -119,6 +128,21 @@ TEST_CASE("machine: a leader key without a session does not end the lease of the
   reader.read(view);
   view.leader->holder = NodeName("n3");
   view.leader->session = SessionId{};
+  ++view.leader->version.count;
+  reader.read(view);
+  view.leader.reset();
+  reader.read(view);
+  CHECK(reader.machine.memory().last_leader == NodeName("n2"));
+  CHECK(reader.machine.memory().lease_may_last != TimePoint{});
+}
+
+TEST_CASE("machine: a restored leader key does not end the lease of the last leader") {
+  Reader reader;
+  auto view = healthy().cluster();
+  reader.read(view);
+  --view.term.number;
+  view.term.holder = view.leader->holder = NodeName("n1");
+  view.leader->session = SessionId("mn1");
   ++view.leader->version.count;
   reader.read(view);
   view.leader.reset();

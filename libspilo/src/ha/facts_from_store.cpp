@@ -573,9 +573,10 @@ void AddEvent::note_lease(const ClusterView& view) {
       m_.lease_told = f_.now + told->lease_left;
     if (told != nullptr) m_.leader_keyless_since = TimePoint{};
     if (told == nullptr && earlier != nullptr) m_.leader_keyless_since = f_.now;
-    // A person may have written a key without a session over the leader's key. The leader can still
-    // renew its lease, so race_deleted() must check its member key once this key is gone.
-    const bool overwritten = view.leader->session.empty() && last_leader(view, m_) != id_.node;
+    // A restore, or a person's key without a session, may have replaced the leader's key. The leader can
+    // still renew its lease, so race_deleted() must check its member key once this key is gone.
+    const bool overwritten = (view.leader->session.empty() || m_.restored_at != TimePoint{}) &&
+                             last_leader(view, m_) != id_.node;
     m_.lease_may_last = overwritten ? f_.now : TimePoint{};
     return;
   }

@@ -133,8 +133,10 @@ bool lost_in_pause(const Plan& plan) {
 // that can't read the store does not notice a deleted leader key. Its renewals still extend its lease.
 bool may_renew_lease(const Plan& plan) {
   const auto* key = plan.cluster->member(last_leader(plan));
-  return key != nullptr && !key->imported() && !plan.cluster->term.released_by(key->name) &&
-         (key->role == "primary" || key->role == "promoted");
+  if (key == nullptr || key->imported() || plan.cluster->term.released_by(key->name)) return false;
+  // A restored member key has the role from the time of the backup. An idle leader does not write it again.
+  return key->role == "primary" || key->role == "promoted" ||
+         (plan.restored && key->name != plan.id.node);
 }
 
 // Whether the last leader's data now belong to a replica with another name, whose agent has read that
@@ -272,8 +274,8 @@ bool race_deleted(Plan& plan) {
     if (!may_renew_lease(plan) || gave_up) return false;
     plan.wake_at(round_began(plan) + round_of(plan));
     return plan.say(
-        "not racing: the lock of {} was deleted, but its session still lives, and its member key "
-        "calls it a primary. If this lasts, that node may be unable to read the store. Then stop "
+        "not racing: the lock of {} was deleted, but its session still lives, and that node may "
+        "still be a primary. If this lasts, that node may be unable to read the store. Then stop "
         "its agent",
         last_leader(plan).str());
   }
