@@ -151,6 +151,19 @@ TEST_CASE("machine: a restored leader key does not end the lease of the last lea
   CHECK(reader.machine.memory().lease_may_last != TimePoint{});
 }
 
+TEST_CASE("machine: a new agent takes a leader key without a session for no grant") {
+  Reader reader;
+  auto view = healthy().cluster();
+  view.term.reserved = view.timeline();
+  view.leader->holder = NodeName("n9");
+  view.leader->session = SessionId{};
+  reader.read(view);
+  view.leader.reset();
+  reader.read(view);
+  CHECK(reader.machine.memory().last_leader.empty());
+  CHECK(reader.machine.facts().cluster->term.holder == NodeName("n2"));
+}
+
 TEST_CASE("decide: a Patroni leader that steps down is not reported as a deleted lock") {
   auto c = healthy();
   all_answer(c);

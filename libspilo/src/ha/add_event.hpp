@@ -83,6 +83,7 @@ class AddEvent {
   void take_over_positions(bool restored);
   void note_standby_order(const ClusterView& view);
   bool led_by_patroni(const ClusterView& view) const;
+  bool names_no_leader(const ClusterView& view) const;
   void note_outdated_term(ClusterView& view);
   bool note_restored(const ClusterView& view);
   void hear_of_restore(const ClusterView& view);

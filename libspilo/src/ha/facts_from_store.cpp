@@ -206,7 +206,7 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.unlocked_since = TimePoint{};
     // After a restore from a backup, the store's leader key may name an old leader. Then keep the
     // later leader that this node remembers.
-    if (view.leader->holder != id_.node && m_.restored_at == TimePoint{})
+    if (view.leader->holder != id_.node && m_.restored_at == TimePoint{} && !names_no_leader(view))
       m_.last_leader = view.leader->holder;
     if (view.leader->holder != id_.node) m_.lease_lost_at = m_.lease_lost_before = TimePoint{};
   } else if (m_.unlocked_since == TimePoint{}) {
@@ -344,6 +344,13 @@ bool AddEvent::led_by_patroni(const ClusterView& view) const {
   return holder->name != view.term.holder || view.term.ttl > Duration{};
 }
 
+// Whether the leader key has no session, and names a member that runs libspilo or no member at all.
+// Such a key does not show that the named node has led: only a grant in `term` does.
+bool AddEvent::names_no_leader(const ClusterView& view) const {
+  return view.leader && view.leader->session.empty() && !view.term.holder.empty() &&
+         view.leader->holder != view.term.holder && !led_by_patroni(view);
+}
+
 // Patroni's leaders do not write `term`, so it might describe an earlier leader than the last one.
 // Then clear what it says about the leader. What it says about the cluster stays valid: the number,
 // the system identifier and the timelines.
@@ -356,7 +363,8 @@ void AddEvent::note_outdated_term(ClusterView& view) {
   // `term`.
   const bool fits =
       view.leader && view.leader->holder == term.holder && !term.released && !led_by_patroni(view);
-  if (view.leader && !new_grant) m_.outdated_term = fits ? dcs::Version{} : term.version;
+  if (view.leader && !new_grant && !names_no_leader(view))
+    m_.outdated_term = fits ? dcs::Version{} : term.version;
   if (fits) m_.led_timeline = view.timeline();
   const bool led_since = term.version != dcs::Version{} && term.version == m_.outdated_term;
   const bool promoted_since =
