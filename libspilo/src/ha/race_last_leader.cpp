@@ -136,7 +136,7 @@ bool may_renew_lease(const Plan& plan) {
   if (key == nullptr || key->imported() || plan.cluster->term.released_by(key->name)) return false;
   // A restored member key has the role from the time of the backup. An idle leader does not write it again.
   return key->role == "primary" || key->role == "promoted" ||
-         (plan.restored && key->name != plan.id.node);
+         (plan.restored && key->name != plan.id.node && key_of_last_leader(plan) != nullptr);
 }
 
 // Whether the last leader's data now belong to a replica with another name, whose agent has read that
