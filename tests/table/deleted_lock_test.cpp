@@ -40,6 +40,15 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "race-deleted",
        {}},
+      {"a replica does not trust an answer of a stopped leader from before the end of its lease",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0;
+         c.unreachable("n2", t0 - 1ms);
+         c.facts.peers[NodeName("n2")].answered = true;
+       },
+       "race-deleted",
+       {}},
       {"a replica does not trust the role in the restored member key of a silent leader",
        [](Case& c) {
          all_answer(c);

@@ -270,7 +270,9 @@ bool race_deleted(Plan& plan) {
   if (!plan.unlocked || until == TimePoint{} || plan.standby != nullptr) return false;
   const auto* denial = agents_denial(plan);
   if (plan.now >= until) {
-    const bool gave_up = denial != nullptr && (denial->reachable || !denial->read_failed);
+    // An agent reports failed reads only after a ttl, so an earlier answer does not show them.
+    const bool gave_up = denial != nullptr &&
+                         (denial->reachable || (!denial->read_failed && denial->asked_at >= until));
     if (!may_renew_lease(plan) || gave_up) return false;
     plan.wake_at(round_began(plan) + round_of(plan));
     return plan.say(
