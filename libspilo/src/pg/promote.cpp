@@ -33,7 +33,7 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
   const auto question =
       fmt::format("SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '{}'",
                   to_text(state->flush));
-  const auto limit = clock.now() + 5s;
+  const auto limit = answer_due(5s);
   for (bool asked = false;; asked = true) {
     const auto complete = co_await session.ask(question, limit);
     if (complete.has_error()) co_return complete.error();
@@ -48,7 +48,9 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
     // PostgreSQL connects to an upstream only after it has replayed the WAL that it has. The promotion
     // would also end the queries that hold up this replay. This call takes at least 0.1 s.
     const auto freed = co_await free_replay();
-    if (freed.has_error()) co_return freed.error();
+    if (freed.has_value()) continue;
+    log.debug("{}", freed.error().text());
+    if (!co_await sleep_until(clock, clock.now() + 10ms)) co_return Error(errc::cancelled);
   }
 }
 
