@@ -279,8 +279,11 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   // leader has not continued that timeline, PostgreSQL refuses the leader's. A restart removes the
   // history file: see TimelineMarks::remove_unused().
   const bool waits = live != nullptr && !live->streaming && !live->replays && !needs_archive;
-  if (waits && !task.upstream.remote &&
+  if (waits && !task.upstream.remote && restarted_for != facts->upstream_timeline &&
       marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
+    restarted_for =
+        facts
+            ->upstream_timeline;  // only once: each start may restore that file from the archive again
     log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
              task.upstream.name.str());
     co_return true;
