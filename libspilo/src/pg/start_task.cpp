@@ -124,9 +124,10 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   // Timeline 1 has no history file.
   auto line = after(std::max(own, TimelineId{1}));
   // Without an upstream nothing tells which timelines before a gap are ours. So check only the newest one.
-  if (task.upstream.conn_url.empty()) line = std::max(line, newest);
+  if (task.upstream.conn_url.empty() || task.upstream.remote) line = std::max(line, newest);
   for (; line <= newest; line = after(line)) {
     const bool archived = co_await is_archived(line);
+    if (co_await cancelled()) co_return;
     if (archived) continue;
     newest = own;
     if (task.upstream.conn_url.empty()) break;
