@@ -58,6 +58,15 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "race-deleted",
        {}},
+      {"a replica does not wait in a restored store for an empty node with the leader's name",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0 - 50ms;
+         c.memory.restored_at = t0 - 100s;
+         c.cluster().members[1].role = "uninitialized";
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);

@@ -134,9 +134,11 @@ bool lost_in_pause(const Plan& plan) {
 bool may_renew_lease(const Plan& plan) {
   const auto* key = plan.cluster->member(last_leader(plan));
   if (key == nullptr || key->imported() || plan.cluster->term.released_by(key->name)) return false;
+  if (key->role == "primary" || key->role == "promoted") return true;
   // A restored member key has the role from the time of the backup. An idle leader does not write it again.
-  return key->role == "primary" || key->role == "promoted" ||
-         (plan.restored && key->name != plan.id.node && key_of_last_leader(plan) != nullptr);
+  // But a replacement without data, or at another address, could never deny that it leads.
+  return plan.restored && key->name != plan.id.node && key->role != "uninitialized" &&
+         key_of_last_leader(plan) != nullptr;
 }
 
 // Whether the last leader's data now belong to a replica with another name, whose agent has read that
