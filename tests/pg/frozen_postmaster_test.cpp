@@ -22,7 +22,7 @@ TEST_CASE("a frozen postmaster is hung, although old connections answer") {
   const auto begin = steady();
   CHECK(node.observe_until([](const NodeView& v) { return v.process == State::hung; }));
   std::printf("frozen postmaster: hung after %.0f ms\n", ms_since(begin));
-  CHECK(node.last.role == Role::primary);
+  CHECK(node.last.role == NodeView::Role::primary);
   // A new agent has no open connection to the server, and must notice that the server hangs, too.
   node.agent();
   const auto asked = steady();
