@@ -200,6 +200,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   std::shared_ptr<CallSet> calls;
   std::unique_ptr<LeaseKeeper> keeper;
   std::unique_ptr<Signal> done;
+  std::vector<std::shared_ptr<Signal>> refreshes;  // one for each call of refresh() that waits
   struct Parts {
     Parts(const SupervisorContext& context,
           boost::asio::any_io_executor executor,
@@ -260,6 +261,7 @@ Supervisor::~Supervisor() {
   // A coroutine that still waits for an answer keeps this state alive, and the state keeps the
   // coroutine's question alive. Break this cycle, or neither would ever be destroyed.
   for (const auto& [id, question] : std::exchange(impl_->questions, {})) question->signal.abandon();
+  for (const auto& refresh : std::exchange(impl_->refreshes, {})) refresh->abandon();
 }
 
 void Supervisor::post(ha::Event event) {
@@ -337,10 +339,12 @@ awaitable<void> Supervisor::refresh(Duration age, TimePoint deadline) {
   if (status->node && status->node->observed_at + age >= now) co_return;
   const auto changed = std::make_shared<Signal>(*impl->executor);
   const int subscription = impl->ports.board.subscribe([changed] { changed->notify(); });
+  impl->refreshes.push_back(changed);
   impl->post(ha::ObservationAsked{});
   auto waiting = wait_for_observation(changed, impl->ports.board, now);
   const auto ignored = co_await with_deadline(impl->ports.clock, deadline, std::move(waiting));
   (void)ignored;
+  std::erase(impl->refreshes, changed);
   impl->ports.board.unsubscribe(subscription);
 }
 
