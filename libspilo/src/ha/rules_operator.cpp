@@ -196,7 +196,7 @@ bool task_running(Plan& plan) {
                     plan.cluster->leader->holder.str());
   }
   // A store that was just emptied looks like a new one, until the members have written their keys again: see claim_cluster().
-  // Later, a restore from a backup goes on, because it may have taken hours.
+  // After two ttls the creation is no longer cancelled, because a restore from a backup may have taken hours.
   const bool just_begun = running.task.kind == TaskKind::bootstrap && plan.unlocked &&
                           plan.now < running.started + 2 * plan.t.ttl;
   if (const auto* member = just_begun ? member_with_data(plan) : nullptr) {

@@ -319,7 +319,7 @@ struct PgController::Impl {
   bool without_remote_slot = false;
   LostSlots lost_slots{log};
   TimePoint replay_looked_at{};
-  TimelineId restarted_for{};    // the upstream's timeline at the last restart for an abandoned one
+  TimelineId restarted_for{};  // the upstream's timeline when must_stop() last asked for a restart
   pid_t streaming_receiver = 0;  // the WAL receiver that has streamed since `streams_since`
   TimePoint streams_since{};
   // True if this standby has stopped its replay, because the primary has higher parameters. Only

@@ -31,7 +31,7 @@ bool is_blank(const Result<std::string>& text) {
   return text.has_value() && text->find_first_not_of('\0') == std::string::npos;
 }
 
-// A postmaster writes a lock file right after it has created the file.
+// Whether a postmaster may have just created this lock file, and has not written its content yet.
 bool is_new(const std::string& path) {
   struct stat status {};
   return ::stat(path.c_str(), &status) != 0 || std::abs(std::time(nullptr) - status.st_mtime) < 10;

@@ -281,9 +281,8 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   const bool waits = live != nullptr && !live->streaming && !live->replays && !needs_archive;
   if (waits && !task.upstream.remote && restarted_for != facts->upstream_timeline &&
       marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
-    restarted_for =
-        facts
-            ->upstream_timeline;  // only once: each start may restore that file from the archive again
+    // Restart only once, because each start may restore the history file from the archive again.
+    restarted_for = facts->upstream_timeline;
     log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
              task.upstream.name.str());
     co_return true;
