@@ -25,6 +25,16 @@ std::string written_at(const std::string& path) {
   return codec::dump_wall_time(WallTime(since));
 }
 
+// Whether pg_wal can be read, and has no segment and no history file of a timeline after `line`.
+bool has_nothing_after(const std::string& data_dir, TimelineId line) {
+  const auto names = names_in(data_dir + "/pg_wal");
+  return !names.empty() && std::ranges::none_of(names, [line](const std::string& name) {
+    std::uint32_t number = 0;
+    if (name.size() >= 16) std::from_chars(name.data(), name.data() + 8, number, 16);
+    return number > to_int(line);
+  });
+}
+
 }  // namespace
 
 void Timelines::note(const NodeView& view) {
@@ -38,12 +48,13 @@ std::optional<TimelineId> Timelines::told_by(pid_t postmaster) const {
   return replayed_;
 }
 
-// Asks the standby only once for each replay position. While it replays nothing, it stays on its
-// timeline.
+// Asks the standby only if it may have changed its timeline, because the login delays a failover. For
+// such a change the standby must replay WAL, and have files of the new timeline.
 Async<void> Timelines::find(NodeView* view, TimePoint deadline) {
   const bool known = of_ == view->postmaster_pid;
   if (known) view->timeline = std::max(view->timeline, replayed_);
-  if (known && at_ == view->replayed) co_return Result<void>{};
+  if (known && (at_ == view->replayed || has_nothing_after(places_.data_dir(), replayed_)))
+    co_return Result<void>{};
   const auto file = postmaster_.live();
   if (!file) co_return Result<void>{};
   auto params = session_.params(*file, false);
