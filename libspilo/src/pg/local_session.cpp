@@ -52,9 +52,11 @@ Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
   if (!file) co_return Error(errc::unavailable, "PostgreSQL is not running");
   // After SIGTERM ("smart" shutdown) the server refuses new sessions, and waits for the end of the open
   // ones. The kept connection would hide this state, and the server would wait for it without a limit.
-  if (idle_ && idle_of_ == file->pid && idle_->usable() && file->status != "stopping")
-    co_return std::move(idle_);
+  // A new connection would be refused, and would only delay the shutdown.
+  const bool stops = file->status == "stopping";
+  if (idle_ && idle_of_ == file->pid && idle_->usable() && !stops) co_return std::move(idle_);
   idle_.reset();
+  if (stops) co_return Error(errc::unavailable, "PostgreSQL is shutting down");
   if (logging_in_to_ == file->pid)
     co_return Error(errc::timed_out, "new sessions of PostgreSQL wait, perhaps for a lock");
   const auto account = params(*file, true);
