@@ -112,9 +112,9 @@ Async<void> LocalSession::log_in(PostmasterFile file) {
 }
 
 void LocalSession::look_for_silence(const PostmasterFile& file) {
-  // A healthy postmaster sleeps until a client connects. If it does not sleep, check immediately
-  // whether it answers.
-  const bool doubt = frozen_ || process_state(file.pid) != 'S';
+  // A healthy postmaster sleeps or runs. In any other state, check immediately whether it answers.
+  const char state = process_state(file.pid);
+  const bool doubt = frozen_ || (state != 'S' && state != 'R');
   if (probing_ || background_.closed() || (!doubt && clock_.now() - probed_at_ < probe_every))
     return;
   probing_ = true;
