@@ -39,7 +39,15 @@ void FileWatch::watch(const asio::any_io_executor& executor,
     descriptor_ = std::make_shared<asio::posix::stream_descriptor>(executor, fd);
     arm(descriptor_, std::move(written));
   }
-  ::inotify_add_watch(descriptor_->native_handle(), path.c_str(), IN_MODIFY);
+  const int next = ::inotify_add_watch(descriptor_->native_handle(), path.c_str(), IN_MODIFY);
+  if (next < 0 || next == watch_) return;
+  forget();
+  watch_ = next;
+}
+
+void FileWatch::forget() {
+  if (watch_ >= 0) ::inotify_rm_watch(descriptor_->native_handle(), watch_);
+  watch_ = -1;
 }
 
 void FileWatch::arm(const std::shared_ptr<asio::posix::stream_descriptor>& descriptor,
@@ -60,6 +68,7 @@ void FileWatch::stop() {
   boost::system::error_code ignored;
   descriptor_->close(ignored);
   descriptor_.reset();
+  watch_ = -1;
 }
 
 }  // namespace spilo::pg

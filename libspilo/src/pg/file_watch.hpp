@@ -16,12 +16,16 @@ class FileWatch {
   void watch(const boost::asio::any_io_executor& executor,
              const std::string& path,
              std::function<void()> written);
+  // Reports no later writes.
+  void forget();
+  // Also closes the descriptor. Linux needs 10 ms or more for this, so do not call it in a failover.
   void stop();
 
  private:
   static void arm(const std::shared_ptr<boost::asio::posix::stream_descriptor>& descriptor,
                   std::function<void()> written);
   std::shared_ptr<boost::asio::posix::stream_descriptor> descriptor_;
+  int watch_ = -1;  // -1: no file is watched
 };
 
 }  // namespace spilo::pg

@@ -109,7 +109,7 @@ class Postmaster {
   // Looks at a replica again when PostgreSQL writes its status to postmaster.pid. It does so when a
   // person has promoted the server, or when the server has recovered from a crash as a primary.
   void watch_status();
-  void forget_status() { status_.stop(); }
+  void forget_status() { status_.forget(); }
   // Sends a signal to the postmaster with this process id, never to a later process with the same
   // id. False: the postmaster has ended.
   bool signal(pid_t pid, int signal);
