@@ -312,16 +312,15 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   shared.resize(segment_size);
   put("000000020000000000000003", 0x300000, 2);
   REQUIRE(write_file(wal + "00000002.history", "1\t0/30A400\tpromoted\n", 0600).has_value());
-  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, false).has_value());
+  REQUIRE(first_segment_repair(directory.path(), control, TimelineId{2}, false)().has_value());
   CHECK((read_file(wal + "000000020000000000000003").value() == shared));
   auto with_gap = shared;
   with_gap.replace(page_size, page_size, page_size, '\0');
   REQUIRE(write_file(wal + "000000020000000000000003", with_gap, 0600).has_value());
-  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, true).has_value());
+  REQUIRE(first_segment_repair(directory.path(), control, TimelineId{2}, true)().has_value());
   CHECK((read_file(wal + "000000020000000000000003").value() == shared));
-  const auto received = put("000000020000000000000003", 0x300000, 7);
-  REQUIRE(complete_first_segment(directory.path(), control, TimelineId{2}, false).has_value());
-  CHECK((read_file(wal + "000000020000000000000003").value() == received));
+  put("000000020000000000000003", 0x300000, 7);
+  CHECK_FALSE(first_segment_repair(directory.path(), control, TimelineId{2}, false));
 }
 
 TEST_CASE("the end of a timeline is sent from the file of the next timeline") {

@@ -1,4 +1,4 @@
-// Replaces files while another thread waits for the disk.
+// Writes files while another thread waits for the disk.
 #pragma once
 
 #include <functional>
@@ -14,6 +14,7 @@ namespace spilo::pg {
 class DiskWriter {
  public:
   using Files = std::function<Result<std::vector<NewFile>>()>;
+  using Work = std::function<Result<void>()>;  // must use no object of the agent
 
   DiskWriter(Clock& clock, const Background& background) : clock_(clock), background_(background) {}
 
@@ -22,6 +23,8 @@ class DiskWriter {
   // writes have ended, and an old file never replaces a newer one.
   Async<void> write(Files files, TimePoint deadline);
   Async<void> write(std::vector<NewFile> files, TimePoint deadline);
+  // Like write(), but runs the work that `choose` returns. Empty work: there is nothing to write.
+  Async<void> run(std::function<Result<Work>()> choose, TimePoint deadline);
 
  private:
   Clock& clock_;

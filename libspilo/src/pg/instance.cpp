@@ -79,13 +79,14 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   const auto signalled = co_await writer.write(std::move(signals), deadline);
   if (signalled.has_error()) co_return signalled.error();
   // If this start was cancelled, the node might no longer have the right to run the server. Check
-  // this here for the last time.
+  // this after each wait.
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   if (wanted && !wanted->conninfo.empty()) slot_files.remove_without_logical_wal();
   if (!as_primary) {
     marks.remove_unused();
-    const auto completed = marks.complete_newest(true);
+    const auto completed = co_await marks.complete_newest(deadline, true);
     if (completed.has_error()) co_return completed.error();
+    if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   }
   marks.remove_topmost();
   marks.forget_promotion();  // that promotion was the previous server's

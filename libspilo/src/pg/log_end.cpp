@@ -146,6 +146,28 @@ Result<void> clear_rest(const std::string& path, std::uint64_t begin, std::uint6
   return {};
 }
 
+// Copies the pages that `own` lacks from `parent`, from page `first` up to the offset `shared`.
+Result<void> copy_missing_pages(const Segment& parent,
+                                const Segment& own,
+                                std::uint64_t first,
+                                std::uint64_t shared) {
+  const int fd = ::open(own.path.c_str(), O_WRONLY | O_CLOEXEC);
+  if (fd < 0) return file_error("open", own.path);
+  bool done = true;
+  for (auto page = first; done && page * own.page_size < shared; ++page) {
+    if (own.has_page(page)) continue;
+    const auto offset = page * own.page_size;
+    const auto bytes = parent.read(page, std::min(own.page_size, shared - offset));
+    done = !bytes.empty() && ::pwrite(fd, bytes.data(), bytes.size(), static_cast<off_t>(offset)) ==
+                                 static_cast<ssize_t>(bytes.size());
+  }
+  done = done && ::fsync(fd) == 0;
+  const auto error = file_error("complete", own.path);
+  ::close(fd);
+  if (!done) return error;
+  return {};
+}
+
 }  // namespace
 
 Lsn log_end(const std::string& data_dir, const ControlData& control) {
@@ -201,10 +223,10 @@ Result<void> trim_log(const std::string& data_dir,
   return {};
 }
 
-Result<void> complete_first_segment(const std::string& data_dir,
-                                    const ControlData& control,
-                                    TimelineId timeline,
-                                    bool may_have_gaps) {
+std::function<Result<void>()> first_segment_repair(const std::string& data_dir,
+                                                   const ControlData& control,
+                                                   TimelineId timeline,
+                                                   bool may_have_gaps) {
   const std::uint64_t size = control.wal_segment_size;
   const std::uint64_t page_size = control.wal_block_size;
   const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(timeline)));
@@ -228,21 +250,7 @@ Result<void> complete_first_segment(const std::string& data_dir,
   if (!may_have_gaps && own.has_page(last)) return {};
   while (first <= last && own.has_page(first)) ++first;
   if (first > last) return {};
-  const int fd = ::open(own.path.c_str(), O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return file_error("open", own.path);
-  bool done = true;
-  for (auto page = first; done && page <= last; ++page) {
-    if (own.has_page(page)) continue;
-    const auto bytes = parent.read(page, std::min(page_size, shared - page * page_size));
-    const auto offset = static_cast<off_t>(page * page_size);
-    done = !bytes.empty() &&
-           ::pwrite(fd, bytes.data(), bytes.size(), offset) == static_cast<ssize_t>(bytes.size());
-  }
-  done = done && ::fsync(fd) == 0;
-  const auto error = file_error("complete", own.path);
-  ::close(fd);
-  if (!done) return error;
-  return {};
+  return [=] { return copy_missing_pages(parent, own, first, shared); };
 }
 
 }  // namespace spilo::pg

@@ -1,6 +1,7 @@
 // Finds out from the WAL files of a server how far its log reaches.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -28,12 +29,13 @@ Result<void> trim_log(const std::string& data_dir,
                       const std::vector<TimelineEnd>& history);
 // A standby receives the first segment of a new timeline from its beginning, although it has the first
 // part on the parent timeline. PostgreSQL reads only the new file from then on. So if the transfer
-// ends early, a promotion fails, and a restart loses commits. This function copies the missing pages
-// from the file of the parent timeline. A running WAL receiver can only write the same bytes there.
+// ends early, a promotion fails, and a restart loses commits. The returned function copies the missing
+// pages from the file of the parent timeline. It is empty if no page is missing. A running WAL receiver
+// can only write the same bytes there.
 // `may_have_gaps`: check every page, not only the last one. A power failure can lose any page that was not flushed.
-Result<void> complete_first_segment(const std::string& data_dir,
-                                    const ControlData& control,
-                                    TimelineId timeline,
-                                    bool may_have_gaps);
+std::function<Result<void>()> first_segment_repair(const std::string& data_dir,
+                                                   const ControlData& control,
+                                                   TimelineId timeline,
+                                                   bool may_have_gaps);
 
 }  // namespace spilo::pg

@@ -518,7 +518,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   }
   // PostgreSQL also restarts itself, after the crash of a backend. It must find all its WAL then, too.
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming) {
-    const auto completed = marks.complete_newest();
+    const auto completed = co_await marks.complete_newest(deadline);
     if (completed.has_error()) log.warning("{}", completed.error().text());
   }
   co_return view;

@@ -146,7 +146,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
       co_return set.error().in("promote");
     }
   }
-  const auto completed = marks.complete_newest();
+  const auto completed = co_await marks.complete_newest(deadline);
   if (completed.has_error()) co_return completed.error().in("promote");
   const auto lowest = std::max(task.timeline_min, marks.above_standby());
   const auto free = co_await free_timeline(lowest);

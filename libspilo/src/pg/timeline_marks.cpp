@@ -180,10 +180,16 @@ bool TimelineMarks::knows_abandoned(const std::vector<TimelineEnd>& upstream_his
   return false;
 }
 
-Result<void> TimelineMarks::complete_newest(bool may_have_gaps) {
-  const auto control = read_control_file(places_.data_dir());
-  if (control.has_error()) return {};
-  return complete_first_segment(places_.data_dir(), *control, newest(), may_have_gaps);
+Async<void> TimelineMarks::complete_newest(TimePoint deadline, bool may_have_gaps) {
+  const auto repair = [this, may_have_gaps]() -> Result<DiskWriter::Work> {
+    const auto control = read_control_file(places_.data_dir());
+    if (control.has_error()) return DiskWriter::Work();
+    return first_segment_repair(places_.data_dir(), *control, newest(), may_have_gaps);
+  };
+  // Usually no page is missing. Then do not wait for earlier writes.
+  if (!*repair()) co_return Result<void>{};
+  std::function<Result<DiskWriter::Work>()> choose = repair;
+  co_return co_await writer_.run(std::move(choose), deadline);
 }
 
 TimelineId TimelineMarks::above_standby() const {

@@ -63,8 +63,8 @@ class TimelineMarks {
   // Whether pg_wal has the history of an unreached timeline that the upstream's history skips.
   bool knows_abandoned(const std::vector<TimelineEnd>& upstream_history,
                        TimelineId upstream_timeline) const;
-  // Completes the first segment of that timeline: see complete_first_segment().
-  Result<void> complete_newest(bool may_have_gaps = false);
+  // Completes the first segment of that timeline: see first_segment_repair().
+  Async<void> complete_newest(TimePoint deadline, bool may_have_gaps = false);
   // Removes the WAL files of timelines above `newest`. Keeps those that the control file names.
   void remove_above(TimelineId newest);
   // Returns the lowest number that the promotion of this standby can begin. Zero: it is unknown, or
