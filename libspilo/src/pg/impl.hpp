@@ -320,6 +320,7 @@ struct PgController::Impl {
   LostSlots lost_slots{log};
   TimePoint replay_looked_at{};
   TimelineId restarted_for{};  // the upstream's timeline when must_stop() last asked for a restart
+  pid_t restart_of = 0;        // the postmaster that was to end then
   pid_t streaming_receiver = 0;  // the WAL receiver that has streamed since `streams_since`
   TimePoint streams_since{};
   // True if this standby has stopped its replay, because the primary has higher parameters. Only

@@ -279,10 +279,13 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   // leader has not continued that timeline, PostgreSQL refuses the leader's. A restart removes the
   // history file: see TimelineMarks::remove_unused().
   const bool waits = live != nullptr && !live->streaming && !live->replays && !needs_archive;
-  if (waits && !task.upstream.remote && restarted_for != facts->upstream_timeline &&
+  const bool restarted =
+      restarted_for == facts->upstream_timeline && restart_of != postmaster.pid();
+  if (waits && !task.upstream.remote && !restarted &&
       marks.knows_abandoned(facts->upstream_history, facts->upstream_timeline)) {
     // Restart only once, because each start may restore the history file from the archive again.
     restarted_for = facts->upstream_timeline;
+    restart_of = postmaster.pid();
     log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
              task.upstream.name.str());
     co_return true;
