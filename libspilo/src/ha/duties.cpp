@@ -398,8 +398,9 @@ void keep_config(Plan& plan) {
   auto* section = document.find("standby_cluster");
   const bool discarded = plan.streams_from_outside() && cluster.term.follows_outside &&
                          !cluster.term.own_history && section != nullptr &&
-                         section->erase("discard");
+                         section->find("discard") != nullptr;
   if (stored && !((untold || discarded) && readable && plan.f.store_answers)) return;
+  if (discarded) section->erase("discard");
   if (untold) document.set("failsafe_mode", true);
   // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
   const auto own = parse_dynamic_config(document);
