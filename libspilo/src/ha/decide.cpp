@@ -38,11 +38,13 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   tell_reached(plan);
 
   bool decided = false;
+  bool varies = false;
   for (const auto& table : tables) {
     for (const auto& entry : (*table)()) {
       if (!entry.apply(plan)) continue;
       plan.rule = entry.name;
       plan.needs_operator = entry.outcome == Outcome::needs_operator;
+      varies = entry.outcome == Outcome::varies;
       decided = true;
       break;
     }
@@ -70,7 +72,8 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
                   .wake_at = plan.wake,
                   .rule = plan.rule,
                   .summary = std::move(plan.summary),
-                  .needs_operator = plan.needs_operator};
+                  .needs_operator = plan.needs_operator,
+                  .conclusion = varies ? plan.conclusion : std::string_view()};
 }
 
 std::span<const NamedRule> rules() noexcept {

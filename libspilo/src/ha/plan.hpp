@@ -36,6 +36,7 @@ struct Plan {
   std::string_view rule;
   bool needs_operator = false;  // see Outcome
   std::string summary;
+  std::string_view conclusion;     // Decision::conclusion
   bool candidate_is_late = false;  // this node was named to lead, and has not got the lock in time
 
   // ---- what follows from the facts -----------------------------------------------------------
@@ -283,7 +284,16 @@ struct Plan {
   void release(std::string status = {});
   template <class... Args>
   bool say(fmt::format_string<Args...> text, Args&&... args) {
+    const fmt::string_view pattern = text;
+    conclusion = {pattern.data(), pattern.size()};
     summary = fmt::format(text, std::forward<Args>(args)...);
+    return true;
+  }
+  // Like say(), for a question that a rule repeats in each round of an election.
+  template <class... Args>
+  bool ask(fmt::format_string<Args...> text, Args&&... args) {
+    say(text, std::forward<Args>(args)...);
+    conclusion = {};
     return true;
   }
 };
@@ -469,7 +479,8 @@ CopySource copy_source(Plan& plan);
 
 // Whether the node goes on by itself after a decision. If an operator must act, the log shows the
 // decision as an error.
-enum class Outcome { routine, needs_operator };
+// `varies`: the log shows each new conclusion of the rule, not only its first one.
+enum class Outcome { routine, varies, needs_operator };
 // A rule. `apply` returns true if the rule decides, and then has set plan.summary. If it returns
 // false, the next rule is tried.
 struct RuleEntry {

@@ -296,7 +296,7 @@ bool race_deleted(Plan& plan) {
   if (runs_patroni && answered && !plan.f.last_primary_instead.empty()) return false;
   plan.wake_at(until);
   if (runs_patroni && !answered)
-    return plan.say("no node leads; asking the last leader's PostgreSQL whether it takes writes");
+    return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
   return plan.say(
       "not racing: the lock of {} was deleted before its lease expired, by its agent or by a "
       "person. "
@@ -362,7 +362,7 @@ bool race_paused(Plan& plan) {
 bool last_primary_may_answer(Plan& plan) {
   if (!last_primary(plan) || plan.busy(InFlight::acquire)) return false;
   if (last_primary_asked(plan) && !plan.busy(InFlight::ask_last_primary)) return false;
-  return plan.say("no node leads; asking the last leader's PostgreSQL whether it takes writes");
+  return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
 }
 
 std::vector<Member> listed_in_failsafe(const Plan& plan) {
@@ -484,7 +484,7 @@ bool others_have_promised(Plan& plan) {
         in_seconds(over - plan.now));
   }
   return !probes.waiting_for.empty() &&
-         plan.say("no node leads; asking {} whether it has promised", probes.waiting_for.str());
+         plan.ask("no node leads; asking {} whether it has promised", probes.waiting_for.str());
 }
 
 bool race_elsewhere(Plan& plan) {

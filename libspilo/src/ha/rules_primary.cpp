@@ -511,7 +511,8 @@ constexpr std::array primary_table = {
     RuleEntry{"switchover",
               "A requested switchover begins once a suitable candidate has answered. Without one "
               "it is refused.",
-              switchover},
+              switchover,
+              Outcome::varies},
     RuleEntry{"unguarded",
               "A primary without a working guard hands over if another member can lead.",
               unguarded,
@@ -539,7 +540,8 @@ constexpr std::array primary_table = {
     RuleEntry{"demote-cluster",
               "If the cluster is configured to follow an external server, its primary stops once "
               "that server can be followed.",
-              demote_cluster},
+              demote_cluster,
+              Outcome::varies},
     RuleEntry{"keep-lock", "The leader with the lock goes on.", keep_lock},
     RuleEntry{
         "keep-without-store",

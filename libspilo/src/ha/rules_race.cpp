@@ -406,9 +406,9 @@ bool acquire_lock(Plan& plan) {
     if (leaves_lock_to_faster(plan, *peer)) return true;
   }
   if (!probes.waiting_for.empty() && !needs_no_answer(plan))
-    return plan.say("no node leads; asking {} for its WAL position", probes.waiting_for.str());
+    return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
   if (!of_keyless.waiting_for.empty())
-    return plan.say("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
+    return plan.ask("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
   const auto missing = must_hear_all ? members_to_hear(plan, since) : std::string();
   if (!missing.empty())
     return plan.say(
@@ -502,8 +502,9 @@ constexpr std::array race_table = {
               race_missing},
     RuleEntry{"race-behind",
               "A replica that lags by more than maximum_lag_on_failover does not take the lock.",
-              race_behind},
-    RuleEntry{"acquire-lock", "The healthiest node takes the lock.", acquire_lock},
+              race_behind,
+              Outcome::varies},
+    RuleEntry{"acquire-lock", "The healthiest node takes the lock.", acquire_lock, Outcome::varies},
 };
 
 }  // namespace

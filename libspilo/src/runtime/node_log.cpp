@@ -11,21 +11,9 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
   // The rule `observing` only makes a new observation, after which another rule decides. If it were
   // recorded, the log and the list of decisions would have two entries for each decision.
   if (decision.rule == "observing") return;
-  // The rules `switchover` and `demote-cluster` make several decisions in a row: to ask whether a
-  // member can lead, and then to start or refuse the handover. Report all of these decisions.
-  const bool asked_for = decision.rule == "switchover" || decision.rule == "demote-cluster";
-  const bool goes_on = asked_for && decision.summary != last_summary_;
-  // While no node leads, the rule `acquire-lock` asks the other members again and again. Report what
-  // it concludes from their answers, but not each new round of questions.
-  const bool concludes = decision.rule == "acquire-lock" &&
-                         !decision.summary.starts_with("no node leads; asking ") &&
-                         decision.summary != last_conclusion_;
-  if (concludes || decision.rule != last_rule_) last_conclusion_ = decision.summary;
-  // The rule `race-behind` first waits for a better member, and later tells an operator what to do.
-  const bool advises = decision.rule == "race-behind" &&
-                       decision.summary.starts_with("not racing") &&
-                       !last_summary_.starts_with("not racing");
-  const bool changed = decision.rule != last_rule_ || goes_on || concludes || advises;
+  const bool concludes = !decision.conclusion.empty() && decision.conclusion != last_conclusion_;
+  const bool changed = decision.rule != last_rule_ || concludes;
+  if (changed) last_conclusion_ = decision.conclusion;
   // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
   // the log for them.
   const auto tell = [&](LogLevel level) {

@@ -23,7 +23,7 @@ class NodeLog : SupervisorContext {
  private:
   std::string last_rule_;
   std::string last_summary_;
-  std::string last_conclusion_;  // why this node last left the lock free, or took it
+  std::string last_conclusion_;  // the last Decision::conclusion of `last_rule_`
   TimePoint said_at_{};          // time of the last status line in the log
   std::uint64_t sequence_ = 0;
   NodeName shares_rest_address_;

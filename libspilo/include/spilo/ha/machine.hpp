@@ -25,6 +25,9 @@ struct Decision {
   std::string summary;
   // True if the node has a problem that only an operator can solve.
   bool needs_operator = false;
+  // Some rules apply for a long time, and come to several conclusions meanwhile. For these rules this
+  // is `summary` without its values. It is empty while such a rule only repeats its questions.
+  std::string_view conclusion;
   bool operator==(const Decision&) const = default;
 };
 
