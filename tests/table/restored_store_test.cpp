@@ -259,6 +259,7 @@ TEST_CASE("decide: a store that was restored from a backup") {
          c.nobody_leads();
          c.config().synchronous_mode = true;
          c.answered("n3", 900);
+         c.unreachable("n2");
          c.facts.known_members.erase(NodeName("n2"));
          c.node().remembered.members = {NodeName("n2")};
          store_restored(c);

@@ -36,6 +36,8 @@ bool race_behind(Plan& plan);
 // that it has read a newer `sync`. doubts_sync() returns true if this decision must wait for that reason.
 void note_newer_sync(Plan& plan, const PeerStatus& peer);
 bool doubts_sync(Plan& plan);
+// Returns true if this node must wait, because `peer` has read a newer configuration with `standby_cluster`.
+bool missed_demotion(Plan& plan, const PeerStatus& peer);
 
 // The last leader (race_last_leader.cpp).
 // True while this node waits for an answer of the last leader's PostgreSQL. If no server answers,

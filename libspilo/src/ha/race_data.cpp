@@ -51,6 +51,20 @@ bool doubts_sync(Plan& plan) {
       "data from it. If that member does not reach the store, restart its agent");
 }
 
+bool missed_demotion(Plan& plan, const PeerStatus& peer) {
+  // In a restored store, the version of `config` does not show how old its content is: this node may
+  // have written its own configuration back.
+  const auto own = plan.restored ? plan.mem.remembered.config : plan.cluster->config_version;
+  if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
+  if (!plan.restored && plan.config.standby_cluster) return false;
+  return plan.say(
+      "not racing: {0} has read a newer configuration, in which this site follows another one. The "
+      "store may have been restored from a backup. Let {0} reach the store. If this site is to "
+      "have a primary: `spiloctl failover --candidate {1}`",
+      peer.node.str(),
+      plan.id.node.str());
+}
+
 // Keeps this node out of the race if it might lack acknowledged commits, unless an operator names
 // it.
 bool race_synchronous(Plan& plan) {

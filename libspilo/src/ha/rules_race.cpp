@@ -286,13 +286,15 @@ bool acquire_lock(Plan& plan) {
   const bool all_data_count = must_hear_all || (plan.store_is_blank() && plan.standby == nullptr);
   // The key of a member that does not reach the store expires, but `failsafe` still lists the member.
   std::vector<Member> keyless;
-  if (plan.synchronous && failsafe_is_kept(plan) && !plan.has_whole_log())
+  if ((plan.synchronous || plan.restored) && failsafe_is_kept(plan) && !plan.has_whole_log())
     for (auto& member : listed_in_failsafe(plan))
       if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
   const auto of_keyless = probe_now(plan, keyless);
   for (const auto* asked : {&probes, &of_keyless})
-    for (const auto* peer : asked->answers)
+    for (const auto* peer : asked->answers) {
+      if (missed_demotion(plan, *peer)) return true;
       if (is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
+    }
   if (doubts_sync(plan)) return true;
   int behind_us = 0;   // voters that certainly are not ahead of us
   std::string silent;  // the voters that give no vote, and why

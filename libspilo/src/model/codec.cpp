@@ -557,8 +557,11 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     out.timeline = timeline_of(own->find("timeline"));
     out.from_backup = set_to_true(*own, "from_backup");
     out.read_failed = set_to_true(*own, "read_failed");
-    out.sync_read = {static_cast<std::uint64_t>(own->get_int("sync_era").value_or(0)),
-                     static_cast<std::uint64_t>(own->get_int("sync_count").value_or(0))};
+    const auto number = [own](std::string_view name) {
+      return static_cast<std::uint64_t>(own->get_int(name).value_or(0));
+    };
+    out.sync_read = {number("sync_era"), number("sync_count")};
+    out.standby_read = {number("standby_era"), number("standby_count")};
   }
   const auto* wal = parsed->find("wal");
   if (wal == nullptr || empty_object(*wal)) wal = parsed->find("xlog");

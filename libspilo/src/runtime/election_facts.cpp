@@ -1,12 +1,28 @@
 #include "election_facts.hpp"
 
 namespace spilo {
+namespace {
+
+// Returns the version of this node's last configuration if that has `standby_cluster`, otherwise zero.
+// An agent that has not read the store since its start knows both from its data directory.
+dcs::Version standby_version(const PublicStatus& status) {
+  const auto config =
+      status.cluster ? status.cluster->config : parse_dynamic_config(status.identity.last_config);
+  if (!config || !config->standby_cluster) return {};
+  if (status.cluster) return status.cluster->config_version;
+  return status.node ? status.node->remembered.config : dcs::Version{};
+}
+
+}  // namespace
 
 void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (!status.store_answers && status.cluster && status.cluster->sync.version != dcs::Version{}) {
     const auto& read = status.cluster->sync.version;
     out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
   }
+  if (const auto read = status.store_answers ? dcs::Version{} : standby_version(status);
+      read != dcs::Version{})
+    out.set("standby_era", json::Value(read.era)).set("standby_count", json::Value(read.count));
   if (status.read_failed) out.set("read_failed", true);
   if (!status.node) return;
   const auto& node = *status.node;

@@ -46,6 +46,9 @@ struct PeerStatus {
   // If its agent gets no answer from the store: the version of `sync` that it has read last.
   dcs::Version sync_read{};
   bool read_failed = false;  // its agent has not been able to read the store for a ttl
+  // If its agent gets no answer from the store, and its last configuration has `standby_cluster`: the
+  // version of that configuration.
+  dcs::Version standby_read{};
   bool operator==(const PeerStatus&) const = default;
 };
 
