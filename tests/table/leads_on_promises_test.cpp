@@ -241,3 +241,42 @@ TEST_CASE("decide: the lag of a replica counts from the leader's last request fo
        {}},
   });
 }
+
+TEST_CASE("decide: a hung leader without the store lets another member lead") {
+  const auto hangs = [](Case& c) {
+    c.i_lead();
+    c.facts.store_answers = false;
+    c.facts.session_valid_until = t0 - 1s;
+    c.memory.failsafe_until = t0 + 9s;
+    c.node().process = NodeView::Process::hung;
+    c.config().primary_start_timeout = 5s;
+    c.memory.hung_since = t0 - 6100ms;
+    c.answered("n2", 1000);
+    c.answered("n3", 1000);
+  };
+  check({
+      {"a hung leader on promises is killed if another member reaches the store",
+       hangs,
+       "makes-room",
+       {"kill-server: another node is to lead"}},
+      {"a hung leader on promises continues if the other members have lost the store too",
+       [&](Case& c) {
+         hangs(c);
+         c.answered("n2", 1000).read_failed = true;
+         c.answered("n3", 1000).read_failed = true;
+       },
+       "server-hung",
+       {}},
+  });
+}
+
+TEST_CASE("decide: a leader that has given up its promises asks for no new ones") {
+  auto c = healthy();
+  c.i_lead();
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 - 1s;
+  c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3;
+  c.memory.promises_given_up = true;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(effect_of<ha::AskFailsafe>(decision) == nullptr);
+}

@@ -185,6 +185,7 @@ bool lease_lost_again(Plan& plan) {
 // Whether a crashed primary may start again although its lease has expired during an outage of the
 // store: all members have promised not to take the lock.
 bool restarts_on_promises(const Plan& plan) {
+  if (plan.mem.promises_given_up) return false;
   const auto least = times::least_for_promotion(plan.lease_length - plan.f.watchdog_margin);
   return plan.lock_mine && !plan.lock_is_old() && plan.outside == nullptr && plan.deadline &&
          plan.now < plan.mem.failsafe_until && plan.now + least < *plan.deadline;
@@ -492,8 +493,10 @@ bool makes_room(Plan& plan) {
   const bool disk_failed = plan.node->disk_failed;
   if (!(starting || hung)) return false;
   if (plan.node->data_dir != NodeView::DataDir::initialized && !disk_failed) return false;
+  const bool on_promises = !plan.lock_held && plan.lock_mine && plan.now < plan.mem.failsafe_until;
+  if (!plan.lock_held && !on_promises) return false;
   // If the disk hangs, the orderly stop of a handover does not end.
-  if (!plan.lock_held || plan.paused || (plan.mem.handover && !disk_hangs)) return false;
+  if (plan.paused || (plan.mem.handover && !disk_hangs)) return false;
   // Only a manual failover may end a server early. A switchover waits, because it promises that no
   // commit is lost.
   const auto& request = plan.request;
@@ -542,7 +545,7 @@ bool makes_room(Plan& plan) {
   const bool restart_helps = plan.synchronous && lost > sync.quorum && hung && !disk_failed &&
                              plan.mem.disk_waits_since == TimePoint{} && !plan.f.task;
   const bool alone = candidates.best == nullptr && candidates.waiting_for.empty();
-  if (restart_helps && alone && plan.now >= over && !stale) {
+  if (restart_helps && alone && plan.lock_held && plan.now >= over && !stale) {
     const auto silent_for = plan.now - since;
     plan.kill("it does not answer, and no other member can lead");
     plan.mem.hung_since = plan.now;  // the next start gets the whole time again
@@ -551,6 +554,9 @@ bool makes_room(Plan& plan) {
                     candidates.problems);
   }
   if (candidates.best == nullptr || stale) return false;
+  // If the candidate has lost the store, too, it can't take the lock.
+  if (on_promises && candidates.best->read_failed) return false;
+  if (on_promises) plan.mem.promises_given_up = true;
   plan.kill("another node is to lead");
   plan.mem.handover.reset();
   plan.mem.crash_count = crashes_in_place + 1;  // not to be started in place

@@ -32,7 +32,7 @@ bool is_listed(const Plan& plan) {
 bool may_ask(Plan& plan) {
   if (!plan.failsafe_is_stored() || plan.unfenced() || !plan.writable || plan.f.stop_requested)
     return false;
-  if (plan.cluster == nullptr) return false;
+  if (plan.cluster == nullptr || plan.mem.promises_given_up) return false;
   if (leads_on_promises(plan.id, plan.f, plan.mem)) return is_listed(plan);
   if (!plan.lock_mine) return false;
   // The lock must have been granted to this run of the agent. Otherwise a late write of the
@@ -78,6 +78,7 @@ void evaluate(Plan& plan) {
 }  // namespace
 
 void ask_failsafe(Plan& plan) {
+  if (plan.lock_held) plan.mem.promises_given_up = false;
   if (!may_ask(plan)) {
     // While the store does not answer, still accept late answers to the last round of questions.
     // Once the store answers, the lease applies again, and the promises are no longer needed.

@@ -379,6 +379,9 @@ struct FailsafeMemory {
   TimePoint failsafe_since{};     // when they were asked first, since all of them had promised
   Duration failsafe_asked_ttl{};  // the ttl in these questions
   TimePoint failsafe_until{};  // until then all listed members have promised not to take the lock
+  // True if this leader has ended its server without the store, so that another member can lead. The leader then lets the
+  // promises expire, because it can't release the lock.
+  bool promises_given_up = false;
   // Until then a Patroni node that got our last question does not take the lock, even if we have
   // released it. libspilo's nodes take a lock that was released.
   TimePoint patroni_bound_until{};
