@@ -457,6 +457,31 @@ TEST_CASE("the history of a promoted standby names no timeline that the standby 
   CHECK(view.history[0].switch_lsn <= view.flushed);
 }
 
+TEST_CASE("the restart before a promotion restores no unreached timeline from the archive") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  b.options.parameters.set("restore_command", "cp " + archive + "/%f %p");
+  b.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  const char* history = "1\t1/0\tpromoted\n";
+  std::ofstream(archive + "/00000002.history") << history;
+  std::ofstream(b.options.data_dir + "/pg_wal/00000002.history") << history;
+  REQUIRE_OK(a.stop());
+  REQUIRE(b.observe_until([&](const NodeView& v) {
+    const auto log = slurp(b.options.log_file);
+    return !v.replays && log.find("new target timeline is 2") != std::string::npos;
+  }));
+  REQUIRE_OK(b.perform(promote_to(3)));
+  const auto view = b.observe();
+  CHECK(to_int(view.timeline) == 3);
+  CHECK(view.history.size() == 1);
+}
+
 TEST_CASE("a standby gives up an unreached timeline that the next leader has not continued") {
   Bench bench;
   Node a(bench, "n1");

@@ -149,7 +149,9 @@ struct PgController::Impl {
   Async<void> receive_rest(ha::Task task);
   Async<void> raise_parameters(TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);
-  Async<void> restart_standby(std::optional<Following> wanted, TimePoint deadline);
+  Async<void> restart_standby(std::optional<Following> wanted,
+                              TimePoint deadline,
+                              std::vector<std::string> more);
   Async<void> checkpoint_after_standbys();
   Async<pid_t> request_promotion(Connection* connection, TimePoint deadline);
   Async<void> ask_for_promotion(PostmasterFile file,

@@ -5,6 +5,7 @@
 #include <csignal>
 
 #include "impl.hpp"
+#include "restore_calls.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -67,7 +68,8 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
       "the last primary had other parameters than this standby was started with: it is restarted "
       "before its promotion");
   auto wanted = followed_now();
-  co_return co_await restart_standby(std::move(wanted), deadline);
+  std::vector<std::string> none;
+  co_return co_await restart_standby(std::move(wanted), deadline, std::move(none));
 }
 
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
@@ -86,14 +88,23 @@ Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoin
   alone.newest_timeline = marks.newest();
   co_await hide_new_timelines(alone);
   std::optional<Following> no_upstream = Following{};  // an upstream would send the history again
-  co_return co_await restart_standby(std::move(no_upstream), deadline);
+  // The archive may have the history, too. Without an upstream, the restore_command in postgresql.conf does not hide it.
+  std::vector<std::string> more;
+  if (configuration.restores()) {
+    const auto command = restore_command_for_standby(configuration.restore_command());
+    more.push_back("--restore_command=" + command);
+    if (seen) seen->restore_command = command;  // see free_timeline()
+  }
+  co_return co_await restart_standby(std::move(no_upstream), deadline, std::move(more));
 }
 
 Async<void> PgController::Impl::restart_standby(std::optional<Following> wanted,
-                                                TimePoint deadline) {
+                                                TimePoint deadline,
+                                                std::vector<std::string> more) {
   const auto stopped = co_await stop_server(ha::StopMode::fast, false, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
-  co_return co_await start_server(false, std::move(wanted), deadline - clock.now());
+  const Duration left = deadline - clock.now();
+  co_return co_await start_server(false, std::move(wanted), left, std::move(more));
 }
 
 Async<void> PgController::Impl::promote(ha::Task task) {
