@@ -321,7 +321,7 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
     CHECK(decision.rule != "leader-of-before");
     CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
   }
-  SUBCASE("unless an operator has changed the configuration since") {
+  SUBCASE("although a member that has missed the demotion writes its configuration back") {
     auto machine = started(c.id);
     auto view = current;
     view.read_started = t0 + 10ms;
@@ -331,10 +331,15 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
     view.read_started = t0 + 20ms;
     machine.step(t0 + 21ms, WallTime{}, ha::ClusterRead{view});
     CHECK(machine.facts().cluster->config->standby_cluster);
+    auto stale = json::Value::object();
+    stale.set("check_timeline", false);
+    view.config = parse_dynamic_config(stale);
     view.config_version = {11, 15};
     view.read_started = t0 + 30ms;
     machine.step(t0 + 31ms, WallTime{}, ha::ClusterRead{view});
-    CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
+    CHECK(machine.facts().cluster->config->standby_cluster);
+    CHECK_FALSE(machine.facts().cluster->config->check_timeline);  // other changes apply
+    CHECK(machine.memory().restored_config == view.config_version);
   }
 }
 

@@ -471,10 +471,15 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.status.optime = std::max(view.status.optime, status.optime);
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
-  // The change may also be from a member that missed the start of synchronous mode, and has written its
-  // own configuration back. So keep the stricter settings, and write them again.
+  // The change may also be from a member that missed the start of synchronous mode or the demotion of this site,
+  // and has written its own configuration back. So keep the stricter settings, and write them again.
   if (changed && view.config && m_.restored_config != dcs::Version{}) {
-    auto stricter = with_mode_of(before, view.config->document);
+    auto document = view.config->document;
+    // A Patroni leader requests no new grant, so `standby_cluster` could never be removed.
+    const bool follows = config && view.term.follows_outside && !led_by_patroni(view);
+    const auto* order = follows ? config->document.find("standby_cluster") : nullptr;
+    if (order != nullptr && !view.config->standby_cluster) document.set("standby_cluster", *order);
+    auto stricter = with_mode_of(before, std::move(document));
     if (stricter && stricter->document != view.config->document) {
       view.config = std::move(stricter);
       m_.restored_config = view.config_version;
