@@ -175,7 +175,10 @@ TEST_CASE(
   CHECK(in_doubt(t0 + 2 * ttl));
   CHECK(in_doubt(t0 + 3 * ttl));  // the leader has given no sign of life yet
   c.cluster().members[1].xlog_location = Lsn{2000};
-  CHECK_FALSE(in_doubt(t0 + 4 * ttl));
+  c.cluster().members[1].read_failed = true;
+  CHECK(in_doubt(t0 + 4 * ttl));  // the leader lives, but may have missed the restore
+  c.cluster().members[1].read_failed = false;
+  CHECK_FALSE(in_doubt(t0 + 5 * ttl));
   CHECK(machine.memory().remembered.newest_grant == c.cluster().term.number);
 }
 

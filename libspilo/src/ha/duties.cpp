@@ -615,6 +615,7 @@ void publish(Plan& plan) {
   }
   before = me;  // if the write fails, published_session is empty, and the write is repeated
   if (plan.lock_held) me.lease_left = plan.f.session_valid_until - plan.now;
+  me.read_failed = plan.lock_mine && plan.f.read_failed_at != TimePoint{};
   plan.emit_once(InFlight::publish, PublishMember{codec::dump_member(me)});
 }
 

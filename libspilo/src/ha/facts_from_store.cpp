@@ -389,7 +389,9 @@ bool AddEvent::note_restored(const ClusterView& view) {
   const auto* holder = view.leader ? view.member(view.leader->holder) : nullptr;
   const auto* earlier =
       holder != nullptr && f_.cluster ? f_.cluster->member(holder->name) : nullptr;
-  const bool lives = earlier != nullptr && (holder->home.empty() || *holder != *earlier);
+  // A holder that can't read has not noticed the restore, so it has not corrected `sync`.
+  const bool lives =
+      earlier != nullptr && !holder->read_failed && (holder->home.empty() || *holder != *earlier);
   const bool leads = lives && holder->role == "primary" && !view.leader->session.empty() &&
                      view.read_started >= m_.restored_at + 3 * timing(id_, f_).ttl;
   if (leader != dcs::Version{} && (leader != m_.restored_leader || leads)) {

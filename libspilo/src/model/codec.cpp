@@ -173,6 +173,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.unconfirmed = set_to_true(data, "unconfirmed");
   out.disk_low = set_to_true(data, "disk_low");
   out.unguarded = set_to_true(data, "unguarded");
+  out.read_failed = set_to_true(data, "read_failed");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
     for (const auto& other : *reaches->as_array())
@@ -216,6 +217,7 @@ std::string dump_member(const Member& member) {
   if (member.unconfirmed) out.set("unconfirmed", true);
   if (member.disk_low) out.set("disk_low", true);
   if (member.unguarded) out.set("unguarded", true);
+  if (member.read_failed) out.set("read_failed", true);
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {
     auto reaches = json::Value::array();

@@ -60,6 +60,8 @@ struct Member {
   std::string home;  // NodeView::home of its server; libspilo only
   // For the leader: how much of its lease was left when it wrote this key. libspilo only.
   Duration lease_left{};
+  // For the leader: true if its last read of the store has failed. It may have missed a restore. libspilo only.
+  bool read_failed = false;
 
   // The settings that this member's PostgreSQL refuses, and why. Also a certificate of the REST
   // interface that expires. libspilo only.
