@@ -67,6 +67,16 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a replica waits for a silent leader that was being copied at the time of the backup",
+       [](Case& c) {
+         all_answer(c);
+         c.memory.lease_may_last = t0 - 50ms;
+         c.memory.restored_at = t0 - 100s;
+         c.cluster().members[1].role = "uninitialized";
+         c.memory.last_leader_session = c.cluster().members[1].session;
+       },
+       "race-deleted",
+       {}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);

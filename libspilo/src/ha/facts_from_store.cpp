@@ -206,9 +206,12 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.unlocked_since = TimePoint{};
     // After a restore from a backup, the store's leader key may name an old leader. Then keep the
     // later leader that this node remembers.
-    if (view.leader->holder != id_.node && m_.restored_at == TimePoint{} && !names_no_leader(view))
+    const bool other = view.leader->holder != id_.node;
+    if (other && m_.restored_at == TimePoint{} && !names_no_leader(view)) {
       m_.last_leader = view.leader->holder;
-    if (view.leader->holder != id_.node) m_.lease_lost_at = m_.lease_lost_before = TimePoint{};
+      m_.last_leader_session = view.leader->session;
+    }
+    if (other) m_.lease_lost_at = m_.lease_lost_before = TimePoint{};
   } else if (m_.unlocked_since == TimePoint{}) {
     m_.unlocked_since = f_.now;
   }

@@ -136,9 +136,10 @@ bool may_renew_lease(const Plan& plan) {
   if (key == nullptr || key->imported() || plan.cluster->term.released_by(key->name)) return false;
   if (key->role == "primary" || key->role == "promoted") return true;
   // A restored member key has the role from the time of the backup. An idle leader does not write it again.
-  // But a replacement without data, or at another address, could never deny that it leads.
-  return plan.restored && key->name != plan.id.node && key->role != "uninitialized" &&
-         key_of_last_leader(plan) != nullptr;
+  if (!plan.restored || key->name == plan.id.node) return false;
+  // A replacement without data, or at another address, could never deny that it leads. It has another session than the leader.
+  return key->session == plan.mem.last_leader_session ||
+         (key->role != "uninitialized" && key_of_last_leader(plan) != nullptr);
 }
 
 // Whether the last leader's data now belong to a replica with another name, whose agent has read that

@@ -347,6 +347,8 @@ struct LockMemory {
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
+  // The session of the last leader key that named `last_leader`.
+  SessionId last_leader_session;
   // True if our server was writable while we held the lock or the promises of all members. It
   // becomes false when the server is seen down or running as a replica. But a primary that crashes
   // or restarts keeps it for as long as it keeps the promises.
