@@ -246,13 +246,13 @@ TEST_CASE("decide: a hung leader without the store lets another member lead") {
   const auto hangs = [](Case& c) {
     c.i_lead();
     c.facts.store_answers = false;
-    c.facts.session_valid_until = t0 - 1s;
+    c.facts.session_valid_until = c.facts.lease_end = t0 - 1min;
     c.memory.failsafe_until = t0 + 9s;
     c.node().process = NodeView::Process::hung;
     c.config().primary_start_timeout = 5s;
     c.memory.hung_since = t0 - 6100ms;
-    c.answered("n2", 1000);
-    c.answered("n3", 1000);
+    c.answered("n2", 1000).home = "2@1";
+    c.answered("n3", 1000).home = "3@1";
   };
   check({
       {"a hung leader on promises is killed if another member reaches the store",
@@ -267,16 +267,25 @@ TEST_CASE("decide: a hung leader without the store lets another member lead") {
        },
        "server-hung",
        {}},
+      {"a hung leader on promises continues until the members can tell whether they reach the "
+       "store",
+       [&](Case& c) {
+         hangs(c);
+         c.facts.lease_end = t0 - 1s;
+       },
+       "server-hung",
+       {}},
   });
-}
 
-TEST_CASE("decide: a leader that has given up its promises asks for no new ones") {
   auto c = healthy();
-  c.i_lead();
-  c.facts.store_answers = false;
-  c.facts.session_valid_until = t0 - 1s;
+  hangs(c);
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  REQUIRE(c.memory.promises_given_up);
   c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3;
-  c.memory.promises_given_up = true;
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(effect_of<ha::AskFailsafe>(decision) == nullptr);
+  CHECK(effect_of<ha::AskFailsafe>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+
+  auto again = healthy();
+  again.i_lead();
+  again.memory.promises_given_up = true;
+  CHECK_FALSE(ha::decide(again.id, again.facts, again.memory).memory.promises_given_up);
 }

@@ -554,8 +554,11 @@ bool makes_room(Plan& plan) {
                     candidates.problems);
   }
   if (candidates.best == nullptr || stale) return false;
-  // If the candidate has lost the store, too, it can't take the lock.
-  if (on_promises && candidates.best->read_failed) return false;
+  // If the candidate has lost the store, too, it can't take the lock. An agent reports this only after
+  // a ttl, and a Patroni node never does. Only libspilo's nodes report `home`.
+  const auto& best = *candidates.best;
+  const bool tells = !best.home.empty() && best.asked_at >= plan.f.lease_end + plan.t.ttl;
+  if (on_promises && (!tells || best.read_failed)) return false;
   if (on_promises) plan.mem.promises_given_up = true;
   plan.kill("another node is to lead");
   plan.mem.handover.reset();
