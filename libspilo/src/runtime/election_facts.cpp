@@ -20,8 +20,8 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
     const auto& read = status.cluster->sync.version;
     out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
   }
-  if (const auto read = status.store_answers ? dcs::Version{} : standby_version(status);
-      read != dcs::Version{})
+  const bool reads = status.store_answers && !status.read_failed;
+  if (const auto read = reads ? dcs::Version{} : standby_version(status); read != dcs::Version{})
     out.set("standby_era", json::Value(read.era)).set("standby_count", json::Value(read.count));
   if (status.read_failed) out.set("read_failed", true);
   if (!status.node) return;
