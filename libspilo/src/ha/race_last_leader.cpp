@@ -137,7 +137,8 @@ bool may_renew_lease(const Plan& plan) {
   if (key->role == "primary" || key->role == "promoted") return true;
   // A restored member key has the role from the time of the backup. An idle leader does not write it again.
   if (!plan.restored || key->name == plan.id.node) return false;
-  // A replacement without data, or at another address, could never deny that it leads. It has another session than the leader.
+  // A replacement without data, or at another address, could never deny that it leads. Such a replacement has
+  // another session than the leader.
   return key->session == plan.mem.last_leader_session ||
          (key->role != "uninitialized" && key_of_last_leader(plan) != nullptr);
 }

@@ -88,7 +88,8 @@ Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoin
   alone.newest_timeline = marks.newest();
   co_await hide_new_timelines(alone);
   std::optional<Following> no_upstream = Following{};  // an upstream would send the history again
-  // The archive may have the history, too. Without an upstream, the restore_command in postgresql.conf does not hide it.
+  // The archive may have the history file, too. Without an upstream, the restore_command in postgresql.conf
+  // does not hide that file.
   std::vector<std::string> more;
   if (configuration.restores()) {
     const auto command = restore_command_for_standby(configuration.restore_command());
