@@ -311,6 +311,15 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
     auto machine = started(c.id);
     takes_lock(machine, t0 + 20ms);
   }
+  SUBCASE("although another member has written the configuration back before this agent starts") {
+    c.node().remembered.newest_grant = 3;
+    c.node().remembered.led_itself = false;
+    c.id.last_config = current.config->document;
+    old.config = current.config;
+    old.config_version = {11, 15};
+    auto machine = started(c.id);
+    takes_lock(machine, t0 + 20ms);
+  }
   SUBCASE("unless a node was granted the lock since the restore") {
     auto machine = started(c.id);
     auto view = current;

@@ -521,7 +521,14 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   const bool standby = view.config && view.config->standby_cluster && (was_standby || !last);
   if (led_after_loss(view, kept.losses)) return;
   m_.newest_grant = std::max(m_.newest_grant, kept.newest_grant);
-  if (standby || (view.term.version == dcs::Version{} && !is_from_patroni(view, kept))) return;
+  // Another member may have written `standby_cluster` back already. Then `term` is still from before the demotion.
+  const bool forgot_demotion = standby && was_standby && older && f_.led_itself && !kept.led_itself;
+  if (standby && !forgot_demotion) return;
+  if (view.term.version == dcs::Version{} && !is_from_patroni(view, kept)) return;
+  if (forgot_demotion) {
+    view.term.follows_outside = true;
+    f_.led_itself = false;
+  }
   // A standby leader takes the lock at once, so the store soon has our numbers again. But a demotion
   // would have recorded the timeline on which this site had a primary of its own.
   const bool forgot_promotion = kept.led_itself && view.term.follows_outside && f_.node &&
