@@ -182,6 +182,31 @@ TEST_CASE(
   CHECK(machine.memory().remembered.newest_grant == c.cluster().term.number);
 }
 
+TEST_CASE("machine: a standby leader that keeps its lock ends the doubt about a restored store") {
+  for (const bool follows : {true, false}) {
+    CAPTURE(follows);
+    auto c = healthy();
+    for (auto& member : c.cluster().members) member.home = member.name.str();  // none runs Patroni
+    c.cluster().members[1].role = "standby_leader";
+    c.cluster().term.follows_outside = follows;
+    ++c.cluster().term.number;
+    ha::Machine machine(c.id);
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    const auto in_doubt = [&](TimePoint at) {
+      auto view = c.cluster();
+      view.read_started = at;
+      machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
+      return machine.memory().restored_at != TimePoint{};
+    };
+    CHECK_FALSE(in_doubt(t0));
+    --c.cluster().term.number;
+    c.cluster().term.follows_outside = true;
+    CHECK(in_doubt(t0 + 1s));
+    c.cluster().members[1].xlog_location = Lsn{2000};
+    CHECK(in_doubt(t0 + 4 * c.config().timing.ttl) != follows);
+  }
+}
+
 TEST_CASE("machine: an agent that starts after a restore does not switch synchronous_mode off") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;

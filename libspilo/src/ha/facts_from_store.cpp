@@ -395,7 +395,11 @@ bool AddEvent::note_restored(const ClusterView& view) {
   // A holder that can't read has not noticed the restore, so it has not corrected `sync`.
   const bool lives =
       earlier != nullptr && !holder->read_failed && (holder->home.empty() || *holder != *earlier);
-  const bool leads = lives && holder->role == "primary" && !view.leader->session.empty() &&
+  // A standby leader counts only if this node knows of no promotion of this site.
+  const bool follows =
+      lives && holder->role == "standby_leader" && f_.cluster->term.follows_outside;
+  const bool leads = lives && (holder->role == "primary" || follows) &&
+                     !view.leader->session.empty() &&
                      view.read_started >= m_.restored_at + 3 * timing(id_, f_).ttl;
   if (leader != dcs::Version{} && (leader != m_.restored_leader || leads)) {
     // PostgreSQL may have been configured with the values from before the restore.
