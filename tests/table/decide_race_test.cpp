@@ -177,6 +177,18 @@ TEST_CASE("decide: the race") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a frozen server does not count if its agent says that it does not lead",
+       [](Case& c) {
+         c.nobody_leads();
+         c.memory.unlocked_since = t0 - 2900ms;
+         c.answered("n2", 900);
+         c.answered("n3", 900);
+         c.facts.last_primary_asked_at = c.facts.last_primary_led_at = t0 - 2s;
+         c.facts.last_primary_answered_at = t0;
+         c.facts.last_primary_refusal = "no answer in time";
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"a replica does not ask the server of a leader that released the lock",
        [](Case& c) {
          c.nobody_leads();

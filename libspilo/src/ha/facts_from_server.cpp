@@ -218,6 +218,7 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     return;
   }
   f_.in_flight.erase(InFlight::ask_last_primary);
+  f_.last_primary_answered_at = f_.now;
   auto& led_at = f_.last_primary_led_at;
   // If its address refuses the connection, the server is down. But it has run without its agent
   // until now, and the person who stopped it might only be restarting it.

@@ -84,13 +84,15 @@ const PeerStatus* agents_denial(Plan& plan) {
   return found == probes.answers.end() ? nullptr : *found;
 }
 
-// How long an answer of the last leader's PostgreSQL is used before the next question. If that
-// server has no agent, no event reports its end.
-constexpr Duration answer_counts = 2s;
+// Returns the time of the next question to the last leader's PostgreSQL. If that server has no agent, no event reports its end.
+// A question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
+TimePoint answer_expires(const Plan& plan) {
+  return std::max(plan.f.last_primary_asked_at + 2s, plan.f.last_primary_answered_at + 500ms);
+}
 
 bool last_primary_asked(const Plan& plan) {
   const auto at = plan.f.last_primary_asked_at;
-  const bool fresh = plan.busy(InFlight::ask_last_primary) || plan.now < at + answer_counts;
+  const bool fresh = plan.busy(InFlight::ask_last_primary) || plan.now < answer_expires(plan);
   return at >= plan.mem.unlocked_since && fresh;
 }
 
@@ -231,7 +233,7 @@ bool race_outlived(Plan& plan) {
   question->patience = plan.node->streaming ? 300ms : 200ms;
   if (!last_primary_asked(plan)) plan.emit_once(InFlight::ask_last_primary, *question);
   if (may_become_primary(plan)) {
-    plan.wake_at(plan.f.last_primary_asked_at + answer_counts);
+    plan.wake_at(answer_expires(plan));
     return plan.say(
         "not racing: the PostgreSQL of {}, the last leader, was being promoted, and may become a "
         "primary at any time. If its agent does not come back, start the agent, or stop that "
@@ -240,7 +242,7 @@ bool race_outlived(Plan& plan) {
   }
   const auto led_at = plan.f.last_primary_led_at;
   if (led_at == TimePoint{} || led_at < plan.mem.unlocked_since) return false;
-  plan.wake_at(plan.f.last_primary_asked_at + answer_counts);
+  plan.wake_at(answer_expires(plan));
   const auto& refusal = plan.f.last_primary_refusal;
   if (!refusal.empty()) {
     // The refusal may be from the server that ours follows. The agent of the last recorded leader
