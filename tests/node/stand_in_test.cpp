@@ -98,6 +98,7 @@ TEST_CASE("without a store only a stopped replica of the leader that asks is sta
       // The status must show the address of the leader, because only known members may ask for a
       // promise.
       REQUIRE(board.get()->node->upstream == "10.0.0.1:5432");
+      CHECK(board.get()->read_failed);  // this node can't take the lock
       if (!question.leader.empty()) stand_in.hear_failsafe(question);
       world.run_for(3s);
       REQUIRE(postgres.tasks.size() == (row.starts ? 1U : 0U));

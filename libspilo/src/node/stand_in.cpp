@@ -113,6 +113,7 @@ void StandIn::show(NodeView view) {
   status->role = ha::member_role(identity_, facts, {});
   status->node = std::move(facts.node);
   status->store_problem = "it has not answered since this agent started";
+  status->read_failed = true;  // a leader must not end its server for this node: see makes_room()
   status->failsafe_active = !promised().empty();
   status->rule = "waiting-for-store";
   status->summary = "waiting for the store";

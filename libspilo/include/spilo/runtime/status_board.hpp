@@ -35,7 +35,8 @@ struct PublicStatus {
   std::optional<NodeView> node;
   std::optional<ClusterView> cluster;  // as last read from the store
   bool store_answers = false;
-  bool read_failed = false;  // no read of the store has succeeded for a ttl; renewals may still do
+  // No read of the store has succeeded for a ttl, or since the agent's start. Renewals may still succeed.
+  bool read_failed = false;
   std::string store_problem;
   WallTime store_last_seen{};  // date and time of the store's last definite answer
   TimePoint store_answered_at{};
