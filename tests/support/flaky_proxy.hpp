@@ -48,6 +48,7 @@ class FlakyProxy {
 
   void pass() {  // no faults from now on; frozen connections continue
     state_->cut_after.reset();
+    state_->largest_answer.reset();
     state_->delay = {};
     state_->frozen = false;
     state_->listen(state_->port);
@@ -65,6 +66,8 @@ class FlakyProxy {
   // Stops all traffic on the open connections whose first request contains `text`, but does not
   // close these connections.
   void strand(std::string_view text) { state_->strand(text); }
+  // Stops all traffic on each connection at its first answer of more than `bytes`, as a wrong MTU does.
+  void strand_answers_above(std::size_t bytes) { state_->largest_answer = bytes; }
   // Forwards only `bytes` more bytes of answers, counted over all connections. Then closes each
   // connection on which the server answers. With 0, a request still reaches the server, but its
   // answer never arrives.
@@ -111,6 +114,7 @@ class FlakyProxy {
                            });
     }
     void forward(bool from_client, std::size_t bytes) {
+      if (!from_client && bytes > state->largest_answer.value_or(bytes)) stranded = true;
       const bool held = stranded || state->frozen || (!from_client && state->answers_frozen);
       const auto delay = from_client ? std::chrono::milliseconds(0) : state->delay;
       if (held || delay.count() > 0) {
@@ -202,6 +206,7 @@ class FlakyProxy {
     boost::asio::ip::address address;
     std::uint16_t server_port;
     std::uint16_t port = 0;
+    std::optional<std::size_t> largest_answer;
     std::unique_ptr<tcp::acceptor> acceptor;
     std::vector<std::weak_ptr<Link>> links;
     std::optional<std::size_t> cut_after;

@@ -299,6 +299,29 @@ TEST_CASE(
   CHECK(w.renew(holder, 4s).has_value());
 }
 
+TEST_CASE("a session without renewals expires if unanswered reads keep it from being closed" *
+          no_zookeeper) {
+  ZookeeperEnsemble ensemble;
+  ZookeeperWorld w;
+  FlakyProxy proxy(w.io, ensemble[0].port());
+  auto& holder = w.store({ZookeeperWorld::at(proxy.port())});
+  auto& other = w.store(ZookeeperWorld::servers(ensemble));
+  REQUIRE(w.put(other, "config", std::string(5000, 'x')).has_value());
+  const auto lease = w.renew(holder, 4s);
+  REQUIRE(lease.has_value());
+  REQUIRE(w.put(holder, "leader", "n1", 30s, dcs::Binding::session).has_value());
+  proxy.strand_answers_above(1500);
+  while (w.read(other)->find("leader") != nullptr) {
+    REQUIRE(w.clock.now() < lease->valid_until + 60s);
+    CHECK(w.read(holder, 2s).has_error());
+  }
+  CHECK(w.clock.now() >= lease->valid_until);
+  proxy.pass();
+  proxy.drop_connections();
+  CHECK(wait_for_loss(w, holder, 4s).is(errc::session_lost));
+  CHECK(w.renew(holder, 4s).has_value());
+}
+
 TEST_CASE("ACLs: our credentials have access, others do not, and the error names the znode" *
           no_zookeeper) {
   ZookeeperEnsemble ensemble;

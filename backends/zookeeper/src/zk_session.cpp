@@ -555,13 +555,22 @@ void Session::look_after() {
   warned_ = false;
   options_.logger.warning("zookeeper: ending session {}, because it is no longer renewed",
                           session_name(id_.client_id).str());
-  asio::co_spawn(
-      executor_,
-      close(true, clock_.now() + granted),
-      [self = shared_from_this(), granted](std::exception_ptr failure, Result<void> ended) {
-        if (failure) std::rethrow_exception(failure);
-        if (ended.has_error()) self->watch_over(granted / 3);
-      });
+  asio::co_spawn(executor_,
+                 close(true, clock_.now() + granted),
+                 [self = shared_from_this()](std::exception_ptr failure, Result<void> ended) {
+                   if (failure) std::rethrow_exception(failure);
+                   if (ended.has_error()) self->let_expire();
+                 });
+}
+
+// Stops using a session that could not be closed, so that the session expires. Further attempts could all fail behind
+// reads that get no answer, while each new connection of these reads extends the session.
+void Session::let_expire() {
+  if (shut_ || !exists()) return;
+  const Duration left = cared_until_ - clock_.now();
+  if (left > Duration::zero()) return watch_over(left);  // the caller renews again
+  lost_ = true;
+  if (link_) drop_link();
 }
 
 // Ends the session. If the answer to the first attempt was lost, the server may still be carrying

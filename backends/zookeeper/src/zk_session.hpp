@@ -58,6 +58,7 @@ class Session : public std::enable_shared_from_this<Session> {
   void forget();
   void watch_over(Duration pause);
   void look_after();
+  void let_expire();
 
   boost::asio::any_io_executor executor_;
   Clock& clock_;
@@ -75,7 +76,7 @@ class Session : public std::enable_shared_from_this<Session> {
   TimePoint opened_{};
   bool busy_ = false;  // an operation opens, replaces or ends the link
   clientid_t id_{};    // the store's session; zero: none
-  bool lost_ = false;  // the session is gone, and no caller has been told yet
+  bool lost_ = false;  // the session is gone or left to expire, and no caller has been told yet
   // The answer to the request to end the session was lost. That request may still take effect, so
   // the session is not renewed any more.
   bool ending_ = false;

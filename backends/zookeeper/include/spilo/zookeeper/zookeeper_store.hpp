@@ -75,7 +75,8 @@ struct Options {
 // next one is sent a moment later, so that it still proves the previous one.
 //
 // The C client sends pings by itself, which would keep a session and its locks alive for ever. So
-// if the caller stops renewing, this store ends the session soon after the lease has expired. If no
+// if the caller stops renewing, this store ends the session soon after the lease has expired. If that
+// fails, the store lets the session expire, and the next renewal returns session_lost. If no
 // answers arrive any more, the store closes the connection instead. It resumes the session only
 // after a server has answered the command `ruok`: a client that hears no answers must not keep its
 // lock.
