@@ -130,6 +130,18 @@ TEST_CASE("lease keeper: the session expires while its renewals are suspended") 
   CHECK(w.sessions.back() != w.sessions.front());
 }
 
+TEST_CASE("lease keeper: while renewals are suspended, a failed one is repeated only much later") {
+  KeeperWorld w;
+  w.dcs.link(w.node).lose_request_permille = 1000;
+  w.world.run_for(ttl / 3);  // a renewal is on its way
+  w.keeper.set_suspended(true);
+  w.world.run_for(ttl * 3);
+  CHECK(w.failed == 1);
+  w.dcs.link(w.node).lose_request_permille = 0;
+  w.next();
+  CHECK(w.lost == 1);
+}
+
 TEST_CASE("lease keeper: after the loss of a session there is soon a new one") {
   KeeperWorld w;
   w.keeper.set_needed(false);

@@ -91,6 +91,12 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
       listener_.lost(lease.error());
     } else {
       listener_.failed(lease.error());
+      // A failed renewal can extend the session, too. ZooKeeper's adapter gives a session up at most 2.2 ttls after the last attempt.
+      const auto again = clock_.now() + 3 * ttl_;
+      while (suspended_ && !asked_ && clock_.now() < again) {
+        const bool paused = co_await pause_until(clock_, again, wake_);
+        if (!paused) co_return;
+      }
     }
     const bool waited = co_await sleep_until(clock_, next);
     if (!waited) co_return;

@@ -51,7 +51,7 @@ class LeaseKeeper {
   // sent a third of the ttl after the previous one, or immediately if that time has passed.
   void set_needed(bool needed);
   // With true, a successful renewal is not followed by another one, so the session can expire. A
-  // failed renewal is still repeated, because some stores refuse reads until a renewal succeeds.
+  // failed renewal is repeated after three ttls, because some stores refuse reads until a renewal succeeds.
   void set_suspended(bool suspended);
   // Sends a renewal immediately. Call this if the store has answered another request with
   // errc::session_lost.
