@@ -384,6 +384,43 @@ TEST_CASE("a slow name service does not hide a server that accepts connections")
   CHECK(*there);
 }
 
+TEST_CASE("a freeze of the agent does not hide a server that accepts connections") {
+  using boost::asio::ip::tcp;
+  struct JumpingClock : Clock {
+    explicit JumpingClock(boost::asio::any_io_executor executor) : real(std::move(executor)) {}
+    WallTime wall_now() const noexcept override { return real.wall_now(); }
+    TimePoint now() const noexcept override { return real.now() + frozen; }
+    void async_wait(
+        TimePoint at,
+        boost::asio::any_completion_handler<void(boost::system::error_code)> done) override {
+      real.async_wait(at - frozen, std::move(done));
+    }
+    SystemClock real;
+    Duration frozen{};
+  };
+  boost::asio::io_context io;
+  JumpingClock jumping(io.get_executor());
+  const tcp::acceptor server(io, {boost::asio::ip::address_v4::loopback(), 0});
+  static JumpingClock* clock = nullptr;
+  static tcp::endpoint address;
+  clock = &jumping;
+  address = server.local_endpoint();
+  const auto find_frozen = [](std::string, std::string) -> Async<pg::Addresses> {
+    if (std::exchange(clock->frozen, 1min) == Duration{}) {
+      co_await sleep_until(*clock, clock->now() + 1min);
+      co_return Error(errc::cancelled);
+    }
+    const pg::Addresses found(1, address);
+    co_return found;
+  };
+  pg::ConnectParams where;
+  where.set("host", "db1.example");
+  const auto there =
+      run(io, pg::accepts_connections(jumping, where, jumping.now() + 5s, find_frozen));
+  REQUIRE(there.has_value());
+  CHECK(*there);
+}
+
 TEST_CASE("the agent reaches a running server at the address with which it was started") {
   DirectoryParts parts;
   pg::Postmaster postmaster(parts.places, parts.background, parts.log, [] {});

@@ -159,6 +159,7 @@ Async<Addresses> find_addresses(std::string host, std::string port) {
 // If the last leader's machine is gone, its host name might not be resolved any more. An election
 // waits for this result, so the name service gets only 1 s, or until the deadline if that is later.
 constexpr Duration longest_lookup = std::chrono::seconds(1);
+constexpr Duration late_timeout = std::chrono::milliseconds(50);
 
 Async<bool> accepts_connections(Clock& clock,
                                 ConnectParams where,
@@ -168,14 +169,25 @@ Async<bool> accepts_connections(Clock& clock,
   const auto* port = where.find("port");
   if (host == nullptr || host->empty() || host->find_first_of("/,") != std::string::npos)
     co_return Error(errc::unsupported, "no single address");
-  std::string service = port != nullptr ? *port : "5432";
-  const auto began = clock.now();
-  const auto limit = std::max<TimePoint>(deadline, began + longest_lookup);
-  auto addresses = co_await with_deadline(clock, limit, find(*host, std::move(service)));
-  if (addresses.has_error()) co_return addresses.error();
-  const auto until = deadline + (clock.now() - began);
-  auto trying = connect_to_any(clock, std::move(*addresses), until);
-  co_return co_await with_deadline(clock, until, std::move(trying));
+  const std::string service = port != nullptr ? *port : "5432";
+  const Duration patience = deadline - clock.now();
+  for (bool first = true;; first = false) {
+    TimePoint limit = clock.now() + std::max(patience, longest_lookup);
+    auto finding = find(*host, service);
+    auto addresses = co_await with_deadline(clock, limit, std::move(finding));
+    Error problem = addresses.has_error() ? addresses.error() : Error();
+    if (addresses.has_value()) {
+      limit = clock.now() + patience;
+      auto trying = connect_to_any(clock, std::move(*addresses), limit);
+      auto there = co_await with_deadline(clock, limit, std::move(trying));
+      if (there.has_value()) co_return *there;
+      problem = there.error();
+    }
+    // A timeout that is noticed late shows that this process was frozen, not that the server is silent. Try again, but only once:
+    // an overloaded machine must still be able to fail over.
+    const bool frozen = problem.is(errc::timed_out) && clock.now() > limit + late_timeout;
+    if (!first || !frozen) co_return problem;
+  }
 }
 
 }  // namespace spilo::pg
