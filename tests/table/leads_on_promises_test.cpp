@@ -259,6 +259,15 @@ TEST_CASE("decide: a hung leader without the store lets another member lead") {
        hangs,
        "makes-room",
        {"kill-server: another node is to lead"}},
+      {"a hung leader on promises is killed if it has a new session but can't read the store",
+       [&](Case& c) {
+         hangs(c);
+         c.facts.session = SessionId("another");
+         c.facts.session_valid_until = c.facts.lease_end = t0 + 8s;
+         c.facts.read_failed_at = t0 - 1min;
+       },
+       "rebind-lock",
+       {"kill-server: another node is to lead"}},
       {"a hung leader on promises continues if the other members have lost the store too",
        [&](Case& c) {
          hangs(c);

@@ -556,8 +556,11 @@ bool makes_room(Plan& plan) {
   if (candidates.best == nullptr || stale) return false;
   // If the candidate has lost the store, too, it can't take the lock. An agent reports this only after
   // a ttl, and a Patroni node never does. Only libspilo's nodes report `home`.
+  // A valid session of this node shows that the store works. Its renewals also move `lease_end`.
   const auto& best = *candidates.best;
-  const bool tells = !best.home.empty() && best.asked_at >= plan.f.lease_end + plan.t.ttl;
+  const bool renews = plan.now < plan.f.session_valid_until;
+  const bool waited = renews || best.asked_at >= plan.f.lease_end + plan.t.ttl;
+  const bool tells = !best.home.empty() && waited;
   if (on_promises && (!tells || best.read_failed)) return false;
   if (on_promises) plan.mem.promises_given_up = true;
   plan.kill("another node is to lead");

@@ -260,6 +260,9 @@ bool rebind_lock(Plan& plan) {
     stop_or_kill(plan, "it was started without this agent");
     return plan.say("stopping PostgreSQL: it was started without a lease");
   }
+  // If the reads of the store fail, this rule applies for as long as the members give promises. A hung server must end nevertheless.
+  const bool on_promises = !plan.lock_held && plan.f.read_failed_at != TimePoint{};
+  if (on_promises && makes_room(plan)) return true;
   plan.take_lock(held.version);
   return release_may_follow
              ? plan.say("taking our lock again: a release got no answer and may still take effect")
