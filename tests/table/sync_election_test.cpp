@@ -520,10 +520,15 @@ TEST_CASE("decide: a replica does not race if a member has read a later order to
   CHECK(races_after("8"));  // that member has missed `promote-cluster`
   CHECK_FALSE(races_after("12"));
 
-  // This node has written its old configuration into a restored store.
-  c.memory.restored_at = t0 - 1min;
+  // The store has lost its configuration, so the version that this node remembers counts.
   c.memory.remembered.newest_grant = 3;
   c.memory.remembered.config = {9, 9};
+  c.cluster().config_version = {};
+  CHECK(races_after("8"));
+  CHECK_FALSE(races_after("12"));
+
+  // This node has written its old configuration into a restored store.
+  c.memory.restored_at = t0 - 1min;
   c.cluster().config_version = {9, 20};
   CHECK(races_after("8"));
   CHECK_FALSE(races_after("12"));

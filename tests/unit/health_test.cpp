@@ -538,6 +538,11 @@ TEST_CASE("a node that does not read the store tells that its site follows anoth
   status.identity.last_config = document;
   status.node->remembered.config = version;
   CHECK(told() == version);
+
+  // The store answers again, but has lost all its keys.
+  status.store_answers = true;
+  status.cluster = ClusterView{};
+  CHECK(told() == version);
 }
 
 TEST_CASE("status board: listeners come and go while they are called") {

@@ -53,13 +53,14 @@ bool doubts_sync(Plan& plan) {
 
 bool missed_demotion(Plan& plan, const PeerStatus& peer) {
   // In a restored store, the version of `config` does not show how old its content is: this node may
-  // have written its own configuration back.
-  const auto own = plan.restored ? plan.mem.remembered.config : plan.cluster->config_version;
+  // have written its own configuration back. An emptied store has no such version.
+  const bool forgotten = plan.restored || plan.cluster->config_version == dcs::Version{};
+  const auto own = forgotten ? plan.mem.remembered.config : plan.cluster->config_version;
   if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
   if (!plan.restored && plan.config.standby_cluster) return false;
   return plan.say(
       "not racing: {0} has read a newer configuration, in which this site follows another one. The "
-      "store may have been restored from a backup. Let {0} reach the store. If this site is to "
+      "store may have been restored or emptied. Let {0} reach the store. If this site is to "
       "have a primary: `spiloctl failover --candidate {1}`",
       peer.node.str(),
       plan.id.node.str());

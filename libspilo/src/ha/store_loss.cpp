@@ -147,7 +147,8 @@ void remember_cluster(Plan& plan) {
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   plan.mem.remembered.sync = forgotten ? last.sync : plan.cluster->sync.version;
-  plan.mem.remembered.config = forgotten ? last.config : plan.cluster->config_version;
+  const bool has_config = !forgotten && plan.cluster->config_version != dcs::Version{};
+  plan.mem.remembered.config = has_config ? plan.cluster->config_version : last.config;
   // A standby also streams for a moment from another timeline with the same number, but can't replay it.
   const auto reached = std::max(plan.node->flushed, plan.node->replayed);
   // In a standby cluster, only a stream shows that this server has the cluster's history. A server with

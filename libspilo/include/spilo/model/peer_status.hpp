@@ -46,7 +46,7 @@ struct PeerStatus {
   // If its agent gets no answer from the store: the version of `sync` that it has read last.
   dcs::Version sync_read{};
   bool read_failed = false;  // its agent has not read the store for a ttl, or since its start
-  // If its agent gets no answer from the store, and its last configuration has `standby_cluster`: the
+  // If its agent gets no configuration from the store, and its last one has `standby_cluster`: the
   // version of that configuration.
   dcs::Version standby_read{};
   bool operator==(const PeerStatus&) const = default;
