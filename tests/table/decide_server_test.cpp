@@ -456,6 +456,16 @@ TEST_CASE("decide: a member with the tag nostream starts, whichever node leads")
        },
        "start-server",
        {"start-task start"}},
+      {"a member with the tag nostream rejoins the leader if it has passed the end of its timeline",
+       [](Case& c) {
+         c.id.tags.nostream = true;
+         c.stopped();
+         c.node().streaming = false;
+         c.node().timeline = TimelineId{1};
+         c.cluster().history->front().switch_lsn = Lsn{900};
+       },
+       "start-server",
+       {"start-task rejoin upstream=n2"}},
       {"a member with the tag nostream rejoins the leader if it crashed as a primary",
        [](Case& c) {
          c.id.tags.nostream = true;

@@ -150,6 +150,26 @@ TEST_CASE("decide: following") {
        },
        "rejoin",
        {"start-task rejoin upstream=n2"}},
+      {"a replica with the tag nostream is checked if it has passed the end of its timeline",
+       [](Case& c) {
+         c.id.tags.nostream = true;
+         c.node().streaming = false;
+         c.node().upstream.clear();
+         c.node().timeline = TimelineId{1};
+         c.cluster().history->front().switch_lsn = Lsn{900};
+       },
+       "rejoin",
+       {"start-task rejoin upstream=n2"}},
+      {"a replica with the tag nostream waits for the archive at the end of its timeline",
+       [](Case& c) {
+         c.id.tags.nostream = true;
+         c.node().streaming = false;
+         c.node().upstream.clear();
+         c.node().timeline = TimelineId{1};
+         c.cluster().history->front().switch_lsn = Lsn{1000};
+       },
+       "secondary",
+       {}},
       {"a replica that is ahead of its primary is checked although it is connected",
        [](Case& c) {
          c.node().streaming = true;

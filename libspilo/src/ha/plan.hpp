@@ -462,6 +462,8 @@ bool follows(const Plan& plan, const Upstream& upstream);
 // Whether this server accepts no connections before it gets WAL, and can't get any. Either no node
 // leads, and this server can be promoted, or it does not follow the leader, or can't follow it.
 bool waits_in_vain(const Plan& plan);
+// Whether this server has replayed WAL of its timeline that the leader's history lacks. False in a standby cluster.
+bool has_passed_timeline_end(const Plan& plan);
 Upstream remote_of(const StandbyCluster& standby);
 Upstream leader_of(const Plan& plan);  // another node; empty if there is none, or it has no address
 const Member* member_with_data(const Plan& plan);  // another member that has reported data, or null

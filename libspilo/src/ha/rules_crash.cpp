@@ -297,8 +297,8 @@ bool start_server(Plan& plan) {
   if (plan.leader_other && !archive_only)
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
-  if (plan.leader_other && plan.node->role == NodeView::Role::primary) {
-    // The old primary might have WAL that no other node has, and an archive does not show that. So
+  if (was_primary || has_passed_timeline_end(plan)) {
+    // This server might have WAL that no other node has, and an archive does not show that. So
     // compare its history with the leader's before it restores from the archive.
     const auto leader = leader_of(plan);
     if (leader.conn_url.empty())
@@ -307,7 +307,8 @@ bool start_server(Plan& plan) {
     plan.start(Task{.kind = TaskKind::rejoin,
                     .upstream = leader,
                     .follow = false,
-                    .reason = "it was a primary, and is tagged nostream"});
+                    .reason = was_primary ? "it was a primary, and is tagged nostream"
+                                          : "it has restored WAL that the leader lacks"});
     return plan.say("comparing histories with {}, before this server goes on from the archive",
                     leader.name.str());
   }

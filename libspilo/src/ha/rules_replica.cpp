@@ -273,11 +273,31 @@ const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
   return nullptr;
 }
 
+// A replica with the tag nostream may have restored WAL of a lost primary that the leader lacks. PostgreSQL then
+// refuses the leader's timeline. Such a replica never streams, so only its position shows this.
+bool rejoin_without_stream(Plan& plan) {
+  if (!leader_ready(plan) || !has_passed_timeline_end(plan)) return false;
+  const auto leader = leader_of(plan);
+  if (!plan.node->problem.empty() || plan.node->replays || leader.conn_url.empty()) return false;
+  const auto& last = plan.f.last_task;
+  if (last && last->task.kind == TaskKind::rejoin && plan.now < last->finished + compare_pause) {
+    plan.wake_at(last->finished + compare_pause);
+    return last->failure &&
+           plan.say("not following {}: {}", leader.name.str(), last->failure->text());
+  }
+  plan.start(Task{.kind = TaskKind::rejoin,
+                  .upstream = leader,
+                  .follow = false,
+                  .reason = "it has restored WAL that the leader lacks"});
+  return plan.say("comparing histories with {}, before this server goes on from the archive",
+                  leader.name.str());
+}
+
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
+  if (plan.id.tags.nostream) return rejoin_without_stream(plan);
   const bool streams = plan.node->streaming && !plan.mem.ahead_of_primary;
   if (streams || plan.mem.not_streaming_since == TimePoint{} || !leader_ready(plan)) return false;
-  if (plan.id.tags.nostream) return false;
   // If the replica stays on an older timeline than its leader, the archive does not help it.
   const auto* leader = plan.leader_member();
   const bool left_behind =

@@ -39,6 +39,16 @@ bool waits_in_vain(const Plan& plan) {
          (since != TimePoint{} && plan.now >= since + streaming_patience);
 }
 
+bool has_passed_timeline_end(const Plan& plan) {
+  const auto& node = *plan.node;
+  const auto& history = plan.cluster->history;
+  if (plan.standby != nullptr || !history) return false;
+  if (leader_of(plan).timeline <= node.timeline) return false;
+  return std::ranges::any_of(*history, [&](const HistoryLine& line) {
+    return line.timeline == node.timeline && line.switch_lsn < node.replayed;
+  });
+}
+
 Upstream leader_of(const Plan& plan) {
   return at(plan.leader_other ? plan.leader_member() : nullptr);
 }

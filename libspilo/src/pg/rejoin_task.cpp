@@ -243,6 +243,7 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   if (decision.step != RejoinStep::follow) co_return true;
   if (unmatched) {
     log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
+    if (!task.follow) co_return false;  // a replica with the tag nostream gets no upstream
     co_return co_await must_stop_to_follow(task);
   }
   // Stop the standby if the upstream has removed WAL that the standby needs. It can't follow
