@@ -321,7 +321,7 @@ bool acquire_lock(Plan& plan) {
     if (peer->has_more && sync.names(peer->node))
       silent += fmt::format(
           " {} still replays its own WAL, and may have more commits. End the queries there that "
-          "hold up the replay.",
+          "hold up the replay. If that member has recovery_min_apply_delay, remove this setting.",
           peer->node.str());
     if (!peer->reachable) {
       if (waits_for_own_log(plan, *peer)) return true;
