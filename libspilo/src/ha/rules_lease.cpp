@@ -263,6 +263,8 @@ bool rebind_lock(Plan& plan) {
   // If the reads of the store fail, this rule applies for as long as the members give promises. A hung server must end nevertheless.
   const bool on_promises = !plan.lock_held && plan.f.read_failed_at != TimePoint{};
   if (on_promises && makes_room(plan)) return true;
+  if (plan.f.session.empty())
+    return plan.say("waiting for a session with the store, to take our lock again");
   plan.take_lock(held.version);
   return release_may_follow
              ? plan.say("taking our lock again: a release got no answer and may still take effect")
