@@ -449,6 +449,23 @@ TEST_CASE("machine: a primary that has never answered lives if its WAL still arr
   }
 }
 
+TEST_CASE("machine: after a slow question, only the second silence of the last primary counts") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node().streaming = false;
+  c.cluster().members.erase(c.cluster().members.begin() + 1);
+  ha::Machine machine(c.id);
+  machine.step(t0 - 1min, {}, ha::GuardReady{.ready = true});
+  look(machine, c, t0);
+  look(machine, c, t0 + 100ms);
+  const auto asks_again = [&](TimePoint at) {
+    const auto decision = machine.step(at, {}, ha::LastPrimaryAnswered{});
+    return effect_of<ha::AskLastPrimary>(decision) != nullptr;
+  };
+  CHECK(asks_again(t0 + 2200ms));
+  CHECK_FALSE(asks_again(t0 + 4300ms));
+}
+
 TEST_CASE("machine: a silent primary lives for as long as our replica streams from it") {
   for (const bool streams : {false, true}) {
     CAPTURE(streams);

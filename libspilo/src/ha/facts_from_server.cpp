@@ -218,8 +218,10 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     return;
   }
   f_.in_flight.erase(InFlight::ask_last_primary);
-  // After a long question, silence may only show that this agent was frozen. So ask again then.
-  if (!event.refusal.empty()) f_.last_primary_answered_at = f_.now;
+  // Late silence may come from a freeze of this agent, so the first one does not count. Later ones do: if the
+  // name service is silent, each question is late.
+  if (!event.refusal.empty() || f_.last_primary_undenied_at >= m_.unlocked_since)
+    f_.last_primary_answered_at = f_.now;
   auto& led_at = f_.last_primary_led_at;
   // If its address refuses the connection, the server is down. But it has run without its agent
   // until now, and the person who stopped it might only be restarting it.

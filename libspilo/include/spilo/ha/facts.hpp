@@ -227,7 +227,8 @@ struct GuardFacts {
 // Facts about the server of the last leader.
 struct LastPrimaryFacts {
   TimePoint last_primary_asked_at{};
-  TimePoint last_primary_answered_at{};  // when a question last ended with a refusal
+  TimePoint
+      last_primary_answered_at{};  // the end of the last question that counts even if it was slow
   // When we sent the last question to which the server answered "I am a primary". Zero: since then
   // it has answered that it is no primary, or it no longer answers.
   TimePoint last_primary_led_at{};
