@@ -159,6 +159,7 @@ Async<Addresses> find_addresses(std::string host, std::string port) {
 // If the last leader's machine is gone, its host name might not be resolved any more. An election
 // waits for this result, so the name service gets only 1 s, or until the deadline if that is later.
 constexpr Duration longest_lookup = std::chrono::seconds(1);
+constexpr Duration shortest_attempt = std::chrono::milliseconds(200);
 constexpr Duration late_timeout = std::chrono::milliseconds(50);
 
 Async<bool> accepts_connections(Clock& clock,
@@ -170,7 +171,8 @@ Async<bool> accepts_connections(Clock& clock,
   if (host == nullptr || host->empty() || host->find_first_of("/,") != std::string::npos)
     co_return Error(errc::unsupported, "no single address");
   const std::string service = port != nullptr ? *port : "5432";
-  const Duration patience = deadline - clock.now();
+  // A freeze of this process may have used up the time already.
+  const Duration patience = std::max<Duration>(deadline - clock.now(), shortest_attempt);
   for (bool first = true;; first = false) {
     TimePoint limit = clock.now() + std::max(patience, longest_lookup);
     auto finding = find(*host, service);
