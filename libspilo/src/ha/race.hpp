@@ -38,6 +38,8 @@ void note_newer_sync(Plan& plan, const PeerStatus& peer);
 bool doubts_sync(Plan& plan);
 // Returns true if this node must wait, because `peer` has read a newer configuration with `standby_cluster`.
 bool missed_demotion(Plan& plan, const PeerStatus& peer);
+// Returns true if this node must wait, because the store was emptied, and `peer` shows that this site was promoted.
+bool missed_promotion(Plan& plan, const PeerStatus& peer);
 
 // The last leader (race_last_leader.cpp).
 // True while this node waits for an answer of the last leader's PostgreSQL. If no server answers,

@@ -66,6 +66,20 @@ bool missed_demotion(Plan& plan, const PeerStatus& peer) {
       plan.id.node.str());
 }
 
+bool missed_promotion(Plan& plan, const PeerStatus& peer) {
+  // While the store has no configuration, each member of a standby cluster reports `standby_read`. Patroni's nodes do not.
+  // Their `home` is empty.
+  if (plan.standby == nullptr || !plan.store_is_blank()) return false;
+  if (plan.cluster->config_version != dcs::Version{} || peer.standby_read != dcs::Version{})
+    return false;
+  if (peer.home.empty() || peer.timeline <= plan.node->timeline) return false;
+  return plan.say(
+      "not racing: the store has lost everything. {0} is on a newer timeline, and has no "
+      "standby_cluster in its configuration, so this site may have been promoted. If {0} does not "
+      "take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+      peer.node.str());
+}
+
 // Keeps this node out of the race if it might lack acknowledged commits, unless an operator names
 // it.
 bool race_synchronous(Plan& plan) {

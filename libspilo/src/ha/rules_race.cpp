@@ -292,7 +292,7 @@ bool acquire_lock(Plan& plan) {
   const auto of_keyless = probe_now(plan, keyless);
   for (const auto* asked : {&probes, &of_keyless})
     for (const auto* peer : asked->answers) {
-      if (missed_demotion(plan, *peer)) return true;
+      if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
       if (is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
     }
   if (doubts_sync(plan)) return true;
