@@ -60,8 +60,9 @@ bool missed_demotion(Plan& plan, const PeerStatus& peer) {
   if (!plan.restored && plan.config.standby_cluster) return false;
   return plan.say(
       "not racing: {0} has read a newer configuration, in which this site follows another one. The "
-      "store may have been restored or emptied. Let {0} reach the store. If this site is to "
-      "have a primary: `spiloctl failover --candidate {1}`",
+      "store may have been restored or emptied. Let {0} reach the store. If no node leads then: "
+      "`spiloctl failover --candidate {0}`. Only if this site is to have a primary: `spiloctl "
+      "failover --candidate {1}`",
       peer.node.str(),
       plan.id.node.str());
 }
