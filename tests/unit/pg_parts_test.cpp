@@ -170,8 +170,10 @@ TEST_CASE("a standby that can't replay what it has received counts only what it 
     replay.look(view, busy, false, now);
     return view;
   };
-  CHECK(look(Lsn{5}, true, t0).replays);
+  CHECK(look(Lsn{5}, true, t0 - 10s).replays);
+  CHECK(!replay.idles());
   CHECK(!look(Lsn{5}, false, t0 + 500ms).replays);
+  CHECK(replay.idles());  // the agent wakes the startup process before the WAL stops counting
   CHECK(!replay.stalled());
   const auto stalled = look(Lsn{5}, false, t0 + 2s);
   CHECK(replay.stalled());

@@ -22,11 +22,12 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   // stops much earlier than that, the standby can't replay the rest at all. Then only the replayed
   // WAL counts in an election.
   constexpr std::uint64_t part_of_record = 128 * 1024;
-  const bool rest = !busy && !view.replay_paused &&
-                    to_int(view.received) > to_int(view.replayed) + part_of_record;
-  if (!rest || view.replayed != stalled_at_) stalled_since_ = now;
+  const bool idled = idles_;
+  idles_ = !busy && !view.replay_paused &&
+           to_int(view.received) > to_int(view.replayed) + part_of_record;
+  if (!idled || view.replayed != stalled_at_) stalled_since_ = now;
   stalled_at_ = view.replayed;
-  stalled_ = rest && now >= stalled_since_ + 1s;
+  stalled_ = idles_ && now >= stalled_since_ + 1s;
   if (stalled_) view.received = view.replayed;
 }
 

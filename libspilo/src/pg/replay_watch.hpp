@@ -13,6 +13,8 @@ class ReplayWatch {
   // replayed all segments that it has.
   void look(NodeView& view, bool busy, bool restores, TimePoint now);
   bool busy() const noexcept { return busy_; }
+  // True if the standby has received much more WAL than it has replayed, but does not replay now.
+  bool idles() const noexcept { return idles_; }
   // True if the standby has received WAL that it can't replay.
   bool stalled() const noexcept { return stalled_; }
 
@@ -34,6 +36,7 @@ class ReplayWatch {
   // had replayed all its WAL.
   Lsn own_log_at_{};
   TimePoint own_log_moved_{};
+  bool idles_ = false;
   bool stalled_ = false;
   Lsn stalled_at_{};
   TimePoint stalled_since_{};

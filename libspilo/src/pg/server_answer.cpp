@@ -317,6 +317,10 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
       busy = state == 'T' || state == 't' || state == 'D';
     }
     replay.look(view, busy, restores, clock.now());
+    // After the end of its WAL receiver, the startup process can sleep for wal_retrieve_retry_interval before it reads the
+    // last WAL. Wake the process, or this WAL would not count in an election.
+    if (replay.idles() && rows.text(0, Column::receiver_pid).empty())
+      wake_startup_process(startup_process_of(postmaster.pid()).pid);
     view.replays_own_log = view.replays && rows.text(0, Column::received).empty();
     if (view.replays_own_log)
       if (const auto control = read_control_file(options.data_dir); control.has_value())
