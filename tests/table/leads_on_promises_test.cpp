@@ -119,6 +119,9 @@ TEST_CASE("machine: a primary that was killed in a smart shutdown is started aga
   n1.observed(t0 + 9s);
   REQUIRE(n1.observed(t0 + 13100ms).rule == "stop-stuck");
   n1.c.crashed();
+  // An observation that began before the kill can already show that the server is down.
+  n1.c.node().observed_at = t0 + 13050ms;
+  n1.step(t0 + 13150ms, ha::PostgresObserved{n1.c.node()});
   const auto killed = n1.observed(t0 + 13200ms);
   CHECK(killed.rule == "restart-in-place");
   const auto* start = effect_of<ha::StartTask>(killed);

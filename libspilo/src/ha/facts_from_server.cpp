@@ -147,7 +147,7 @@ void AddEvent::operator()(PostgresObserved& event) {
     // a primary, their promises are not needed. During a restart and after a crash they still are,
     // because the server will be a primary again. This does not apply if this agent has killed it,
     // unless the server was already stopping without a task: see stop_stuck().
-    const bool killed = m_.killed_at != TimePoint{} && m_.stopping_since == TimePoint{};
+    const bool killed = m_.killed_at != TimePoint{} && !m_.killed_to_restart;
     const bool crashed = view.down() && m_.crashed_at != TimePoint{} && !killed;
     if (!crashed && (!f_.task || f_.task->task.kind != TaskKind::restart))
       m_.failsafe_until = m_.failsafe_asked_at = TimePoint{};

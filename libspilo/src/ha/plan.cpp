@@ -522,6 +522,7 @@ void Plan::start(Task task) {
 }
 
 void Plan::kill(std::string why, bool ends_task) {
+  mem.killed_to_restart = false;
   // Kill the server only once per observation: the next observation shows whether the server is
   // gone.
   constexpr Duration pace = 100ms;

@@ -379,6 +379,7 @@ bool stop_stuck(Plan& plan) {
     return false;
   }
   plan.kill("its stop does not end");
+  plan.mem.killed_to_restart = true;
   return plan.say("ending PostgreSQL at once: it has been stopping for {:.0f}s",
                   in_seconds(plan.now - plan.mem.stopping_since));
 }

@@ -409,6 +409,7 @@ struct ServerMemory {
   TimePoint crash_window{};
   TimePoint hung_since{};
   TimePoint shut_down_at{};         // since when NodeView::has_shut_down() is true
+  bool killed_to_restart = false;   // the last kill only ended a stop that did not end by itself
   TimePoint stopping_since{};       // since when the server is stopping without a task of ours
   TimePoint not_streaming_since{};  // since when a running replica has no stream
   bool ahead_of_primary = false;    // the replica has more WAL than its primary has sent
