@@ -267,10 +267,20 @@ TEST_CASE("decide: a hung leader without the store lets another member lead") {
          hangs(c);
          c.facts.session = SessionId("another");
          c.facts.session_valid_until = c.facts.lease_end = t0 + 8s;
-         c.facts.read_failed_at = t0 - 1min;
+         c.facts.read_failed_at = c.facts.lock_changed_at = t0 - 10ms;
        },
-       "rebind-lock",
+       "makes-room",
        {"kill-server: another node is to lead"}},
+      {"a leader on promises that has lost its session kills a server whose stop does not end",
+       [&](Case& c) {
+         hangs(c);
+         c.facts.session = SessionId{};
+         c.facts.read_failed_at = t0 - 10ms;
+         c.node().process = NodeView::Process::stopping;
+         c.memory.stopping_since = t0 - 1min;
+       },
+       "stop-stuck",
+       {"kill-server: its stop does not end"}},
       {"a hung leader on promises continues if the other members have lost the store too",
        [&](Case& c) {
          hangs(c);
