@@ -211,6 +211,15 @@ TEST_CASE("sqlite: after its log was deleted, an old client sees the same keys a
   CHECK(seen->all().front().key == "config");
 }
 
+TEST_CASE("sqlite: if the index does not fit the log, the error names the files to delete") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  REQUIRE(put(subject, subject.client(Scope("demo")), "config").has_value());
+  std::filesystem::resize_file(subject.file() + "-wal", 0);
+  const auto error = refusal(subject.file());
+  CHECK_MESSAGE(mentions(error, "-shm"), error.text());
+}
+
 TEST_CASE("sqlite: a backup that VACUUM INTO has made takes writes") {
   TempDir folder;
   SqliteSubject subject(folder);

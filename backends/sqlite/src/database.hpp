@@ -23,6 +23,8 @@ class SqlFailure {
   // True if another connection has the lock or is repairing the file. Nothing was done, so try
   // again.
   bool is_busy() const noexcept { return code() == SQLITE_BUSY || code() == SQLITE_LOCKED; }
+  // True if the log is shorter than its index says.
+  bool is_short_read() const noexcept { return code_ == SQLITE_IOERR_SHORT_READ; }
 
  private:
   int code_;

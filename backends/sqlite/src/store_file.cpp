@@ -324,10 +324,15 @@ std::optional<Error> StoreFile::open() {
 
 Error StoreFile::explain(std::string_view what, const SqlFailure& failure) const {
   const auto text = fmt::format("{}: {}: {}", file_, what, failure.text());
+  // SQLite does not rebuild the index of a deleted file while any process still has that index open.
+  // The agent does not delete the index, because another agent may have just created a new one.
+  if (failure.is_short_read())
+    return Error(errc::unavailable,
+                 text + "; if the file was deleted, delete its -wal and -shm files, too");
   switch (failure.code()) {
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
-      return Error(errc::protocol, text + "; restore or delete the file");
+      return Error(errc::protocol, text + "; restore it, or delete it with -wal and -shm");
     case SQLITE_PERM:
     case SQLITE_READONLY:
     case SQLITE_AUTH:
