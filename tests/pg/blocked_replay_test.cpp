@@ -91,6 +91,18 @@ TEST_CASE("a standby starts although the archive does not answer") {
   CHECK(cluster.b.observe_until(Node::streams));
 }
 
+TEST_CASE("a replica with the tag nostream calls restore_command again if one call hangs") {
+  Cluster cluster;
+  cluster.b.options.nostream = true;
+  cluster.b.agent();
+  REQUIRE_OK(cluster.b.perform(ha::TaskKind::follow));
+  cluster.lose_archive();
+  REQUIRE(cluster.waits_for_archive());
+  std::filesystem::remove(cluster.called);
+  cluster.bench.clock.ahead += 6min;
+  CHECK(cluster.waits_for_archive());
+}
+
 TEST_CASE("a standby whose replay is frozen reports all WAL that it has confirmed") {
   Cluster cluster;
   auto& b = cluster.b;

@@ -142,9 +142,13 @@ Result<std::vector<NewFile>> Configuration::files_for(
   const auto included = options_.custom_conf.empty() ? base_name : options_.custom_conf;
   auto used = settings_;
   if (keeps_recovery_conf_) used.recovery.clear();
-  if (following && !following->conninfo.empty())
-    for (auto& [name, value] : used.recovery)
-      if (name == "restore_command" && !value.empty()) value = restore_command_for_standby(value);
+  for (auto& [name, value] : used.recovery) {
+    if (!following || name != "restore_command" || value.empty()) continue;
+    if (!following->conninfo.empty())
+      value = restore_command_for_standby(value);
+    else if (options_.nostream)
+      value = killable_restore_command(value);
+  }
   auto text = render_postgresql_conf(used, included, following, hba, ident);
   // Outside of the data directory, postgresql.conf must set data_directory: Debian's file names the
   // directory in which the cluster was created. Inside of the data directory, it must not do so: a

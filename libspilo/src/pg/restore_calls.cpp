@@ -5,11 +5,15 @@
 
 namespace spilo::pg {
 
+std::string killable_restore_command(const std::string& restore_command) {
+  return "trap '[ $? -gt 128 ] && exit 1' EXIT; " + restore_command;
+}
+
 std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
-  return std::string("trap '[ $? -gt 128 ] && exit 1' EXIT; case %f in *.history) next=$(cat ") +
-         next_timeline_file + " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " +
-         restore_command;
+  return killable_restore_command(
+      std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
+      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
 }
 
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {

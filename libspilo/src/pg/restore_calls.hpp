@@ -13,7 +13,12 @@ namespace spilo::pg {
 // archive. The path is relative to the data directory.
 constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 
-// Returns the restore_command for a standby. It differs from the configured one in two ways:
+// Returns the restore_command for a replica with the tag nostream. If its program was killed, the file
+// counts as missing. PostgreSQL would end instead.
+std::string killable_restore_command(const std::string& restore_command);
+
+// Returns the restore_command for a standby with an upstream. It differs from the
+// configured one in two ways:
 // - It finds no history files of newer timelines. Whenever a standby loses its stream, PostgreSQL
 //   looks for a newer timeline in the archive, and follows it. But another cluster may have begun
 //   that timeline. The standby gets the history of its own cluster's next timeline from the server

@@ -74,6 +74,8 @@ struct PgOptions {
 
   // The tag `nosync` or `nostream`: commits never wait for this server.
   bool nosync = false;
+  // The tag `nostream`: this server gets all its WAL from the archive.
+  bool nostream = false;
 
   // Settings of the tasks `rejoin` and `clone`.
   bool use_pg_rewind = true;
