@@ -156,6 +156,7 @@ TEST_CASE("decide: following") {
          c.node().streaming = false;
          c.node().upstream.clear();
          c.node().timeline = TimelineId{1};
+         c.node().replays = true;  // it calls restore_command
          c.cluster().history->front().switch_lsn = Lsn{900};
        },
        "rejoin",

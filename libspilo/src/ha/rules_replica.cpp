@@ -278,7 +278,7 @@ const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
 bool rejoin_without_stream(Plan& plan) {
   if (!leader_ready(plan) || !has_passed_timeline_end(plan)) return false;
   const auto leader = leader_of(plan);
-  if (!plan.node->problem.empty() || plan.node->replays || leader.conn_url.empty()) return false;
+  if (!plan.node->problem.empty() || leader.conn_url.empty()) return false;
   const auto& last = plan.f.last_task;
   if (last && last->task.kind == TaskKind::rejoin && plan.now < last->finished + compare_pause) {
     plan.wake_at(last->finished + compare_pause);

@@ -198,7 +198,9 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     const auto freed = co_await free_replay();  // the next attempt compares the histories
     if (freed.has_error()) co_return freed.error();
   }
-  if (unmatched && (live == nullptr || !live->problem.empty() || live->replays))
+  // A replica with the tag nostream seems to replay during each call of restore_command. It gets no upstream,
+  // so it need not know the end of its WAL.
+  if (unmatched && (live == nullptr || !live->problem.empty() || (live->replays && task.follow)))
     co_return Error(errc::unavailable, "rejoin: the WAL position of this server is not known yet");
   auto facts = co_await rejoin_facts(task, live);
   if (facts.has_error()) co_return facts.error().in("rejoin");
