@@ -495,7 +495,7 @@ bool makes_room(Plan& plan) {
   const bool disk_failed = plan.node->disk_failed;
   if (!(starting || hung)) return false;
   if (plan.node->data_dir != NodeView::DataDir::initialized && !disk_failed) return false;
-  const bool on_promises = !plan.lock_held && plan.lock_mine && plan.now < plan.mem.failsafe_until;
+  const bool on_promises = plan.lock_on_promises();
   if (!plan.lock_held && !on_promises) return false;
   // If the disk hangs, the orderly stop of a handover does not end.
   if (plan.paused || (plan.mem.handover && !disk_hangs)) return false;

@@ -262,9 +262,8 @@ bool rebind_lock(Plan& plan) {
   }
   // A request for the lock needs a session and a new read. If the reads fail, this wait lasts for as long as the members give promises.
   // So continue as in any outage of the store: the later rules handle a server that hangs, stops or has crashed.
-  const bool on_promises = !plan.lock_held && plan.now < plan.mem.failsafe_until;
   const bool can_ask = !plan.f.session.empty() && plan.lock_view_current();
-  if (on_promises && !can_ask && plan.f.read_failed_at != TimePoint{}) return false;
+  if (plan.lock_on_promises() && !can_ask && plan.f.read_failed_at != TimePoint{}) return false;
   if (plan.f.session.empty())
     return plan.say("waiting for a session with the store, to take our lock again");
   plan.take_lock(held.version);
