@@ -6,6 +6,18 @@
 using namespace spilo;
 using namespace spilo::tables;
 
+namespace {
+
+// Lets the agent read the store of `c`. Returns true if the agent then takes the store for a restored one.
+bool doubts_after_read(ha::Machine& machine, Case& c, TimePoint at) {
+  auto view = c.cluster();
+  view.read_started = at;
+  machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
+  return machine.memory().restored_at != TimePoint{};
+}
+
+}  // namespace
+
 TEST_CASE("machine: reads that show less than before come from a restored store") {
   auto c = healthy();
   ha::Machine machine(c.id);
@@ -164,12 +176,7 @@ TEST_CASE(
   for (auto& member : c.cluster().members) member.home = member.name.str();  // none runs Patroni
   ha::Machine machine(c.id);
   machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
-  const auto in_doubt = [&](TimePoint at) {
-    auto view = c.cluster();
-    view.read_started = at;
-    machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
-    return machine.memory().restored_at != TimePoint{};
-  };
+  const auto in_doubt = [&](TimePoint at) { return doubts_after_read(machine, c, at); };
   const auto ttl = c.config().timing.ttl;
   CHECK(in_doubt(t0));
   CHECK(in_doubt(t0 + 2 * ttl));
@@ -192,12 +199,7 @@ TEST_CASE("machine: a standby leader that keeps its lock ends the doubt about a 
     ++c.cluster().term.number;
     ha::Machine machine(c.id);
     machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
-    const auto in_doubt = [&](TimePoint at) {
-      auto view = c.cluster();
-      view.read_started = at;
-      machine.step(at, WallTime{}, ha::ClusterRead{std::move(view)});
-      return machine.memory().restored_at != TimePoint{};
-    };
+    const auto in_doubt = [&](TimePoint at) { return doubts_after_read(machine, c, at); };
     CHECK_FALSE(in_doubt(t0));
     --c.cluster().term.number;
     c.cluster().term.follows_outside = true;
