@@ -218,8 +218,8 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     return;
   }
   f_.in_flight.erase(InFlight::ask_last_primary);
-  // Late silence may come from a freeze of this agent, so the first one does not count. Later ones do: if the
-  // name service is silent, each question is late.
+  // Late silence may come from a freeze of this agent, so the first late silence does not count. The next
+  // one counts, because each question is late while the name service is silent.
   if (!event.refusal.empty() || f_.last_primary_undenied_at >= m_.unlocked_since)
     f_.last_primary_answered_at = f_.now;
   auto& led_at = f_.last_primary_led_at;

@@ -68,8 +68,8 @@ bool missed_demotion(Plan& plan, const PeerStatus& peer) {
 }
 
 bool missed_promotion(Plan& plan, const PeerStatus& peer) {
-  // While the store has no configuration, each member of a standby cluster reports `standby_read`. Patroni's nodes do not.
-  // Their `home` is empty.
+  // While the store has no configuration, each member of a standby cluster reports `standby_read`. A Patroni
+  // node reports neither that nor `home`.
   if (plan.standby == nullptr || !plan.store_is_blank()) return false;
   if (plan.cluster->config_version != dcs::Version{} || peer.standby_read != dcs::Version{})
     return false;

@@ -558,8 +558,8 @@ bool makes_room(Plan& plan) {
   if (candidates.best == nullptr || stale) return false;
   // If the candidate has lost the store, too, it can't take the lock. An agent reports this only after
   // a ttl, and a Patroni node never does. Only libspilo's nodes report `home`.
-  // A valid session of this node shows that the store works. Its renewals move `lease_end`, so the wait
-  // would never end.
+  // A valid session of this node shows that the store works. The renewals of that session move `lease_end`,
+  // so a wait for the ttl would never end.
   const auto& best = *candidates.best;
   const bool renews = plan.now < plan.f.session_valid_until;
   const bool waited = renews || best.asked_at >= plan.f.lease_end + plan.t.ttl;

@@ -20,7 +20,8 @@ Async<Addresses> find_addresses(std::string host, std::string port);
 
 // True if a server accepts TCP connections at the address `where`; false if it refuses them. Any
 // other failure is an Error. The time for the name lookup is added to the deadline, because a slow
-// name service says nothing about the server. If this process was frozen past the deadline, it tries once more.
+// name service says nothing about the server. If this process was frozen past the deadline, the
+// function tries once more.
 Async<bool> accepts_connections(Clock& clock,
                                 ConnectParams where,
                                 TimePoint deadline,
