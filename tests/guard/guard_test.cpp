@@ -79,10 +79,12 @@ TEST_CASE_FIXTURE(Fixture, "the guard ends every process of the server when its 
   CHECK(guard->deadline() == TimePoint());
   // The guard must report the end of the server in a log beside the data directory.
   const std::string log = server.data_dir() + ".guard.log";
-  REQUIRE(wait_until([&] { return std::filesystem::exists(log); }, patience));
-  std::ifstream in(log);
-  const std::string line(std::istreambuf_iterator<char>(in), {});
-  CHECK(line.find("ended PostgreSQL in " + server.data_dir()) != std::string::npos);
+  const auto reported = [&] {
+    std::ifstream in(log);
+    const std::string text(std::istreambuf_iterator<char>(in), {});
+    return text.find("ended PostgreSQL in " + server.data_dir()) != std::string::npos;
+  };
+  CHECK(wait_until(reported, patience));
 }
 
 TEST_CASE_FIXTURE(Fixture, "moving the deadline keeps the server alive") {
