@@ -449,7 +449,7 @@ TEST_CASE("machine: a primary that has never answered lives if its WAL still arr
   }
 }
 
-TEST_CASE("machine: after a slow question, only the second silence of the last primary counts") {
+TEST_CASE("machine: a late silence of the last primary counts only after another late one") {
   auto c = healthy();
   c.nobody_leads();
   c.node().streaming = false;
@@ -462,8 +462,16 @@ TEST_CASE("machine: after a slow question, only the second silence of the last p
     const auto decision = machine.step(at, {}, ha::LastPrimaryAnswered{});
     return effect_of<ha::AskLastPrimary>(decision) != nullptr;
   };
-  CHECK(asks_again(t0 + 2200ms));
-  CHECK_FALSE(asks_again(t0 + 4300ms));
+  SUBCASE("each question is slow") {
+    CHECK(asks_again(t0 + 2200ms));
+    CHECK_FALSE(asks_again(t0 + 4300ms));
+  }
+  SUBCASE("the agent was frozen during its second question") {
+    CHECK_FALSE(asks_again(t0 + 300ms));
+    const auto second = machine.step(t0 + 2200ms, {}, ha::GuardReady{.ready = true});
+    REQUIRE(effect_of<ha::AskLastPrimary>(second) != nullptr);
+    CHECK(asks_again(t0 + 4300ms));
+  }
 }
 
 TEST_CASE("machine: a silent primary lives for as long as our replica streams from it") {

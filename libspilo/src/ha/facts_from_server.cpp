@@ -218,10 +218,13 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     return;
   }
   f_.in_flight.erase(InFlight::ask_last_primary);
-  // Late silence may come from a freeze of this agent, so the first late silence does not count. The next
-  // one counts, because each question is late while the name service is silent.
-  if (!event.refusal.empty() || f_.last_primary_undenied_at >= m_.unlocked_since)
-    f_.last_primary_answered_at = f_.now;
+  // A late result may come from a freeze of this agent, and be outdated. So it counts only if the result
+  // before it was late, too: each question is late while the name service is silent.
+  const bool late = f_.now >= f_.last_primary_asked_at + std::chrono::milliseconds(1500);
+  const bool was_late =
+      f_.last_primary_late_at != TimePoint{} && f_.last_primary_late_at >= m_.unlocked_since;
+  if (!event.refusal.empty() || was_late) f_.last_primary_answered_at = f_.now;
+  f_.last_primary_late_at = late ? f_.last_primary_asked_at : TimePoint{};
   auto& led_at = f_.last_primary_led_at;
   // If its address refuses the connection, the server is down. But it has run without its agent
   // until now, and the person who stopped it might only be restarting it.

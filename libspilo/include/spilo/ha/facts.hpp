@@ -227,8 +227,10 @@ struct GuardFacts {
 // Facts about the server of the last leader.
 struct LastPrimaryFacts {
   TimePoint last_primary_asked_at{};
-  TimePoint
-      last_primary_answered_at{};  // the end of the last question that counts even if it was slow
+  // The end of the last question that counts even if it was slow.
+  TimePoint last_primary_answered_at{};
+  // When we sent the last question, if its result was late. Zero: it came in time.
+  TimePoint last_primary_late_at{};
   // When we sent the last question to which the server answered "I am a primary". Zero: since then
   // it has answered that it is no primary, or it no longer answers.
   TimePoint last_primary_led_at{};
