@@ -228,6 +228,28 @@ TEST_CASE("a log goes on if the next segment has new content") {
   CHECK(!goes_on(0x600001));
 }
 
+TEST_CASE("the log of a standby ends at the first missing segment") {
+  const test::Directory directory;
+  const auto put = [&](const std::string& name) {
+    REQUIRE(write_file(directory.path() + "/pg_wal/" + name, "x", 0600).has_value());
+  };
+  REQUIRE(::mkdir((directory.path() + "/pg_wal").c_str(), 0700) == 0);
+  const ControlData control{.timeline = TimelineId{2}, .wal_segment_size = 1 << 20};
+  const auto end_of = [&](std::uint64_t replayed, std::uint64_t end) {
+    return to_int(end_without_gap(directory.path(), control, Lsn{replayed}, Lsn{end}));
+  };
+  put("000000020000000000000003");
+  put("000000030000000000000003");
+  put("000000030000000000000004");
+  put("000000030000000000000006");
+  CHECK(end_of(0x200010, 0x200020) == 0x200020U);  // the replay has this segment open
+  CHECK(end_of(0x200010, 0x400020) == 0x400020U);
+  CHECK(end_of(0x200010, 0x500000) == 0x500000U);
+  CHECK(end_of(0x200010, 0x600020) == 0x500000U);
+  CHECK(end_of(0x500000, 0x600020) == 0x500000U);
+  CHECK(end_of(0x500010, 0x600020) == 0x600020U);
+}
+
 TEST_CASE("settings that wait for a restart: in the files, and on the next command line") {
   using namespace std::chrono_literals;
   PendingRestart pending;

@@ -195,6 +195,21 @@ bool log_goes_on(const std::string& data_dir, const ControlData& control, Lsn po
       [&](const Segment& segment) { return segment.begin == next && segment.has_page(0); });
 }
 
+Lsn end_without_gap(const std::string& data_dir,
+                    const ControlData& control,
+                    Lsn replayed,
+                    Lsn end) {
+  const std::uint64_t size = control.wal_segment_size;
+  if (size == 0) return end;
+  // A restartpoint may have removed segments since `replayed` was read.
+  const auto begin = to_int(std::max(replayed, control.checkpoint));
+  std::uint64_t next = (begin + size - 1) / size * size;
+  if (next >= to_int(end)) return end;
+  for (const auto& segment : segments_of(data_dir + "/pg_wal", control, true))
+    if (segment.begin == next) next += size;
+  return std::min(end, Lsn{next});
+}
+
 bool log_goes_past(const std::string& data_dir,
                    const ControlData& control,
                    const std::vector<TimelineEnd>& history) {

@@ -16,6 +16,9 @@ namespace spilo::pg {
 Lsn log_end(const std::string& data_dir, const ControlData& control);
 // For a standby: whether pg_wal has WAL in the segment that follows the one with `position`.
 bool log_goes_on(const std::string& data_dir, const ControlData& control, Lsn position);
+// For a standby: returns the beginning of the first segment between `replayed` and `end` that pg_wal
+// lacks. Without such a segment, returns `end`. The replay has opened its present segment already.
+Lsn end_without_gap(const std::string& data_dir, const ControlData& control, Lsn replayed, Lsn end);
 // For a standby that is down: whether pg_wal has WAL of a timeline after the end of that timeline in
 // the upstream's `history`. Timelines before the standby's own one do not count. Like log_end(), this
 // also finds incomplete records.

@@ -325,6 +325,13 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     if (view.replays_own_log)
       if (const auto control = read_control_file(options.data_dir); control.has_value())
         view.own_log_end = log_end(options.data_dir, *control);
+    // A person may have deleted WAL that is not replayed yet. A promotion would end at the first missing segment, without
+    // an error. So the WAL after that segment does not count in an election.
+    for (Lsn* end : {&view.received, &view.own_log_end}) {
+      if (*end <= view.replayed) continue;
+      if (const auto control = read_control_file(options.data_dir); control.has_value())
+        *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
+    }
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     view.streaming = !replay.stalled() && rows.text(0, Column::receiver_status) == "streaming";
     if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
