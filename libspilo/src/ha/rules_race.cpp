@@ -84,6 +84,18 @@ bool race_unguarded(Plan& plan) {
   return plan.say("not racing: the guard is not ready: {}", plan.f.guard_problem);
 }
 
+// Without the key `config`, a new node does not know `standby_cluster`. Nor does a node that was down
+// during the demotion of its site. Such a node would be promoted beside the primary of the other site.
+bool race_unconfigured(Plan& plan) {
+  if (!plan.unlocked || plan.standby != nullptr || !plan.cluster->term.follows_outside)
+    return false;
+  if (!plan.f.config_damaged && plan.cluster->config_version != dcs::Version{}) return false;
+  return plan.say(
+      "not racing: the last leader followed an external server, and the key `config` is damaged or "
+      "missing. Replace it: `spiloctl edit-config {} --replace FILE`",
+      plan.id.scope.str());
+}
+
 // Whether `peer` has led on its present timeline. The timeline alone does not show this: a promotion
 // can fail after it has begun the timeline that was reserved for it. But a new leader immediately
 // records its timeline in `history`.
@@ -457,6 +469,11 @@ constexpr std::array race_table = {
               race_named},
     RuleEntry{
         "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
+    RuleEntry{"race-unconfigured",
+              "In a standby cluster without the key `config`, a node takes the lock only if it "
+              "knows `standby_cluster`.",
+              race_unconfigured,
+              Outcome::needs_operator},
     RuleEntry{"race-promised",
               "A node that has promised a leader not to take the lock keeps this promise.",
               while_it_may_write<race_promised>},
