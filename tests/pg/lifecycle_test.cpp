@@ -5,6 +5,7 @@
 
 #include <boost/asio/steady_timer.hpp>
 
+#include "../../libspilo/src/pg/files.hpp"
 #include "pg/node.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -67,7 +68,19 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
   CHECK(node.controller->last_config()->standby_cluster);
   std::ofstream(restored).flush();
   CHECK(json::dump(node.controller->last_config()->document) == R"({"ttl":20})");
+  CHECK_FALSE(node.controller->forget_copied_config());
   std::filesystem::remove(restored);
+  std::ofstream(saved) << "{}";
+  // Only a directory that may be a copy loses its saved configuration.
+  const auto notes = node.options.data_dir + "/spilo.cluster.json";
+  std::ofstream(notes) << R"({"directory":")" << pg::identity_of(node.options.data_dir) << R"("})";
+  CHECK_FALSE(node.controller->forget_copied_config());
+  std::ofstream(notes) << R"({"directory":"1.1"})";
+  CHECK(node.controller->forget_copied_config());
+  CHECK_FALSE(node.controller->last_config().has_value());
+  std::filesystem::remove(notes);
+  std::ofstream(saved) << "{}";
+  CHECK(node.controller->forget_copied_config());  // Patroni writes no notes
   std::ofstream(saved) << "{}";
   const auto old = view;
   node.agent();

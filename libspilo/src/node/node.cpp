@@ -353,6 +353,23 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     if (const auto known = parse_dynamic_config(*last_known)) identity.timing = known->timing;
   }
 
+  // An operator may build a standby cluster from a copy of the other site's data. The copy includes that
+  // site's configuration, with which this site would get a primary. Call this if the store is empty.
+  void prefer_planned_standby() {
+    const auto planned = parse_dynamic_config(config.identity.bootstrap_dcs);
+    const auto saved = postgres->last_config();
+    if (!planned || !planned->standby_cluster || !saved || saved->standby_cluster) return;
+    if (postgres->forget_copied_config())
+      logger.info(
+          "using `standby_cluster` from bootstrap.dcs: the configuration in the data directory may "
+          "be from another site");
+    else
+      logger.warning(
+          "ignoring `standby_cluster` in bootstrap.dcs: this node is restored from a backup, or "
+          "its last configuration had none. If this site is to follow another one, stop this "
+          "agent, and copy the data again");
+  }
+
   void make_supervisor() {
     Ports ports{clock, *store, *postgres, *peers, *guard, *watchdog, board};
     know_cluster(config.identity);
@@ -480,6 +497,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     // more. By now the lease of that server has expired. End that server during a pause, too, as a
     // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
     postgres->end_moved_server();
+    if (!view->config && view->term.version == dcs::Version{}) prefer_planned_standby();
     // Remember the cluster's configuration. If the store loses it, or does not answer later, this
     // node uses it instead of the initial one (`bootstrap.dcs`).
     if (view->config) {

@@ -306,6 +306,14 @@ std::optional<DynamicConfig> PgController::last_config() const {
     document->erase("standby_cluster");
   return parse_dynamic_config(*document);
 }
+bool PgController::forget_copied_config() {
+  // A cluster that is restored from a backup follows no other site: see last_config().
+  if (exists(impl_->options.data_dir + "/recovery.signal")) return false;
+  const auto last = last_config();
+  if (!last || last->standby_cluster || has_own_memory(impl_->options.data_dir)) return false;
+  const auto path = impl_->configuration.dynamic_config_path();
+  return ::rename(path.c_str(), (path + ".copied").c_str()) == 0;
+}
 std::string PgController::last_upstream() const {
   return host_and_port(impl_->configuration.last_conninfo());
 }
