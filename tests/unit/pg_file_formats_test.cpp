@@ -64,3 +64,25 @@ TEST_CASE("control file: checksum, and the end of a checkpoint record across pag
   data.checkpoint = Lsn{};
   CHECK(checkpoint_record_end(data) == Lsn{});
 }
+
+TEST_CASE("control file: a server that was stopped during crash recovery is no standby") {
+  const auto stopped_in_recovery = [](std::uint64_t min_recovery_point) {
+    std::string bytes(8192, '\0');
+    const std::uint32_t version = 1300;
+    const std::uint32_t state = 2;  // DB_SHUTDOWNED_IN_RECOVERY
+    std::memcpy(bytes.data() + 8, &version, sizeof version);
+    std::memcpy(bytes.data() + 16, &state, sizeof state);
+    std::memcpy(bytes.data() + 136, &min_recovery_point, sizeof min_recovery_point);
+    const auto sum = crc32c(std::string_view(bytes).substr(0, 288));
+    std::memcpy(bytes.data() + 288, &sum, sizeof sum);
+    return parse_control_file(bytes);
+  };
+  const auto standby = stopped_in_recovery(0x1078);
+  REQUIRE(standby.has_value());
+  CHECK(standby->shut_down_in_recovery());
+  const auto crashed = stopped_in_recovery(0);
+  REQUIRE(crashed.has_value());
+  CHECK(crashed->state == "in crash recovery");
+  CHECK_FALSE(crashed->was_in_recovery());
+  CHECK_FALSE(crashed->clean());
+}

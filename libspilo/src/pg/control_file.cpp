@@ -89,6 +89,10 @@ Result<ControlData> parse_control_file(std::string_view bytes) {
   data.prev_timeline = TimelineId{at<std::uint32_t>(bytes, 52)};
   data.min_recovery_point = Lsn{at<std::uint64_t>(bytes, 136)};
   data.min_recovery_timeline = TimelineId{at<std::uint32_t>(bytes, 144)};
+  // From PostgreSQL 15 on, a stop during crash recovery leaves the state of a stopped standby, but no minimum recovery point.
+  // The data files are still those of a crashed primary: they depend on all its WAL.
+  if (data.shut_down_in_recovery() && data.min_recovery_point == Lsn{})
+    data.state = "in crash recovery";
   data.backup_start = Lsn{at<std::uint64_t>(bytes, 152)};
   data.minimal_wal = at<std::int32_t>(bytes, 172) == 0;
   data.wal_log_hints = at<std::uint8_t>(bytes, 176) != 0;

@@ -45,7 +45,7 @@ struct ControlData {
   bool operator==(const ControlData&) const = default;
 };
 
-// Parses the bytes of the file.
+// Parses the bytes of the file. A server that was stopped during crash recovery gets the state "in crash recovery".
 //   unsupported   the layout of another version
 //   protocol      the file is too short, or its checksum is wrong, which also happens during a
 //                 write
