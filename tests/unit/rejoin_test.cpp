@@ -414,6 +414,15 @@ const std::vector<RejoinRow> rows = {
        f.losses = {{TimelineId{1}, Lsn{0x1078}}};
      },
      RejoinStep::replay_first},
+    {"a former leader whose WAL goes on, and that has no checkpoint on its own timeline",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2000, 2);
+       f.local_history = f.upstream_history;
+       f.upstream_history.push_back({TimelineId{2}, Lsn{0x3000}});
+       f.upstream_timeline = TimelineId{3};
+       f.end_unknown = f.surplus = true;
+     },
+     RejoinStep::replay_first},
     {"a standby that starts from a checkpoint which the new primary lacks",
      [](RejoinFacts& f) {
        as_standby(f, 0x1000);

@@ -338,7 +338,10 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
     return may_be_newer(facts.losses, common, {end.timeline, last}, own_timeline);
   };
   if (newer_if_it_ends_at(end.end)) return keep(where);
-  if (facts.end_unknown && (facts.removable || newer_if_it_ends_at(no_end)))
+  // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
+  // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
+  const bool may_be_ahead = fits && facts.local.min_recovery_timeline > facts.local.timeline;
+  if (facts.end_unknown && (facts.removable || may_be_ahead || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,
             "the upstream lacks the end of our WAL, which is replayed first: " + where};
   // A primary that was restored from a snapshot can end before the position at which our timeline
