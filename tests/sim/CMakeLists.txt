@@ -14,9 +14,11 @@ target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warning
 # also checks that simulations in different threads share no data.
 add_test(NAME sim_seeds COMMAND spilo-sim --seed 1 --seeds 2000)
 set_tests_properties(sim_seeds PROPERTIES LABELS sim TIMEOUT 1800 RESOURCE_LOCK computing PROCESSORS 2 COST 200)
-# Standbys replay slowly only with this option.
-add_test(NAME sim_seeds_replay COMMAND spilo-sim --seed 1 --seeds 200 --fault replay)
-set_tests_properties(sim_seeds_replay PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
+# These faults happen only with the option --fault.
+foreach(fault replay noreads nowrites)
+  add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 200 --fault ${fault})
+  set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
+endforeach()
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)
 set_tests_properties(sim_seeds_sanitized PROPERTIES LABELS sanitized TIMEOUT 600)
 add_test(NAME sim_seeds_threaded COMMAND spilo-sim --seed 6001 --seeds 6)

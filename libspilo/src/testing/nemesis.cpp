@@ -60,6 +60,8 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.slow_disk, &Nemesis::slow_disk);
   add(w.insist, &Nemesis::insist);
   add(w.open_transaction, &Nemesis::open_transaction);
+  add(w.lose_reads, &Nemesis::lose_reads);
+  add(w.lose_writes, &Nemesis::lose_writes);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {

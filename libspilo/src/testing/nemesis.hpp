@@ -47,6 +47,8 @@ class Nemesis {
   void isolate();
   void store_down();
   void store_flaky();
+  void lose_reads();
+  void lose_writes();
   // Kills a guard, but only while its agent runs and can react. A guard protects against the
   // failure of its agent, not against a failure of both.
   void guard_dies();

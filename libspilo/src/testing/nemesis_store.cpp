@@ -39,6 +39,28 @@ void Nemesis::store_flaky() {
   });
 }
 
+// A wrong MTU lasts until a person finds it, so this fault is longer than the others.
+void Nemesis::lose_reads() {
+  const auto node = cluster_.node(victim());
+  say(fmt::format("drops the store's large answers to {}", world_.name(node)));
+  cluster_.dcs().link(node).loses_reads = true;
+  world_.after(ttl() + 2 * length(),
+               [this, node] { cluster_.dcs().link(node).loses_reads = false; });
+}
+
+// One account loses its rights, or the store's database is full.
+void Nemesis::lose_writes() {
+  const auto chosen = victim();
+  const bool all = rng_.chance(400);
+  say("lets the store refuse the writes of " + (all ? "all nodes" : cluster_.name(chosen)));
+  const auto set = [this, chosen, all](bool refuses) {
+    for (std::size_t host = 0; host < cluster_.size(); ++host)
+      if (all || host == chosen) cluster_.dcs().link(cluster_.node(host)).read_only = refuses;
+  };
+  set(true);
+  world_.after(ttl() + 2 * length(), [set] { set(false); });
+}
+
 void Nemesis::expire_early() {
   const auto host = victim();
   say(fmt::format("lets the store forget the sessions of {}", cluster_.name(host)));

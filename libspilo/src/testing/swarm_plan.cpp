@@ -123,6 +123,8 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"slowdisk", &SwarmWeights::slow_disk},
     {"insist", &SwarmWeights::insist},
     {"subtransactions", &SwarmWeights::open_transaction},
+    {"noreads", &SwarmWeights::lose_reads},
+    {"nowrites", &SwarmWeights::lose_writes},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only

@@ -89,8 +89,10 @@ struct SwarmWeights {
   unsigned restart_all = 0;  // an operator restarts one machine after the other
   unsigned slow_disk = 0;    // a disk finishes its writes only now and then
   unsigned insist = 0;       // an operator repeats a request until the candidate leads
-  unsigned open_transaction =
-      0;  // standbys that start need a primary before they accept connections
+  // Standbys that start need a primary before they accept connections.
+  unsigned open_transaction = 0;
+  unsigned lose_reads = 0;   // a host can renew its session, but can't read the store
+  unsigned lose_writes = 0;  // the store refuses the writes of a host, or of all hosts
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
