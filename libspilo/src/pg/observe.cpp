@@ -520,7 +520,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming) {
     const auto completed = co_await marks.complete_newest(deadline);
     if (completed.has_error()) log.warning("{}", completed.error().text());
-    // A replica with the tag nostream gets no rejoin task, which would end a restore_command that hangs.
+    // A replica with the tag nostream gets no rejoin task while it only waits. That task would end a restore_command that hangs.
     if (options.nostream && configuration.restores() && !dynamic.pause && postmaster.is_standby())
       leave_archive(startup_process_of(postmaster.pid()).pid, 5min);
   }
