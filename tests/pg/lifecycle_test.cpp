@@ -71,7 +71,7 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
   CHECK_FALSE(node.controller->forget_copied_config());
   std::filesystem::remove(restored);
   std::ofstream(saved) << "{}";
-  // Only a directory that may be a copy loses its saved configuration.
+  // Only a copy of another data directory loses its saved configuration.
   const auto notes = node.options.data_dir + "/spilo.cluster.json";
   std::ofstream(notes) << R"({"directory":")" << pg::identity_of(node.options.data_dir) << R"("})";
   CHECK_FALSE(node.controller->forget_copied_config());
@@ -80,8 +80,7 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
   CHECK_FALSE(node.controller->last_config().has_value());
   std::filesystem::remove(notes);
   std::ofstream(saved) << "{}";
-  CHECK(node.controller->forget_copied_config());  // Patroni writes no notes
-  std::ofstream(saved) << "{}";
+  CHECK_FALSE(node.controller->forget_copied_config());  // pg_upgrade copies no notes
   const auto old = view;
   node.agent();
   view = node.observe();

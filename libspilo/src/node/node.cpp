@@ -361,13 +361,14 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
     if (!planned || !planned->standby_cluster || !saved || saved->standby_cluster) return;
     if (postgres->forget_copied_config())
       logger.info(
-          "using `standby_cluster` from bootstrap.dcs: the configuration in the data directory may "
-          "be from another site");
+          "using `standby_cluster` from bootstrap.dcs: the configuration in the data directory "
+          "came with a copy");
     else
       logger.warning(
           "ignoring `standby_cluster` in bootstrap.dcs: this node is restored from a backup, or "
           "its last configuration had none. If this site is to follow another one, stop this "
-          "agent, and copy the data again");
+          "agent, and write `standby_cluster` into the store: `spiloctl edit-config --replace "
+          "FILE`. A backup must be restored as a standby instead");
   }
 
   void make_supervisor() {

@@ -48,11 +48,11 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   return out;
 }
 
-bool has_own_memory(const std::string& data_dir) {
+bool has_copied_memory(const std::string& data_dir) {
   const auto text = read_file(file_in(data_dir));
   if (text.has_error()) return false;
   const auto document = json::parse(*text);
-  return document.has_value() && document->get_string("directory") == identity_of(data_dir);
+  return document.has_value() && document->get_string("directory") != identity_of(data_dir);
 }
 
 void forget_cluster_memory(const std::string& data_dir) {

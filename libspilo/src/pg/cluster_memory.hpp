@@ -13,8 +13,8 @@ namespace spilo::pg {
 // other members, because they may still have copies of the same data.
 ClusterMemory read_cluster_memory(const PgOptions& options);
 NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memory);
-// Whether an agent has written the file for this very directory. False for a copy.
-bool has_own_memory(const std::string& data_dir);
+// Whether the file exists, but was written for another data directory.
+bool has_copied_memory(const std::string& data_dir);
 // Removes the file. Call this for each new copy of the data, also for one from a backup: it can have the
 // file from the time of the backup.
 void forget_cluster_memory(const std::string& data_dir);

@@ -310,7 +310,7 @@ bool PgController::forget_copied_config() {
   // A cluster that is restored from a backup follows no other site: see last_config().
   if (exists(impl_->options.data_dir + "/recovery.signal")) return false;
   const auto last = last_config();
-  if (!last || last->standby_cluster || has_own_memory(impl_->options.data_dir)) return false;
+  if (!last || last->standby_cluster || !has_copied_memory(impl_->options.data_dir)) return false;
   const auto path = impl_->configuration.dynamic_config_path();
   return ::rename(path.c_str(), (path + ".copied").c_str()) == 0;
 }

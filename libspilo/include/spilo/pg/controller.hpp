@@ -53,7 +53,7 @@ class PgController final : public Postgres {
   // Returns the cluster's configuration that was last applied to this data directory, by this agent
   // or an earlier one. Returns nothing if there is none, or if it can't be read.
   std::optional<DynamicConfig> last_config() const;
-  // Renames the file with that configuration if it has no `standby_cluster`, and may have come with a
+  // Renames the file with that configuration if it has no `standby_cluster`, and came with a
   // copy of another data directory. Returns true if it was renamed.
   bool forget_copied_config();
   // The server that this server is configured to follow, in the format of NodeView::upstream. This
