@@ -144,10 +144,8 @@ Result<std::vector<NewFile>> Configuration::files_for(
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery) {
     if (!following || name != "restore_command" || value.empty()) continue;
-    if (!following->conninfo.empty())
-      value = restore_command_for_standby(value);
-    else if (options_.nostream)
-      value = killable_restore_command(value);
+    value = following->conninfo.empty() ? checked_restore_command(value)
+                                        : restore_command_for_standby(value);
   }
   auto text = render_postgresql_conf(used, included, following, hba, ident);
   // Outside of the data directory, postgresql.conf must set data_directory: Debian's file names the

@@ -5,13 +5,21 @@
 
 namespace spilo::pg {
 
-std::string killable_restore_command(const std::string& restore_command) {
-  return "trap '[ $? -gt 128 ] && exit 1' EXIT; " + restore_command;
+std::string checked_restore_command(const std::string& restore_command) {
+  // cmp prints "A B differ: char N, line L", or nothing if it finds no difference up to the end of a
+  // file. A restored segment ends before ours if it has only zeros from N to the end of that page.
+  // Later pages do not count, because a copy of a recycled segment has old WAL there.
+  return "spilo_dir=$PWD; trap 'status=$?; [ $status -gt 128 ] && exit 1; cd \"$spilo_dir\"; "
+         "[ $status = 0 ] && set -- $(LC_ALL=C cmp %p pg_wal/%f 2>/dev/null) && [ $# = 7 ] && "
+         "n=${5%%,} && [ -z \"$(tail -c +$n %p 2>/dev/null | head -c $((8192 - (n - 1) %% 8192)) | "
+         "cmp - /dev/zero 2>/dev/null)\" ] && exit 1; "
+         "exit $status' EXIT; " +
+         restore_command;
 }
 
 std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
-  return killable_restore_command(
+  return checked_restore_command(
       std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
       " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
 }

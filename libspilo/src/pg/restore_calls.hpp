@@ -13,17 +13,16 @@ namespace spilo::pg {
 // archive. The path is relative to the data directory.
 constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 
-// Returns the restore_command for a replica with the tag nostream. If its program was killed, the file
-// counts as missing. PostgreSQL would end instead.
-std::string killable_restore_command(const std::string& restore_command);
+// Returns the restore_command for any standby. A file also counts as missing in these cases:
+// - A program of the command was killed. PostgreSQL would end instead.
+// - The file is an incomplete segment, and the standby's own segment has more WAL. PostgreSQL would replace
+//   the standby's segment, and the commits at its end would be lost.
+std::string checked_restore_command(const std::string& restore_command);
 
-// Returns the restore_command for a standby with an upstream. It differs from the
-// configured one in two ways:
-// - It finds no history files of newer timelines. Whenever a standby loses its stream, PostgreSQL
-//   looks for a newer timeline in the archive, and follows it. But another cluster may have begun
-//   that timeline. The standby gets the history of its own cluster's next timeline from the server
-//   that it streams from.
-// - If its program was killed, the file counts as missing. PostgreSQL would end instead.
+// Returns the restore_command for a standby with an upstream. It makes the checks above, and finds no
+// history files of newer timelines. Whenever a standby loses its stream, PostgreSQL looks for a newer
+// timeline in the archive, and follows it. But another cluster may have begun that timeline. The standby
+// gets the history of its own cluster's next timeline from the server that it streams from.
 std::string restore_command_for_standby(const std::string& restore_command);
 
 // Ends the program that restore_command runs now, if it has run for longer than `limit`. While the

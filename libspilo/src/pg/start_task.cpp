@@ -151,8 +151,9 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
 // Returns the lowest number from `first` on that a new timeline can have. PostgreSQL also skips the
 // numbers that it finds in the archive, but not if they are hidden from this standby.
 boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId first) {
-  const bool hidden = configuration.restores() &&
-                      (!seen || seen->restore_command != configuration.restore_command());
+  const bool hidden =
+      configuration.restores() &&
+      (!seen || seen->restore_command != checked_restore_command(configuration.restore_command()));
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
   if (!hidden || first == TimelineId{}) co_return first;
@@ -190,7 +191,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
     // The name of a WAL file begins with the number of its timeline.
     more.push_back(fmt::format("--restore_command=[ %f \\< {:08X} ] || exit 1; {}",
                                to_int(foreign),
-                               configuration.restore_command()));
+                               checked_restore_command(configuration.restore_command())));
   }
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more));

@@ -1,0 +1,76 @@
+// Tests standbys whose restore_command returns incomplete WAL segments.
+#include "pg/node.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+namespace {
+
+struct PartialArchive {  // a primary and its standby
+  PartialArchive() {
+    std::filesystem::create_directory(archive);
+    b.options.parameters.set(
+        "restore_command",
+        "cd " + archive + " && cp %f " + b.options.data_dir + "/%p && touch %f.read");
+    b.agent();
+    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+    REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+    REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+    REQUIRE(b.observe_until(Node::streams));
+    insert();
+    REQUIRE(has_rows("1"));
+  }
+
+  void insert() { REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)")); }
+  bool has_rows(const std::string& count) {
+    return b.observe_until(
+        [&](const NodeView&) { return b.value("SELECT count(*) FROM t") == count; });
+  }
+  // Copies the segment that the primary writes now into the archive, and returns the path of the copy.
+  std::string archive_segment() {
+    const auto name = a.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
+    std::filesystem::copy(a.options.data_dir + "/pg_wal/" + name, archive);
+    return archive + "/" + name;
+  }
+
+  Bench bench;
+  std::string archive = bench.directory / "archive";
+  Node a{bench, "n1"};
+  Node b{bench, "n2"};
+};
+
+}  // namespace
+
+TEST_CASE("an incomplete segment in the archive does not replace a longer one") {
+  PartialArchive cluster;
+  auto& b = cluster.b;
+  const auto segment = cluster.archive_segment();
+  // A recycled segment ends with old WAL.
+  std::fstream(segment).seekp(-100, std::ios::end) << "old WAL";
+  REQUIRE_OK(b.sql("SELECT pg_wal_replay_pause()"));
+  cluster.insert();
+  cluster.insert();
+  const auto end = cluster.a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.received >= end; }));
+  REQUIRE_OK(cluster.a.stop(ha::StopMode::immediate));
+  REQUIRE_OK(b.stop());
+  SUBCASE("with an upstream") {
+    REQUIRE_OK(b.perform(ha::TaskKind::start, cluster.a));
+  }
+  SUBCASE("without an upstream") {
+    REQUIRE_OK(b.perform(ha::TaskKind::start));
+  }
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  CHECK(std::filesystem::exists(segment + ".read"));
+  CHECK(b.value("SELECT count(*) FROM t") == "3");
+}
+
+TEST_CASE("an incomplete segment in the archive replaces a shorter one") {
+  PartialArchive cluster;
+  REQUIRE_OK(cluster.b.stop());
+  cluster.insert();
+  cluster.archive_segment();
+  REQUIRE_OK(cluster.a.stop(ha::StopMode::immediate));
+  REQUIRE_OK(cluster.b.perform(ha::TaskKind::start));
+  CHECK(cluster.has_rows("2"));
+}
