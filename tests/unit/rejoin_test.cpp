@@ -423,6 +423,14 @@ const std::vector<RejoinRow> rows = {
        f.end_unknown = f.surplus = true;
      },
      RejoinStep::replay_first},
+    {"a former leader without a checkpoint on a timeline that the upstream lacks",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2010, 2);
+       f.local_history = {{TimelineId{1}, Lsn{0x2000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.end_unknown = true;
+     },
+     RejoinStep::replay_first},
     {"a standby that starts from a checkpoint which the new primary lacks",
      [](RejoinFacts& f) {
        as_standby(f, 0x1000);

@@ -340,7 +340,10 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   if (newer_if_it_ends_at(end.end)) return keep(where);
   // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
   // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
-  const bool may_be_ahead = fits && facts.local.min_recovery_timeline > facts.local.timeline;
+  // pg_rewind would not find these changes.
+  // The last condition excludes a copy that is not consistent yet, and can't replay without its upstream.
+  const bool may_be_ahead = facts.local.min_recovery_timeline > facts.local.timeline &&
+                            (fits || facts.local.backup_start == Lsn{});
   if (facts.end_unknown && (facts.removable || may_be_ahead || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,
             "the upstream lacks the end of our WAL, which is replayed first: " + where};
