@@ -232,6 +232,15 @@ const std::vector<RejoinRow> rows = {
        f.removable = 0x1000;
      },
      RejoinStep::full_copy},
+    {"the same standby is copied in all versions if its timeline has no WAL",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x1000, 2);
+       f.local.checkpoint = Lsn{0x800};
+       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.local.state = "shut down in recovery";
+     },
+     RejoinStep::full_copy},
     {"the same standby is rewound from PostgreSQL 16 on",
      [](RejoinFacts& f) {
        as_standby(f, 0x1050, 2);

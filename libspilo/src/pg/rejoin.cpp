@@ -376,8 +376,10 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   const auto why = "the timelines diverged: " + where;
   // Before PostgreSQL 16, pg_rewind can also change nothing if the standby has no checkpoint on its own timeline. The
   // recovery of a crashed standby may still make such a checkpoint.
-  const bool unseen = facts.rewind_needs_checkpoint && own_timeline && !end.as_primary &&
-                      facts.local.clean() && facts.local.timeline <= parted->timeline;
+  // In all versions, pg_rewind changes nothing if the standby's timeline has no WAL, as after an interrupted promotion.
+  const bool unseen = (facts.rewind_needs_checkpoint || end.end <= parted->at) && own_timeline &&
+                      !end.as_primary && facts.local.clean() &&
+                      facts.local.timeline <= parted->timeline;
   auto decision = same_number ? copy(facts, why + "; pg_rewind can't tell the two timelines apart")
                               : repair(facts, why);
   if (unseen && !same_number) {
