@@ -34,11 +34,7 @@ struct Cluster {  // a primary and its standby
   TimePoint soon() const { return bench.clock.now() + 50s; }
   // Returns a session on the standby whose transaction has begun with this query.
   std::unique_ptr<pg::Connection> reader(const std::string& query) {
-    pg::ConnectParams params;
-    params.set("host", "127.0.0.1").set("port", std::to_string(b.options.port));
-    params.set("user", b.options.superuser.username).set("password", b.options.superuser.password);
-    params.set("dbname", "postgres");
-    auto session = *run(bench.io, pg::Connection::open(bench.clock, params, soon()));
+    auto session = *b.session();
     for (const auto& statement : {std::string("BEGIN ISOLATION LEVEL REPEATABLE READ"), query})
       REQUIRE_OK(run(bench.io, session->query(statement, soon())));
     return session;

@@ -175,14 +175,19 @@ class Node {
     return out;
   }
 
-  // Runs one statement as the superuser, on a new connection.
-  Result<pg::Rows> sql(const std::string& statement) {
+  // Opens a connection as the superuser.
+  Result<std::unique_ptr<pg::Connection>> session() {
     pg::ConnectParams params;
     params.set("host", "127.0.0.1").set("port", std::to_string(options.port));
     params.set("user", options.superuser.username).set("password", options.superuser.password);
     params.set("dbname", "postgres");
     const auto deadline = bench_.clock.now() + std::chrono::seconds(50);
-    auto opened = run(bench_.io, pg::Connection::open(bench_.clock, params, deadline));
+    return run(bench_.io, pg::Connection::open(bench_.clock, params, deadline));
+  }
+  // Runs one statement as the superuser, on a new connection.
+  Result<pg::Rows> sql(const std::string& statement) {
+    const auto deadline = bench_.clock.now() + std::chrono::seconds(50);
+    auto opened = session();
     if (opened.has_error()) return opened.error();
     return run(bench_.io, (*opened)->query(statement, deadline));
   }

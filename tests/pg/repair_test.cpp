@@ -188,6 +188,54 @@ TEST_CASE("a crashed replica that has more than the new primary is rewound, not 
       [&](const NodeView& v) { return v.streaming && c.value("SELECT count(*) FROM t") == "1"; }));
 }
 
+TEST_CASE("a long transaction has the upstream's outcome on a replica that had diverged") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  Node c(bench, "n3");
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
+  const auto session = *a.session();
+  const auto in_session = [&](const std::string& statement) {
+    return run(bench.io, session->query(statement, bench.clock.now() + 50s));
+  };
+  // This query also marks the rows with the outcome of their transaction.
+  const auto has_rows = [&](const std::string& count) {
+    return c.observe_until([&](const NodeView& view) {
+      return view.streaming && c.value("SELECT count(*) FROM t") == count;
+    });
+  };
+  REQUIRE_OK(in_session("BEGIN"));
+  REQUIRE_OK(in_session("INSERT INTO t SELECT generate_series(1, 10)"));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  pair.catch_up();
+  SUBCASE("the commit is lost") {
+    REQUIRE_OK(b.stop());
+    REQUIRE_OK(in_session("COMMIT"));
+    REQUIRE(has_rows("10"));
+    REQUIRE(a.controller->kill_now().has_value());
+    REQUIRE_OK(b.perform(ha::TaskKind::start));
+    REQUIRE_OK(b.perform(ha::TaskKind::promote));
+    REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
+    CHECK(has_rows("0"));
+  }
+  SUBCASE("the promotion that has ended the transaction is given up") {
+    REQUIRE_OK(c.perform(ha::TaskKind::follow, b));
+    REQUIRE(c.observe_until([&](const NodeView&) {
+      return b.value("SELECT count(*) FROM pg_stat_replication") == "1";
+    }));
+    REQUIRE_OK(b.perform(ha::TaskKind::promote));
+    REQUIRE_OK(b.sql("CHECKPOINT"));
+    const auto end = b.observe().flushed;
+    REQUIRE(c.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+    REQUIRE(has_rows("0"));
+    REQUIRE_OK(in_session("COMMIT"));
+    REQUIRE_OK(c.perform(ha::TaskKind::rejoin, a));
+    CHECK(has_rows("10"));
+  }
+  CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
+}
+
 namespace {
 
 // Makes the primary remove all WAL that is older than its latest checkpoint.

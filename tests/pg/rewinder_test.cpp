@@ -22,6 +22,7 @@ struct FormerPrimary : Parts {
                         kept_files,
                         programs,
                         others,
+                        own_log,
                         upstream_log,
                         configuration,
                         clock,

@@ -296,6 +296,7 @@ struct PgController::Impl {
                     kept_files,
                     programs,
                     others,
+                    own_log,
                     upstream_log,
                     configuration,
                     clock,

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 #include <chrono>
+#include <functional>
 #include <string_view>
 #include <vector>
 
@@ -33,7 +34,71 @@ std::uint64_t counted(std::string_view text, std::string_view mark) {
   return all;
 }
 
+// Returns a function that takes the output of a program in pieces, and calls `read` for each line.
+std::function<void(std::string_view)> by_line(std::function<void(std::string_view)> read) {
+  return [read = std::move(read), rest = std::string()](std::string_view piece) mutable {
+    rest += piece;
+    std::size_t begin = 0;
+    for (auto end = rest.find('\n'); end != std::string::npos; end = rest.find('\n', begin)) {
+      read(std::string_view(rest).substr(begin, end - begin));
+      begin = end + 1;
+    }
+    rest.erase(0, begin);
+  };
+}
+
+// The first number after `mark` in a line of pg_waldump.
+std::optional<std::uint32_t> number_after(std::string_view text, std::string_view mark) {
+  const auto at = text.find(mark);
+  if (at == std::string_view::npos) return std::nullopt;
+  text.remove_prefix(std::min(text.find_first_not_of(' ', at + mark.size()), text.size()));
+  std::uint32_t number = 0;
+  const auto read = std::from_chars(text.data(), text.data() + text.size(), number);
+  return read.ec == std::errc{} ? std::optional(number) : std::nullopt;
+}
+
+// The transaction whose outcome this record of pg_waldump decides. A normal rollback decides
+// nothing, because the upstream's promotion has ended the transaction in the same way.
+std::optional<std::uint32_t> decided_transaction(std::string_view record) {
+  if (record.find("desc: COMMIT ") != std::string_view::npos) return number_after(record, " tx:");
+  const auto committed = number_after(record, "desc: COMMIT_PREPARED ");
+  return committed ? committed : number_after(record, "desc: ABORT_PREPARED ");
+}
+
+struct WalSpan {  // WAL of one timeline
+  TimelineId timeline{};
+  Lsn begin{};
+  Lsn end{};
+};
+
+// The WAL of `own` after `parted`.
+std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
+  std::vector<WalSpan> spans;
+  Lsn begin{};
+  own.history.push_back(TimelineEnd{own.timeline, own.end});
+  for (const auto& line : own.history) {
+    const WalSpan span{line.timeline, std::max(begin, parted.at), line.end};
+    begin = line.end;
+    if (line.timeline >= parted.timeline && span.begin < span.end) spans.push_back(span);
+  }
+  return spans;
+}
+
 }  // namespace
+
+Command OwnLog::wal_dump(TimelineId timeline, Lsn start) const {
+  Command command(programs_.path("pg_waldump"));
+  command.arg("--path=" + places_.data_dir() + "/pg_wal");
+  command.arg(fmt::format("--timeline={}", to_int(timeline))).arg("--start=" + to_text(start));
+  command.env("LC_ALL", "C");
+  return command;
+}
+
+std::vector<TimelineEnd> OwnLog::history_of(TimelineId timeline) const {
+  const auto text =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(timeline)));
+  return text.has_value() ? parse_timeline_history(*text) : std::vector<TimelineEnd>();
+}
 
 Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
   GiveWayFacts out;
@@ -56,10 +121,7 @@ Async<GiveWayFacts> OwnLog::position(TimePoint deadline) {
     out.timeline = control->timeline;
     out.end = checkpoint_record_end(*control);
   }
-  const auto path =
-      fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(out.timeline));
-  const auto history = read_file(path);
-  if (history.has_value()) out.history = parse_timeline_history(*history);
+  out.history = history_of(out.timeline);
   co_return out;
 }
 
@@ -78,12 +140,8 @@ Async<std::optional<Lsn>> OwnLog::find_end(ControlData control, TimePoint deadli
   std::optional<Lsn> out;
   if (programs_.major() < 14)
     co_return out;  // without --quiet pg_waldump would print all records of the WAL
-  Command command(programs_.path("pg_waldump"));
-  command.arg("--quiet").arg("--path=" + places_.data_dir() + "/pg_wal");
-  const auto timeline = std::max(control.timeline, control.min_recovery_timeline);
-  command.arg(fmt::format("--timeline={}", to_int(timeline)));
-  command.arg("--start=" + to_text(control.redo));
-  command.env("LC_ALL", "C");
+  auto command = wal_dump(std::max(control.timeline, control.min_recovery_timeline), control.redo);
+  command.arg("--quiet");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
   // "error in WAL record at A: invalid record length at B: wanted 24, got 0" means that the WAL
@@ -109,13 +167,11 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
   const auto before = segment_with(Lsn{begin - size}, size);
   if (exists(fmt::format("{}/pg_wal/{:08X}{}", places_.data_dir(), timeline, before)))
     begin -= size;
-  Command command(programs_.path("pg_waldump"));
-  command.arg("--stats").arg("--path=" + places_.data_dir() + "/pg_wal");
-  command.arg(fmt::format("--timeline={}", timeline)).arg("--start=" + to_text(Lsn{begin}));
+  auto command = wal_dump(TimelineId{timeline}, Lsn{begin});
+  command.arg("--stats");
   // The last record may continue in a segment that was never received. Without a limit pg_waldump
   // would look for this segment for 5 s, and then fail.
   command.arg("--end=" + to_text(Lsn{(to_int(near) - 1) / size * size + size}));
-  command.env("LC_ALL", "C");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
   // PostgreSQL 15 and later: "WAL statistics between A and B:". B is the end of the last record that
@@ -132,27 +188,16 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
 Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const {
   // A shutdown checkpoint has a complete list. Its record is at its own redo position.
   if (control.redo == control.checkpoint) co_return false;
-  Command command(programs_.path("pg_waldump"));
-  command.arg("--path=" + places_.data_dir() + "/pg_wal").arg("--rmgr=Standby");
-  const auto timeline = std::max(control.timeline, control.min_recovery_timeline);
-  command.arg(fmt::format("--timeline={}", to_int(timeline)));
-  command.arg("--start=" + to_text(control.redo)).env("LC_ALL", "C");
+  auto command = wal_dump(std::max(control.timeline, control.min_recovery_timeline), control.redo);
+  command.arg("--rmgr=Standby");
   bool listed = false;
   bool complete = false;
-  std::string rest;
-  const auto read_lines = [&](std::string_view piece) {
-    rest += piece;
-    std::size_t begin = 0;
-    for (auto end = rest.find('\n'); end != std::string::npos; end = rest.find('\n', begin)) {
-      const auto line = std::string_view(rest).substr(begin, end - begin);
-      begin = end + 1;
-      if (line.find("RUNNING_XACTS") == std::string_view::npos) continue;
-      listed = true;
-      // "subxid ovf" or "subxid overflowed", depending on the version
-      complete = complete || line.find("subxid ov") == std::string_view::npos;
-    }
-    rest.erase(0, begin);
-  };
+  const auto read_lines = by_line([&](std::string_view line) {
+    if (line.find("RUNNING_XACTS") == std::string_view::npos) return;
+    listed = true;
+    // "subxid ovf" or "subxid overflowed", depending on the version
+    complete = complete || line.find("subxid ov") == std::string_view::npos;
+  });
   // The first list is usually complete. Then do not read the rest of the WAL, which can be large.
   const auto more_time = [&](pid_t) {
     return complete ? clock_.now() : std::min<TimePoint>(deadline, clock_.now() + 1s);
@@ -168,29 +213,14 @@ Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const
 }
 
 Async<std::string> OwnLog::commits_after(Divergence parted, GiveWayFacts own) const {
-  struct Span {
-    TimelineId timeline{};
-    Lsn begin{};
-    Lsn end{};
-  };
-  std::vector<Span> spans;
-  Lsn begin{};
-  own.history.push_back(TimelineEnd{own.timeline, own.end});
-  for (const auto& line : own.history) {
-    const Span span{line.timeline, std::max(begin, parted.at), line.end};
-    begin = line.end;
-    if (line.timeline >= parted.timeline && span.begin < span.end) spans.push_back(span);
-  }
+  const auto spans = spans_after(parted, std::move(own));
   // The last commits of an old timeline can be in the first WAL file of the next timeline.
   // pg_waldump does not count them there, so with several timelines the count can be too low.
   bool complete = spans.size() <= 1;
   std::uint64_t commits = 0;
   for (const auto& span : spans) {
-    Command command(programs_.path("pg_waldump"));
-    command.arg("--path=" + places_.data_dir() + "/pg_wal").arg("--rmgr=Transaction");
-    command.arg(fmt::format("--timeline={}", to_int(span.timeline)));
-    command.arg("--start=" + to_text(span.begin)).arg("--end=" + to_text(span.end));
-    command.arg("--stats=record").env("LC_ALL", "C");
+    auto command = wal_dump(span.timeline, span.begin);
+    command.arg("--end=" + to_text(span.end)).arg("--rmgr=Transaction").arg("--stats=record");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 30s);
     if (co_await cancelled()) co_return Error(errc::cancelled, "counting commits");
     complete = complete && outcome.has_value() && outcome->ok();
@@ -204,6 +234,55 @@ Async<std::string> OwnLog::commits_after(Divergence parted, GiveWayFacts own) co
     co_return fmt::format(
         "{}{} transaction{}", complete ? "" : "at least ", commits, commits == 1 ? "" : "s");
   co_return std::string(complete ? "" : "the transactions");
+}
+
+Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
+                                                     LogPosition checkpoint) const {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
+  GiveWayFacts replayed;
+  replayed.timeline = std::max(control->timeline, control->min_recovery_timeline);
+  replayed.history = history_of(replayed.timeline);
+  if (control->was_in_recovery()) replayed.end = control->min_recovery_point;
+  const auto spans = spans_after(parted, std::move(replayed));
+  if (spans.empty()) co_return false;
+
+  auto first = wal_dump(checkpoint.timeline, checkpoint.lsn);
+  first.arg("--limit=1");
+  const auto record = co_await run_program(clock_, first, clock_.now() + 30s);
+  if (record.has_error()) co_return record.error();
+  // A checkpoint record has "; xid EPOCH:NUMBER;". NUMBER is the next unused transaction id.
+  const std::string_view text = record->output;
+  const auto next = number_after(text.substr(std::min(text.find("; xid "), text.size())), ":");
+
+  const auto is_long = [&](std::optional<std::uint32_t> id) {
+    // Zero is no transaction. The other ids wrap around.
+    return id.value_or(0) != 0 && (!next || static_cast<std::int32_t>(*id - *next) < 0);
+  };
+
+  // Our history has a promotion at `parted`. The upstream may have committed what was open then.
+  bool late = spans.front().timeline > parted.timeline &&
+              (!next || is_long(number_after(text, "oldest running xid ")));
+  if (late) {
+    auto lists = wal_dump(checkpoint.timeline, checkpoint.lsn);
+    lists.arg("--end=" + to_text(parted.at)).arg("--rmgr=Standby");
+    const auto read_lists = by_line([&](std::string_view line) {
+      if (const auto oldest = number_after(line, " oldestRunningXid ")) late = is_long(oldest);
+    });
+    const auto outcome = co_await run_program(clock_, lists, clock_.now() + 1h, read_lists);
+    if (outcome.has_error()) co_return outcome.error();
+    if (late) co_return true;
+  }
+  const auto read_lines =
+      by_line([&](std::string_view line) { late = late || is_long(decided_transaction(line)); });
+  for (const auto& span : spans) {
+    auto command = wal_dump(span.timeline, span.begin);
+    command.arg("--end=" + to_text(span.end)).arg("--rmgr=Transaction");
+    const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h, read_lines);
+    if (outcome.has_error()) co_return outcome.error();
+    if (late || !outcome->ok()) co_return true;
+  }
+  co_return false;
 }
 
 }  // namespace spilo::pg

@@ -3,10 +3,12 @@
 
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "local_session.hpp"
 #include "places.hpp"
 #include "programs.hpp"
+#include "spilo/pg/command.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/pg/give_way.hpp"
 
@@ -45,8 +47,15 @@ class OwnLog {
   // has in common with another server. As text: "3 transactions". If some WAL can't be read: "at
   // least 3 transactions", or only "the transactions". Empty: none.
   Async<std::string> commits_after(Divergence parted, GiveWayFacts own) const;
+  // Whether this server, as a standby, has replayed the outcome of a long transaction after `parted`.
+  // A transaction is long if it began before `checkpoint`. The outcome is a commit, or the rollback
+  // by a promotion. Also true if that WAL can't be read. The server must be shut down.
+  Async<bool> replayed_end_of_long_transaction(Divergence parted, LogPosition checkpoint) const;
 
  private:
+  Command wal_dump(TimelineId timeline, Lsn start) const;
+  std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read
+
   const Places& places_;
   const Programs& programs_;
   Postmaster& postmaster_;

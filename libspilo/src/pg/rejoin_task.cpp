@@ -564,7 +564,8 @@ Async<void> PgController::Impl::repair(ha::Task task,
     log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
                 archived.error().text());
   if (decision.step == RejoinStep::rewind) {
-    auto done = co_await rewinder.rewind(task);
+    bool needs_copy = false;
+    auto done = co_await rewinder.rewind(task, &needs_copy);
     if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin: pg_rewind");
     if (done.has_error() && kept_files.can_undo()) {
       const auto undone = co_await kept_files.put_back();
@@ -574,7 +575,9 @@ Async<void> PgController::Impl::repair(ha::Task task,
       if (!configuration.settings().copy_on_rewind_failure)
         co_return done.error().in("rejoin (remove_data_directory_on_rewind_failure is off)");
       // Do not replace complete files by a copy of the external server. Only these files might have
-      // all data of this cluster.
+      // all data of this cluster. But after a successful dry run, a copy removes the same commits as pg_rewind.
+      if (needs_copy && configuration.settings().copy_on_diverged_timelines)
+        decision.may_copy = true;
       if (task.upstream.remote && !decision.may_copy && !data.mixed_files())
         co_return done.error().in("rejoin");
       log.warning(

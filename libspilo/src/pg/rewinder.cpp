@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <charconv>
 #include <chrono>
 #include <cstdio>
 #include <string_view>
@@ -51,9 +52,23 @@ void mark_archived(const std::string& data_dir) {
   }
 }
 
+// Reads "0/3000060 on timeline 1" after `mark` in the output of pg_rewind.
+std::optional<LogPosition> position_after(std::string_view output, std::string_view mark) {
+  constexpr std::string_view middle = " on timeline ";
+  const auto begin = output.find(mark);
+  if (begin == std::string_view::npos) return std::nullopt;
+  output.remove_prefix(begin + mark.size());
+  const auto end = output.find(middle);
+  const auto lsn = parse_lsn(output.substr(0, end));
+  if (end == std::string_view::npos || !lsn) return std::nullopt;
+  std::uint32_t timeline = 0;
+  std::from_chars(output.data() + end + middle.size(), output.data() + output.size(), timeline);
+  return LogPosition{TimelineId{timeline}, *lsn};
+}
+
 }  // namespace
 
-Async<void> Rewinder::rewind(ha::Task task) {
+Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
   const auto upstream = task.upstream;
   const auto possible = data_.may_rewind();
   if (possible.has_error()) co_return possible.error();
@@ -66,10 +81,17 @@ Async<void> Rewinder::rewind(ha::Task task) {
   std::optional<Following> none;
   auto written = co_await configuration_.write_beside(none, TimePoint::max());
   if (written.has_error()) co_return written.error();
-  std::string listed;
-  std::string* list = task.only_copy ? &listed : nullptr;
-  auto checked = co_await run(upstream, true, list);
-  if (checked.has_error()) co_return checked.error().in("pg_rewind would fail");
+  const auto mode_of_check = task.only_copy ? Mode::list_files : Mode::dry;
+  auto listed = co_await run(upstream, mode_of_check);
+  if (listed.has_error()) co_return listed.error().in("pg_rewind would fail");
+  const auto leaves = co_await may_leave_hints(*listed);
+  if (leaves.has_error())
+    co_return leaves.error().in("reading the WAL that pg_rewind would remove");
+  if (needs_copy != nullptr) *needs_copy = *leaves;
+  if (*leaves)
+    co_return Error(errc::command_failed,
+                    "this node needs a new copy (`spiloctl reinit`): a long transaction may have "
+                    "another outcome here than on the upstream, and pg_rewind can't undo that");
   if (co_await cancelled()) co_return Error(errc::cancelled, "pg_rewind");
   // An earlier agent might have kept copies of files before its own pg_rewind. Remove them now. If
   // they were put back later, they would undo the new pg_rewind.
@@ -82,13 +104,13 @@ Async<void> Rewinder::rewind(ha::Task task) {
     const auto state = co_await others_.ask(upstream, answer_due(clock_, options_, 5s), false);
     if (state.has_error()) co_return state.error();
     begin = state->flush;
-    const auto done = co_await kept_files_.keep(std::move(listed));
+    const auto done = co_await kept_files_.keep(std::move(*listed));
     if (co_await cancelled()) co_return Error(errc::cancelled, "pg_rewind");
     kept = done.has_value() && *done;
   }
   auto marked = data_.mark_rewinding(true);
   if (marked.has_error()) co_return marked.error();
-  auto done = co_await run(upstream, false);
+  auto done = co_await run(upstream, Mode::real);
   const auto remade = places_.make();  // pg_rewind removes what its source does not have
   if (done.has_error()) co_return done.error();
   if (remade.has_error()) co_return remade.error();
@@ -123,7 +145,19 @@ Async<void> Rewinder::rewind(ha::Task task) {
   co_return unmarked;
 }
 
-Async<void> Rewinder::run(ha::Upstream upstream, bool dry, std::string* listed) {
+// A query marks each row that it reads with the outcome of the row's transaction (hint bits). A standby
+// writes no WAL for this. So pg_rewind restores such a page only if it was also changed after the last
+// common checkpoint. On older pages the rows of a lost commit would stay visible.
+Async<bool> Rewinder::may_leave_hints(std::string_view dry_run) {
+  const auto parted = position_after(dry_run, "servers diverged at WAL location ");
+  const auto checkpoint = position_after(dry_run, "rewinding from last common checkpoint at ");
+  if (!parted || !checkpoint) co_return false;  // there is nothing to rewind
+  const Divergence divergence{parted->timeline, parted->lsn};
+  co_return co_await own_log_.replayed_end_of_long_transaction(divergence, *checkpoint);
+}
+
+Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
+  const bool dry = mode != Mode::real;
   Command command(programs_.path("pg_rewind"));
   command.arg("-D").arg(places_.data_dir()).arg("--progress");
   auto source = others_.params_for(upstream, others_.rewind_account());
@@ -132,7 +166,7 @@ Async<void> Rewinder::run(ha::Upstream upstream, bool dry, std::string* listed) 
   if (conninfo.has_error()) co_return conninfo.error();
   command.arg("--source-server=" + *conninfo);
   if (dry) command.arg("--dry-run");
-  if (listed != nullptr) command.arg("--debug");
+  if (mode == Mode::list_files) command.arg("--debug");
   if (configuration_.restores() &&
       (programs_.major() >= 15 ||
        without_links(configuration_.directory()) == places_.data_dir())) {
@@ -151,9 +185,10 @@ Async<void> Rewinder::run(ha::Upstream upstream, bool dry, std::string* listed) 
   const std::string what = dry ? "checking whether pg_rewind can work" : "pg_rewind";
   say_(what);
   Patience patience(clock_, stall_limit, stall_limit, rewind_limit);
-  const auto show = [this, &what, &patience, listed](std::string_view piece) {
+  std::string output;
+  const auto show = [this, &what, &patience, &output](std::string_view piece) {
     patience.heard(piece);
-    if (listed != nullptr) listed->append(piece);
+    output.append(piece);
     // The output has lines like "123456/654321 kB (18%) copied".
     const auto percent = piece.rfind("%)");
     const auto open = percent == std::string_view::npos ? percent : piece.rfind('(', percent);
@@ -173,7 +208,7 @@ Async<void> Rewinder::run(ha::Upstream upstream, bool dry, std::string* listed) 
                                 dry ? " (dry run)" : "",
                                 outcome->how(),
                                 outcome->last_words()));
-  co_return Result<void>{};
+  co_return output;
 }
 
 }  // namespace spilo::pg

@@ -3,9 +3,11 @@
 
 #include <functional>
 #include <string>
+#include <string_view>
 
 #include "configuration.hpp"
 #include "kept_files.hpp"
+#include "own_log.hpp"
 #include "spilo/ha/task.hpp"
 #include "upstream_log.hpp"
 
@@ -20,6 +22,7 @@ class Rewinder {
            KeptFiles& kept_files,
            const Programs& programs,
            const OtherServers& others,
+           const OwnLog& own_log,
            UpstreamLog& upstream_log,
            Configuration& configuration,
            Clock& clock,
@@ -31,6 +34,7 @@ class Rewinder {
         kept_files_(kept_files),
         programs_(programs),
         others_(others),
+        own_log_(own_log),
         upstream_log_(upstream_log),
         configuration_(configuration),
         clock_(clock),
@@ -40,12 +44,19 @@ class Rewinder {
   // Begins with a dry run. If a privilege or WAL is missing, or the upstream can't be reached, the
   // dry run fails, and no file was changed. After the dry run, a marker records that the data
   // directory is inconsistent until pg_rewind has finished.
-  Async<void> rewind(ha::Task task);
+  // `needs_copy`: is set if the dry run has succeeded, but only a full copy can repair these data.
+  Async<void> rewind(ha::Task task, bool* needs_copy = nullptr);
 
  private:
-  // `listed`: receives the output of the dry run, which lists the files that pg_rewind would
-  // change.
-  Async<void> run(ha::Upstream upstream, bool dry, std::string* listed = nullptr);
+  enum class Mode {
+    real,
+    dry,
+    list_files,  // a dry run whose output lists the files that pg_rewind would change
+  };
+  // Returns the output of pg_rewind.
+  Async<std::string> run(ha::Upstream upstream, Mode mode);
+  // Whether pg_rewind could leave a wrong outcome of a transaction. `dry_run`: its output.
+  Async<bool> may_leave_hints(std::string_view dry_run);
 
   const PgOptions& options_;
   Places& places_;
@@ -53,6 +64,7 @@ class Rewinder {
   KeptFiles& kept_files_;
   const Programs& programs_;
   const OtherServers& others_;
+  const OwnLog& own_log_;
   UpstreamLog& upstream_log_;
   Configuration& configuration_;
   Clock& clock_;
