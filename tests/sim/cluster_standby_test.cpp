@@ -92,6 +92,47 @@ TEST_CASE("cluster: a promotion after a time as a standby cluster starts an unus
   check_clean(cluster);
 }
 
+TEST_CASE("cluster: a demoted site gets no primary if its volumes are mounted late") {
+  auto chosen = options(14);
+  chosen.standby = true;
+  chosen.commit_interval = 0s;
+  SimCluster cluster(chosen);
+  auto& world = cluster.world();
+  const auto follows = [&] {
+    return world.run_until([&] { return cluster.standby_leader().has_value(); }, 120s);
+  };
+  cluster.start_all();
+  REQUIRE(follows());
+  CHECK(cluster.configure("standby_cluster", json::Value()));
+  REQUIRE(cluster.run_until_healthy(60s));
+  const auto backup = cluster.dcs().back_up();
+  const auto outside = json::Value::object().set("host", cluster.outside().name());
+  CHECK(cluster.configure("standby_cluster", outside));
+  REQUIRE(follows());
+  world.run_for(20s);
+
+  cluster.restart_after = 0s;
+  std::vector<SimDataDir> volumes;
+  for (std::size_t host = 0; host < cluster.size(); ++host) cluster.kill_host(host);
+  for (std::size_t host = 0; host < cluster.size(); ++host) {
+    volumes.push_back(cluster.server(host).data());
+    cluster.server(host).set_back({});
+  }
+  cluster.dcs().restore(*backup);
+  world.run_for(30s);
+  cluster.start_all();
+  world.run_for(20s);
+  SUBCASE("the store was restored") {}
+  SUBCASE("the store is then emptied") {
+    cluster.dcs().wipe(true);
+    world.run_for(500ms);
+  }
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    cluster.server(host).set_back(volumes[host]);
+  CHECK(follows());
+  CHECK(cluster.promotions() == 1);
+}
+
 TEST_CASE("cluster: a primary does not stop if the external server cannot be followed") {
   auto chosen = options(13);
   chosen.standby = true;

@@ -27,6 +27,7 @@ class AddEvent {
   void operator()(OperatorAsked& event) { f_.requests.push_back(std::move(event.request)); }
   void operator()(IdentityChanged& event) {
     id_ = std::move(event.identity);
+    use_late_config();
     f_.node_changed_at = f_.now;  // the server might need a restart for its new settings
   }
   void operator()(RenewalFailed& event) { store_failed(event.error); }
@@ -89,6 +90,8 @@ class AddEvent {
   void hear_of_restore(const ClusterView& view);
   void keep_configuration(ClusterView& view, bool restored_now) const;
   void compare_with_last_run(const ClusterMemory& kept);
+  void note_late_data(const NodeView& view);  // defined in late_data.cpp
+  void use_late_config();
   void note_grant(const ClusterView& view);
   void note_lease(const ClusterView& view);
   void note_leading(const NodeView& view);

@@ -31,6 +31,7 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
                         (memory.pause_told || plan.cluster->status.paused == identity.node);
   gather(plan);
   remember_cluster(plan);
+  configure_late_data(plan);
   answer_failsafe(plan);
   serve_requests(plan);
   ask_failsafe(plan);

@@ -203,6 +203,7 @@ void AddEvent::operator()(PostgresObserved& event) {
   // A reload removes a person's value from postgresql.auto.conf. Otherwise the promotion would
   // remove it, and would have to wait for the checkpointer.
   if (view.sync_names_emptied && !(f_.node && f_.node->sync_names_emptied)) m_.reload_due = true;
+  note_late_data(view);
   f_.node = std::move(event.view);
   compare_with_last_run(f_.node->remembered);
 }

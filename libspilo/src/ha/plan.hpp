@@ -413,6 +413,10 @@ std::string older_than_led(const Plan& plan);
 // runs in a directory that was moved away, the guard ends that server first.
 bool give_lock_up(Plan& plan, const std::string& why);
 
+// ---- data that appear after the agent's start (late_data.cpp) ----
+// Passes the configuration to the Postgres port. Call this before a rule can start the server.
+void configure_late_data(Plan& plan);
+
 // ---- a store that has lost all its data (store_loss.cpp) ----
 // Collects what the data directory keeps about the cluster.
 void remember_cluster(Plan& plan);

@@ -422,6 +422,8 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     co_return view;
   }
   view.remembered = read_cluster_memory(options);
+  if (auto saved = read_file(configuration.dynamic_config_path()); saved.has_value())
+    view.saved_config = std::move(*saved);
   if (!options.backup_status.empty())
     if (const auto report = read_file(options.backup_status); report.has_value())
       if (auto parsed = json::parse(*report); parsed.has_value() && parsed->is_object())

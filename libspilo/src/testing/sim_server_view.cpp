@@ -35,6 +35,7 @@ NodeView SimServer::view() const {
   v.disk_full = v.disk_low = faults.disk_full;
   if (!data.initialized) return v;
   v.remembered = data.memory;
+  if (!data.config.is_null()) v.saved_config = json::dump(data.config);
   v.system_id = data.system_id;
   v.home = fmt::format("{}@{}", data.copy, host_);
   v.timeline = data.timeline();

@@ -457,6 +457,9 @@ struct ConfigMemory {
   bool reload_due = false;
   bool reload_asked = false;  // an operator requested the reload
   dcs::Version damage_told;   // the damaged version of `config` that we have warned of
+  // The saved configuration of data that appeared after this agent's start. Null: no data did.
+  json::Value late_config;
+  bool late_config_due = false;  // it is not passed to the Postgres port yet
 
   bool operator==(const ConfigMemory&) const = default;
 };

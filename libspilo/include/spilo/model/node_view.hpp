@@ -139,6 +139,8 @@ struct NodeView {
   // While `replays_own_log` is true: the end of the log according to the WAL files. It can be inside an
   // incomplete record. Zero: unknown.
   Lsn own_log_end{};
+  // The cluster's configuration as the data directory stores it, in JSON. Empty: it has none.
+  std::string saved_config;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
