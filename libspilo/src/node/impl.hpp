@@ -1,0 +1,116 @@
+// The state of a Node. Private to node/.
+#pragma once
+
+#include <exception>
+#include <functional>
+#include <utility>
+
+#include "own_question.hpp"
+#include "spilo/core/assert.hpp"
+#include "spilo/net/http_peers.hpp"
+#include "spilo/node/data_dir_lock.hpp"
+#include "spilo/node/node.hpp"
+#include "spilo/open_store.hpp"
+#include "spilo/pg/controller.hpp"
+#include "spilo/rest/api.hpp"
+#include "spilo/runtime/call_set.hpp"
+#include "spilo/runtime/cluster_store.hpp"
+#include "spilo/runtime/operations.hpp"
+#include "spilo/runtime/signal.hpp"
+#include "stand_in.hpp"
+
+namespace spilo {
+
+struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
+  Impl(boost::asio::any_io_executor ex, Clock& c, config::Config cfg, Logger log)
+      : executor(std::move(ex)),
+        clock(c),
+        config(std::move(cfg)),
+        logger(std::move(log)),
+        stop_signal(executor) {}
+
+  bool stopping() const noexcept { return stop_asked || cancelled; }
+
+  // ---- the parts of the node, and its life (node.cpp) -------------------------------------------
+  bool make_parts();
+  void use_peer_options();
+  void know_cluster(ha::Identity& identity) const;
+  void prefer_planned_standby();
+  void make_supervisor();
+  Async<void> stop_without_store();
+  boost::asio::awaitable<int> work();
+  Async<int> live();
+  void apply(config::Config next);
+  boost::asio::awaitable<void> reload_postgres();
+
+  // ---- the wait for the data directory, the store and our name (start_checks.cpp) ---------------
+  boost::asio::awaitable<bool> lock_data_dir();
+  boost::asio::awaitable<std::optional<ClusterView>> wait_for_store();
+  boost::asio::awaitable<std::optional<ClusterView>> wait_for_name();
+  boost::asio::awaitable<void> end_second_primary(ClusterView view);
+  boost::asio::awaitable<std::string> node_elsewhere(ClusterView view);
+  bool speak_without_store();
+  void end_leaderless_primary();
+  Async<bool> stop_wait();
+  boost::asio::awaitable<void> wait_or_stop(TimePoint until);
+  boost::asio::awaitable<bool> agent_answers(std::string api_url, bool old);
+
+  // ---- the REST interface and the service catalogue (interfaces.cpp) ----------------------------
+  std::string certificate_warning() const;
+  boost::asio::awaitable<void> watch_certificates();
+  Async<std::pair<int, std::string>> ask(ha::OperatorRequest request);
+  Async<std::pair<int, std::string>> hear_failsafe(FailsafeQuestion question);
+  boost::asio::awaitable<void> refresh(Duration age, TimePoint deadline);
+  bool open_rest();
+  void serve();
+  void start_registry();
+  boost::asio::awaitable<void> stop_registry();
+
+  boost::asio::any_io_executor executor;
+  Clock& clock;
+  config::Config config;
+  Logger logger;
+  OpenStore open_own_store;  // empty: the store is one of libspilo's
+  std::function<void()> reload_asked;
+  std::function<void()> ready;
+  bool alone = false;  // no other agent works in our data directory
+  bool stop_asked = false;
+  bool cancelled = false;
+  bool refused = false;   // the store or another node prevents the start; the log says why
+  std::string silent_at;  // an agent with our name may run at this address, which does not answer
+  std::optional<json::Value> last_known;  // configuration of the cluster
+  Signal stop_signal;
+
+  // These members are in the order of their dependencies, because they are destroyed in reverse
+  // order.
+  node::DataDirLock data_dir_lock;
+  std::string store_name;
+  std::unique_ptr<dcs::Store> store;
+  std::unique_ptr<ServiceRegistry> registry;  // none: not configured, or the store has no catalogue
+  int subscription = 0;
+  CallSet::Id registration = 0;
+  std::unique_ptr<ClusterStore> cluster_store;
+  std::unique_ptr<pg::PgController> postgres;
+  std::unique_ptr<Guard> guard;
+  std::unique_ptr<Watchdog> watchdog;
+  std::unique_ptr<net::HttpPeers> peers;
+  StatusBoard board;
+  std::unique_ptr<Operations> operations;
+  std::unique_ptr<node::StandIn> stand_in;  // none: the store answered at once
+  std::unique_ptr<Supervisor> supervisor;
+  std::unique_ptr<rest::RestApi> api;
+  node::OwnQuestion own_question;
+  std::unique_ptr<rest::HttpServer> server;
+  bool serving = false;
+  Signal served{executor};
+  Signal background_done{executor};
+  std::shared_ptr<CallSet> background = std::make_shared<CallSet>(
+      executor,
+      [](std::exception_ptr failure) {
+        assertion_failed(
+            "no exception crosses a port", __FILE__, __LINE__, describe_exception(failure));
+      },
+      [this] { background_done.notify(); });
+};
+
+}  // namespace spilo

@@ -1,0 +1,121 @@
+// How other programs reach a node: its REST interface, and its entry in the service catalogue.
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/this_coro.hpp>
+
+#include "impl.hpp"
+#include "parts.hpp"
+
+namespace spilo {
+
+using namespace std::chrono_literals;
+using boost::asio::awaitable;
+
+std::string Node::Impl::certificate_warning() const {
+  const auto warning = server ? server->certificate_warning() : std::string();
+  return warning.empty() ? peers->certificate_warning() : warning;
+}
+
+// Without valid certificates the members can't ask each other. `spiloctl list` shows the warning.
+awaitable<void> Node::Impl::watch_certificates() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  for (bool waited = true; waited; waited = co_await sleep_until(clock, clock.now() + 1min)) {
+    auto warning = certificate_warning();
+    if (warning == config.identity.certificate_problem) continue;
+    if (!warning.empty()) logger.warning("{}", warning);
+    config.identity.certificate_problem = std::move(warning);
+    supervisor->post(ha::IdentityChanged{config.identity});
+  }
+}
+
+Async<std::pair<int, std::string>> Node::Impl::ask(ha::OperatorRequest request) {
+  if (supervisor) co_return co_await supervisor->ask(std::move(request));
+  co_return std::pair<int, std::string>(503, "the store has not answered this agent yet");
+}
+
+Async<std::pair<int, std::string>> Node::Impl::hear_failsafe(FailsafeQuestion question) {
+  if (supervisor) co_return co_await supervisor->hear_failsafe(std::move(question));
+  if (stand_in) co_return stand_in->hear_failsafe(question);
+  co_return std::pair<int, std::string>(503, "this agent has just started");
+}
+
+awaitable<void> Node::Impl::refresh(Duration age, TimePoint deadline) {
+  if (supervisor)
+    co_await supervisor->refresh(age, deadline);
+  else if (stand_in)
+    co_await stand_in->refresh(age, deadline);
+}
+
+// Opens the REST interface. Returns false if that is impossible; the log gives the reason.
+bool Node::Impl::open_rest() {
+  if (server) return true;
+  rest::NodeControl control;
+  control.ask = [this](ha::OperatorRequest request) { return ask(std::move(request)); };
+  control.hear_failsafe = [this](FailsafeQuestion question) {
+    return hear_failsafe(std::move(question));
+  };
+  control.refresh = [this](Duration age, TimePoint deadline) { return refresh(age, deadline); };
+  control.reload = reload_asked;
+  api = std::make_unique<rest::RestApi>(
+      clock, board, *operations, std::move(control), node::access_options(config.restapi));
+  own_question.serve(*api);
+  auto listening = rest::HttpServer::listen(
+      executor, clock, node::server_options(config.restapi), own_question, logger);
+  if (listening.has_error()) {
+    logger.log(LogLevel::critical, "REST interface: {}", listening.error().text());
+    return false;
+  }
+  server = std::move(*listening);
+  logger.info("REST interface on {}", config::to_text(config.restapi.listen));
+  if (!config.restapi.protected_by_something())
+    logger.info(
+        "REST requests that change something are taken from this machine only: no password, "
+        "client "
+        "certificate or allowlist is configured");
+  serve();
+  return true;
+}
+
+// Runs the REST server in the background. After the server has closed its last connection,
+// `served` is notified.
+void Node::Impl::serve() {
+  serving = true;
+  boost::asio::co_spawn(
+      executor, server->run(), [self = shared_from_this()](std::exception_ptr failure) {
+        self->serving = false;
+        self->served.notify();
+        if (failure)
+          assertion_failed("no exception leaves the REST interface",
+                           __FILE__,
+                           __LINE__,
+                           describe_exception(failure));
+      });
+}
+
+void Node::Impl::start_registry() {
+  if (!registry) return;
+  subscription = board.subscribe([this] {
+    const auto status = board.get();
+    ServedNode node;
+    node.conn_url = status->identity.conn_url;
+    node.api_url = status->identity.api_url;
+    node.role = status->role;
+    node.state = status->state;
+    node.ttl = status->identity.timing.ttl;
+    if (status->cluster && status->cluster->config) node.ttl = status->cluster->config->timing.ttl;
+    registry->show(std::move(node));
+  });
+  registration = background->start(registry->run());
+}
+
+awaitable<void> Node::Impl::stop_registry() {
+  if (registration == 0) co_return;
+  board.unsubscribe(subscription);
+  background->cancel(registration);
+  // If PostgreSQL keeps running without the agent, leave the node in the service catalogue.
+  if (board.get()->state != "stopped") co_return;
+  const auto deadline = clock.now() + 2s;
+  const auto out = co_await registry->withdraw(deadline);
+  if (out.has_error()) logger.warning("service registration: {}", out.error().text());
+}
+
+}  // namespace spilo

@@ -1,0 +1,234 @@
+// What a node waits for before it takes part in its cluster: its data directory, the store, and its name.
+#include <fmt/format.h>
+
+#include "impl.hpp"
+#include "living_leader.hpp"
+#include "parts.hpp"
+#include "spilo/guard/end_server.hpp"
+#include "spilo/runtime/with_deadline.hpp"
+
+namespace spilo {
+
+using namespace std::chrono_literals;
+using boost::asio::awaitable;
+
+// Makes sure that no other agent works in our data directory. An agent that was just killed may
+// need a moment to end, so this tries for 5 s. False if the node can't start; the log gives the
+// reason.
+awaitable<bool> Node::Impl::lock_data_dir() {
+  const auto give_up = clock.now() + 5s;
+  while (!stopping()) {
+    auto lock = node::DataDirLock::take(config.postgresql.data_dir);
+    if (lock.has_value()) {
+      data_dir_lock = std::move(*lock);
+      alone = true;
+      co_return true;
+    }
+    if (!lock.error().is(errc::conflict)) {
+      logger.warning(
+          "the data directory can't be locked, so a second agent that uses it would not be "
+          "noticed: {}",
+          lock.error().text());
+      co_return true;
+    }
+    if (clock.now() >= give_up) {
+      logger.write(LogLevel::critical, lock.error().text());
+      co_return false;
+    }
+    co_await wait_or_stop(clock.now() + 20ms);
+  }
+  co_return true;
+}
+
+// Waits for the store, and returns the first view of the cluster. Returns nothing if the node is
+// to stop, or if the store refuses access.
+awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
+  // Ask often: after the store has come back, the lock that this node held before expires within
+  // one ttl. The first request has a short deadline, because a store that accepts connections but
+  // is not ready yet might never answer it.
+  constexpr auto pause = Duration(500ms);
+  auto patience = Duration(1s);
+  std::string told;
+  const auto last_config = postgres->last_config();
+  // At this time every lease and promise of an earlier agent has expired. If that agent had a
+  // guard, the guard has ended its primary by then.
+  const auto leases_over =
+      clock.now() + (last_config ? last_config->timing : config.identity.timing).ttl;
+  while (!stopping()) {
+    if (clock.now() >= leases_over && !(last_config && last_config->pause))
+      end_leaderless_primary();
+    const auto deadline = clock.now() + patience;
+    auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
+    if (view.has_value()) co_return std::move(*view);
+    patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
+    refused = !speak_without_store();
+    if (refused) break;
+    const auto problem = view.error().text();
+    if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
+    told = problem;
+    // Give up only 1 s after leases_over, for two reasons. A permission that was just granted may
+    // not have reached all members of the store yet. And end_leaderless_primary() must run first.
+    const auto& error = view.error();
+    refused =
+        (error.is(errc::denied) || error.is(errc::unsupported)) && clock.now() >= leases_over + 1s;
+    if (refused) {
+      logger.write(LogLevel::critical, problem);
+      break;
+    }
+    co_await wait_or_stop(clock.now() + pause);
+  }
+  co_return std::nullopt;
+}
+
+// Waits until it is certain that no other server uses our name in the store, and returns the view
+// of the cluster that shows this. Returns nothing if the node is to stop, or if another agent
+// with our name answers.
+// An earlier agent of this name may have left a primary in another data directory. So this node
+// leaves the lock and the guard alone until that agent's session has ended. By then that agent's
+// guard has ended the primary.
+awaitable<std::optional<ClusterView>> Node::Impl::wait_for_name() {
+  std::string told;
+  while (!stopping()) {
+    auto view = co_await wait_for_store();
+    if (!view.has_value()) break;
+    auto use = ha::name_in_use(config.identity, *view, postgres->home());
+    if (!use.api_url.empty()) refused = co_await agent_answers(use.api_url, use.only_answer_counts);
+    if (!refused && use.why.empty() && !use.api_url.empty() && !use.only_answer_counts)
+      use.why = co_await node_elsewhere(*view);
+    if (refused || !use.why.empty()) co_await end_second_primary(*view);
+    if (refused) break;
+    if (use.why.empty()) co_return view;
+    if (use.why != told)
+      logger.warning(
+          "{}; waiting until the session of that node has ended in {}. If it is another machine, "
+          "give this node another name",
+          use.why,
+          store_name);
+    told = use.why;
+    co_await wait_or_stop(clock.now() + 500ms);
+  }
+  co_return std::nullopt;
+}
+
+// Does the work of the rule `lock-taken` while this node can't use its name or its port. If the
+// lock has our name, it may be the previous run's. Then end only a server that has never led.
+awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
+  if (!alone || !view.leader || (view.config && view.config->pause)) co_return;
+  const auto node = co_await postgres->observe(clock.now() + 2s);
+  if (node.has_error() || node->postmaster_pid == 0 || node->role != NodeView::Role::primary)
+    co_return;
+  const auto* key = view.member(config.identity.node);
+  const bool is_new = node->never_led || (key != nullptr && is_other_boot(key->home, node->home));
+  if (view.leader->holder == config.identity.node && !is_new) co_return;
+  logger.error(
+      "ending PostgreSQL at once: this server is a primary, but the lock of {} belongs to "
+      "another server",
+      view.leader->holder.str());
+  const auto ended = postgres->kill_now();
+  if (ended.has_error()) logger.error("{}", ended.error().text());
+}
+
+// Returns the sign that a node with our name may run on another machine. Empty: there is none.
+awaitable<std::string> Node::Impl::node_elsewhere(ClusterView view) {
+  const auto& name = config.identity.node;
+  // A server that runs here may be that of the previous run. But a service also starts one when a
+  // clone boots.
+  const auto* key = view.member(name);
+  const bool rebooted = key != nullptr && is_other_boot(key->home, postgres->home());
+  if (!rebooted && guard::server_processes_exist(config.postgresql.data_dir.c_str())) {
+    const auto node = co_await postgres->observe(clock.now() + 2s);
+    if (node.has_error() || !node->never_led) co_return std::string();
+  }
+  if (!silent_at.empty())
+    co_return fmt::format(
+        "a node named {} may run on another machine: its address {} neither "
+        "answers nor refuses the connection",
+        name.str(),
+        silent_at);
+  const auto receiver = co_await node::receiver_of(name, std::move(view), *peers, clock);
+  if (receiver.has_error() || receiver->empty()) co_return std::string();
+  co_return fmt::format(
+      "{} receives WAL from a leader named {}, and that leader's server does not run here",
+      receiver->str(),
+      name.str());
+}
+
+// Opens the REST interface before the store has answered. This is needed if a leader has lost the
+// store, too: it needs the promise of every member, even of one whose agent has just started.
+// Returns false if the interface can't be opened.
+bool Node::Impl::speak_without_store() {
+  if (stand_in) return true;
+  // The stand-in does not find a server whose data directory was moved away. That server may have no
+  // guard, and a replica may be promoted while the store does not answer this node.
+  postgres->end_moved_server();
+  const auto last = postgres->last_config();
+  auto identity = config.identity;
+  std::string upstream;
+  if (last) {
+    postgres->configure(*last);
+    identity.timing = last->timing;
+    if (alone) upstream = postgres->last_upstream();
+  }
+  stand_in = std::make_unique<node::StandIn>(
+      executor, clock, *postgres, board, std::move(identity), last, std::move(upstream), logger);
+  background->start(stand_in->run());
+  return open_rest();
+}
+
+void Node::Impl::end_leaderless_primary() {
+  const auto view = board.get()->node;
+  if (!view || !view->alive() || view->role != NodeView::Role::primary) return;
+  logger.error(
+      "ending PostgreSQL: it is a primary, no lease is known, and {} has not answered for a ttl",
+      store_name);
+  const auto ended = postgres->kill_now();
+  if (ended.has_error()) logger.error("{}", ended.error().text());
+}
+
+Async<bool> Node::Impl::stop_wait() {
+  const bool told = co_await stop_signal.wait();
+  if (!told) co_return Error(errc::cancelled);
+  co_return true;
+}
+
+awaitable<void> Node::Impl::wait_or_stop(TimePoint until) {
+  auto waiting = stop_wait();
+  const auto result = co_await with_deadline(clock, until, std::move(waiting));
+  if (result.has_error() && result.error().is(errc::cancelled)) cancelled = true;
+}
+
+// True if an agent with our name answers at this address. That agent runs on another machine, so
+// two agents would write the same keys. `old`: another cluster may have got the address since.
+awaitable<bool> Node::Impl::agent_answers(std::string api_url, bool old) {
+  silent_at.clear();
+  auto url = net::Url::parse(api_url);
+  if (url.has_error()) co_return false;
+  // Accept an invalid certificate: this request only finds out whether an agent answers.
+  net::HttpClientOptions options;
+  options.tls = node::peer_options(config).http.tls;
+  options.tls.verify = false;
+  net::HttpClient client(executor, clock, std::move(options));
+  // The address may belong to our own REST interface. Then the answer does not count.
+  net::HttpRequest request("GET", "/patroni");
+  own_question.mark(request);
+  const auto deadline = clock.now() + 2s;
+  const auto answer = co_await client.request(*url, std::move(request), deadline);
+  if (own_question.came_back()) co_return false;
+  if (answer.has_error()) {
+    const auto lives = co_await node::may_live_at(*url, clock);
+    if (lives.has_error() || *lives) silent_at = api_url;
+    co_return false;
+  }
+  const auto scope = old ? config.identity.scope : Scope();
+  if (!ha::is_agent_named(config.identity.node, answer->status(), answer->body(), scope))
+    co_return false;
+  logger.log(LogLevel::critical,
+             "Can't start; there is already a node named '{}' running: {} answers with status "
+             "{}; give this node another name",
+             config.identity.node.str(),
+             url->origin(),
+             answer->status());
+  co_return true;
+}
+
+}  // namespace spilo
