@@ -183,6 +183,17 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        },
        "race-missing",
        {"probe n2"}},
+      {"in an emptied store a node waits for a member whose volume is not mounted",
+       [](Case& c) {
+         first_back(c);
+         c.node().remembered.members = {NodeName("n2")};
+         is_back(c, "n2");
+         auto& member = c.facts.known_members.at(NodeName("n2"));
+         member.role = "uninitialized";
+         member.data_unusable = true;
+       },
+       "race-missing",
+       {}},
       {"in an emptied store a node waits for a member that still reads its own log",
        [](Case& c) {
          first_back(c);

@@ -114,6 +114,7 @@ Member member_of(const Plan& plan) {
   me.pending_restart_reason = node.pending_restart_reason;
   me.timeline = node.timeline;
   me.home = node.home;
+  me.data_unusable = node.data_dir == NodeView::DataDir::unusable || node.volume_missing;
   me.disk_low = node.disk_low;
   if (plan.leads_standby) me.outside_end = node.upstream_end;
   me.backup = node.backup;

@@ -125,7 +125,7 @@ void remember_cluster(Plan& plan) {
     for (auto& [name, at] : seen) at = plan.now;
   for (const auto& [name, member] : plan.f.known_members) {
     if (has_data(member)) seen[name] = plan.now;
-    if (!has_data(member)) seen.erase(name);
+    if (!has_data(member) && !member.data_unusable) seen.erase(name);
   }
   seen.erase(plan.id.node);
   auto losses = plan.cluster->losses;
@@ -213,6 +213,9 @@ std::string members_to_hear(Plan& plan, TimePoint since) {
     const auto known = plan.f.known_members.find(name);
     if (known == plan.f.known_members.end()) {
       add_name(name);
+    } else if (known->second.data_unusable) {
+      add_name(name);
+      missing += " (its agent can't use its data directory: mount or repair the volume)";
     } else if (!known->second.api_url.empty()) {
       present.push_back(&known->second);
     }

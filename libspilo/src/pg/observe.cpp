@@ -410,6 +410,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     look_at_directory(view);
   }
   if (view.data_dir != NodeView::DataDir::initialized) {
+    view.volume_missing = !missing_mount_of(options.data_dir).empty();
     if (!task_running) look_for_server(view);
     co_return view;
   }

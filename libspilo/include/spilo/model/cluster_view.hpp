@@ -86,6 +86,9 @@ struct Member {
   // For the leader of a standby cluster: the end of the external server's log. libspilo only.
   Lsn outside_end{};
   json::Value backup;  // as NodeView::backup; libspilo only
+  // True if its agent can't use the data directory, for example before its volume is mounted. The
+  // member may still have data. libspilo only.
+  bool data_unusable = false;
   bool operator==(const Member&) const = default;
 };
 

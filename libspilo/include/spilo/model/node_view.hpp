@@ -141,6 +141,8 @@ struct NodeView {
   Lsn own_log_end{};
   // The cluster's configuration as the data directory stores it, in JSON. Empty: it has none.
   std::string saved_config;
+  // /etc/fstab has a file system for data_dir that is not mounted. That volume may have data.
+  bool volume_missing = false;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
