@@ -440,6 +440,14 @@ const std::vector<RejoinRow> rows = {
        f.end_unknown = true;
      },
      RejoinStep::replay_first},
+    {"the same former leader is copied if its WAL has a gap",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2010, 2);
+       f.local_history = {{TimelineId{1}, Lsn{0x2000}}};
+       f.upstream_timeline = TimelineId{3};
+       f.end_unknown = f.lacks_wal = true;
+     },
+     RejoinStep::full_copy},
     {"a standby that starts from a checkpoint which the new primary lacks",
      [](RejoinFacts& f) {
        as_standby(f, 0x1000);

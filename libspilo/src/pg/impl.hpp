@@ -316,6 +316,8 @@ struct PgController::Impl {
 
   std::optional<NodeView> seen;  // the last observation that was completed
   Lsn end_when_silent{};  // the end of the log of a standby that did not answer the last question
+  // The timeline on which a standby that accepts no connections has replayed all its WAL.
+  TimelineId replayed_timeline{};
 
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.

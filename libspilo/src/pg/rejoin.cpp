@@ -338,12 +338,13 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
     return may_be_newer(facts.losses, common, {end.timeline, last}, own_timeline);
   };
   if (newer_if_it_ends_at(end.end)) return keep(where);
+  // A copy that is not consistent yet, or a standby with a gap in its WAL, needs an upstream for its replay.
+  const bool can_replay = facts.local.backup_start == Lsn{} && !facts.lacks_wal;
   // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
   // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
   // pg_rewind would not find these changes.
-  // The last condition excludes a copy that is not consistent yet, and can't replay without its upstream.
-  const bool may_be_ahead = facts.local.min_recovery_timeline > facts.local.timeline &&
-                            (fits || facts.local.backup_start == Lsn{});
+  const bool may_be_ahead =
+      facts.local.min_recovery_timeline > facts.local.timeline && (fits || can_replay);
   if (facts.end_unknown && (facts.removable || may_be_ahead || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,
             "the upstream lacks the end of our WAL, which is replayed first: " + where};

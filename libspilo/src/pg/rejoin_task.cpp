@@ -17,6 +17,12 @@ Async<void> ok() {
   co_return Result<void>{};
 }
 
+// The WAL may be on a volume of its own.
+bool wal_is_mounted(const std::string& data_dir) {
+  const auto wal = without_links(data_dir + "/pg_wal");
+  return exists(wal + "/archive_status") && missing_mount_of(wal).empty();
+}
+
 // Whether this standby has nothing to replay, and gets no WAL.
 bool is_idle(const NodeView& view) {
   return view.problem.empty() && !view.streaming && !view.replays && !view.replay_paused;
@@ -62,7 +68,14 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   if (!task.upstream.remote && dynamic.standby_cluster && task.from_before_loss)
     facts.removable = 0;
   const bool was_standby = control->was_in_recovery() && !facts.is_backup;
-  facts.end_unknown = live == nullptr && was_standby;
+  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+  // A standby that waits for a primary does not answer, so it is stopped after its replay.
+  const bool replayed =
+      replayed_timeline == line && control->clean() && !facts.removable && facts.losses.empty();
+  facts.end_unknown = live == nullptr && was_standby && !replayed;
+  if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
+      control->min_recovery_timeline > control->timeline)
+    facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
   facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
                           (control->wal_log_hints || control->checksums);
   facts.rewind_needs_checkpoint = programs.major() < 16;
@@ -72,7 +85,6 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     auto end = co_await own_log.find_end(*control, clock.now() + 10s);
     if (end.has_value()) facts.local_wal_end = *end;
   }
-  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
   const auto history =
       read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(line)));
   if (history.has_error() && !history.error().is(errc::not_found)) co_return history.error();
@@ -173,9 +185,7 @@ bool PgController::Impl::wal_is_gone() const {
 // Whether this standby can't become consistent, because its upstream has removed WAL that it lacks.
 // Such a server accepts no connections, so only its files tell the position.
 boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream) {
-  // The WAL may be on a volume that is not mounted yet.
-  const auto wal = without_links(options.data_dir + "/pg_wal");
-  if (!exists(wal + "/archive_status") || !missing_mount_of(wal).empty()) co_return false;
+  if (!wal_is_mounted(options.data_dir)) co_return false;
   auto gap = gap_before_start(options.data_dir);
   // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
   // after its own.

@@ -86,7 +86,7 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
   if (!*end || earlier || !consistent) co_return Result<void>{};
   view->received = **end;
-  view->timeline = line;
+  view->timeline = replayed_timeline = line;
   view->history = timelines.history(line);
   timelines.note(*view);
   co_return Result<void>{};

@@ -80,7 +80,8 @@ struct RejoinFacts {
   // The histories then seem to have this timeline in common, but the logs differ.
   bool begun_twice = false;
   // True if the directory is a backup without any WAL, as pgBackRest restores it. Only a standby can
-  // recover it, with WAL from the archive or from the upstream.
+  // recover it, with WAL from the archive or from the upstream. Also true for a standby that has a gap in
+  // its WAL, and no checkpoint on its timeline.
   bool lacks_wal = false;
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
