@@ -53,12 +53,15 @@ TEST_CASE("the new primary lacks rows of the old one, and of a replica that cras
       [&](const NodeView&) { return std::filesystem::exists(archive + "/00000002.history"); }));
 
   REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
+  CHECK(c.logged.find("replay first") != std::string::npos);
+  REQUIRE(c.observe_until([](const NodeView& view) { return view.running() && !view.replays; }));
+  REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
   CHECK(c.observe_until(
       [&](const NodeView& view) {
         return view.streaming && c.value("SELECT count(*) FROM t") == "2";
       },
       std::chrono::seconds(20)));
-  CHECK(c.logged.find("remove the end of our WAL") != std::string::npos);
+  CHECK(c.logged.find("rejoin n2: rewind") != std::string::npos);
 
   // An operator wants a new copy of the old primary's data. Before that, the archive gets the WAL that
   // it has refused until now.

@@ -407,9 +407,16 @@ const std::vector<RejoinRow> rows = {
     {"a standby whose WAL goes on where the new primary left, but not its control file",
      [](RejoinFacts& f) {
        as_standby(f, 0x900);
+       f.local.state = "shut down in recovery";
        f.end_unknown = f.surplus = true;
      },
      RejoinStep::trim},
+    {"the same after a crash",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x900);
+       f.end_unknown = f.surplus = true;
+     },
+     RejoinStep::replay_first},
     {"the same, and the upstream has removed WAL that this node needs next",
      [](RejoinFacts& f) {
        as_standby(f, 0x900);

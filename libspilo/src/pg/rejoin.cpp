@@ -345,7 +345,11 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // pg_rewind would not find these changes.
   const bool may_be_ahead =
       facts.local.min_recovery_timeline > facts.local.timeline && (fits || can_replay);
-  if (facts.end_unknown && (facts.removable || may_be_ahead || newer_if_it_ends_at(no_end)))
+  // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
+  // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
+  const bool may_have_replayed = fits && !facts.local.clean() && can_replay;
+  if (facts.end_unknown &&
+      (facts.removable || may_be_ahead || may_have_replayed || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,
             "the upstream lacks the end of our WAL, which is replayed first: " + where};
   // A primary that was restored from a snapshot can end before the position at which our timeline

@@ -74,7 +74,7 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
       replayed_timeline == line && control->clean() && !facts.removable && facts.losses.empty();
   facts.end_unknown = live == nullptr && was_standby && !replayed;
   if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
-      control->min_recovery_timeline > control->timeline)
+      (control->min_recovery_timeline > control->timeline || !control->clean()))
     facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
   facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
                           (control->wal_log_hints || control->checksums);

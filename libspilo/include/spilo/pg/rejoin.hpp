@@ -49,8 +49,8 @@ struct RejoinFacts {
   // in its control file.
   bool end_unknown = false;
   // True if that WAL goes on after the position at which the upstream left the timeline. A standby
-  // replays all its WAL when it starts. But its data files do not depend on the WAL after the last
-  // position in its control file.
+  // replays all its WAL when it starts. After a clean shutdown its data files do not depend on the
+  // WAL after the last position in its control file.
   bool surplus = false;
   // True if the upstream leads a standby cluster. Its data then count even if its timeline is older
   // than ours.
@@ -81,7 +81,7 @@ struct RejoinFacts {
   bool begun_twice = false;
   // True if the directory is a backup without any WAL, as pgBackRest restores it. Only a standby can
   // recover it, with WAL from the archive or from the upstream. Also true for a standby that has a gap in
-  // its WAL, and no checkpoint on its timeline.
+  // its WAL, if it has crashed or has no checkpoint on its timeline.
   bool lacks_wal = false;
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
