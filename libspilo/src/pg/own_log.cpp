@@ -65,6 +65,10 @@ std::optional<std::uint32_t> decided_transaction(std::string_view record) {
   return committed ? committed : number_after(record, "desc: ABORT_PREPARED ");
 }
 
+TimelineId timeline_of(const ControlData& control) {
+  return std::max(control.timeline, control.min_recovery_timeline);
+}
+
 struct WalSpan {  // WAL of one timeline
   TimelineId timeline{};
   Lsn begin{};
@@ -86,11 +90,23 @@ std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
 
 }  // namespace
 
-Command OwnLog::wal_dump(TimelineId timeline, Lsn start) const {
+Command OwnLog::wal_dump(const ControlData& control, LogPosition start, Lsn end) const {
+  const auto directory = places_.data_dir() + "/pg_wal";
+  const auto prefix = fmt::format("{:08X}", to_int(start.timeline));
+  const auto first = prefix + segment_with(start.lsn, control.wal_segment_size);
+  auto last = first;
   Command command(programs_.path("pg_waldump"));
-  command.arg("--path=" + places_.data_dir() + "/pg_wal");
-  command.arg(fmt::format("--timeline={}", to_int(timeline))).arg("--start=" + to_text(start));
-  command.env("LC_ALL", "C");
+  command.arg("--path=" + directory).arg("--start=" + to_text(start.lsn)).env("LC_ALL", "C");
+  if (end != Lsn{}) {
+    command.arg("--end=" + to_text(end));
+    last = prefix + segment_with(Lsn{to_int(end) - 1}, control.wal_segment_size);
+  } else {
+    for (const auto& name : names_in(directory))
+      if (name.size() == first.size() && name.starts_with(prefix)) last = std::max(last, name);
+  }
+  // Without these names pg_waldump reads the segment size from any file in pg_wal. It fails if that
+  // file is preallocated, and has only zeros.
+  command.arg(first).arg(last);
   return command;
 }
 
@@ -140,7 +156,7 @@ Async<std::optional<Lsn>> OwnLog::find_end(ControlData control, TimePoint deadli
   std::optional<Lsn> out;
   if (programs_.major() < 14)
     co_return out;  // without --quiet pg_waldump would print all records of the WAL
-  auto command = wal_dump(std::max(control.timeline, control.min_recovery_timeline), control.redo);
+  auto command = wal_dump(control, {timeline_of(control), control.redo});
   command.arg("--quiet");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
@@ -161,17 +177,17 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
   std::optional<Lsn> out;
   const std::uint64_t size = control.wal_segment_size;
   if (to_int(near) <= size) co_return out;
-  const auto timeline = to_int(std::max(control.timeline, control.min_recovery_timeline));
+  const auto timeline = to_int(timeline_of(control));
   // Begin one segment earlier if possible, because the last one may only have a part of a record.
   auto begin = (to_int(near) - 1) / size * size;
   const auto before = segment_with(Lsn{begin - size}, size);
   if (exists(fmt::format("{}/pg_wal/{:08X}{}", places_.data_dir(), timeline, before)))
     begin -= size;
-  auto command = wal_dump(TimelineId{timeline}, Lsn{begin});
-  command.arg("--stats");
   // The last record may continue in a segment that was never received. Without a limit pg_waldump
   // would look for this segment for 5 s, and then fail.
-  command.arg("--end=" + to_text(Lsn{(to_int(near) - 1) / size * size + size}));
+  const Lsn limit{(to_int(near) - 1) / size * size + size};
+  auto command = wal_dump(control, {TimelineId{timeline}, Lsn{begin}}, limit);
+  command.arg("--stats");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
   // PostgreSQL 15 and later: "WAL statistics between A and B:". B is the end of the last record that
@@ -188,7 +204,7 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
 Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const {
   // A shutdown checkpoint has a complete list. Its record is at its own redo position.
   if (control.redo == control.checkpoint) co_return false;
-  auto command = wal_dump(std::max(control.timeline, control.min_recovery_timeline), control.redo);
+  auto command = wal_dump(control, {timeline_of(control), control.redo});
   command.arg("--rmgr=Standby");
   bool listed = false;
   bool complete = false;
@@ -213,14 +229,16 @@ Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const
 }
 
 Async<std::string> OwnLog::commits_after(Divergence parted, GiveWayFacts own) const {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
   const auto spans = spans_after(parted, std::move(own));
   // The last commits of an old timeline can be in the first WAL file of the next timeline.
   // pg_waldump does not count them there, so with several timelines the count can be too low.
   bool complete = spans.size() <= 1;
   std::uint64_t commits = 0;
   for (const auto& span : spans) {
-    auto command = wal_dump(span.timeline, span.begin);
-    command.arg("--end=" + to_text(span.end)).arg("--rmgr=Transaction").arg("--stats=record");
+    auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
+    command.arg("--rmgr=Transaction").arg("--stats=record");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 30s);
     if (co_await cancelled()) co_return Error(errc::cancelled, "counting commits");
     complete = complete && outcome.has_value() && outcome->ok();
@@ -241,13 +259,13 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   GiveWayFacts replayed;
-  replayed.timeline = std::max(control->timeline, control->min_recovery_timeline);
+  replayed.timeline = timeline_of(*control);
   replayed.history = history_of(replayed.timeline);
   if (control->was_in_recovery()) replayed.end = control->min_recovery_point;
   const auto spans = spans_after(parted, std::move(replayed));
   if (spans.empty()) co_return false;
 
-  auto first = wal_dump(checkpoint.timeline, checkpoint.lsn);
+  auto first = wal_dump(*control, checkpoint);
   first.arg("--limit=1");
   const auto record = co_await run_program(clock_, first, clock_.now() + 30s);
   if (record.has_error()) co_return record.error();
@@ -264,8 +282,8 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   bool late = spans.front().timeline > parted.timeline &&
               (!next || is_long(number_after(text, "oldest running xid ")));
   if (late) {
-    auto lists = wal_dump(checkpoint.timeline, checkpoint.lsn);
-    lists.arg("--end=" + to_text(parted.at)).arg("--rmgr=Standby");
+    auto lists = wal_dump(*control, checkpoint, parted.at);
+    lists.arg("--rmgr=Standby");
     const auto read_lists = by_line([&](std::string_view line) {
       if (const auto oldest = number_after(line, " oldestRunningXid ")) late = is_long(oldest);
     });
@@ -276,8 +294,8 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   const auto read_lines =
       by_line([&](std::string_view line) { late = late || is_long(decided_transaction(line)); });
   for (const auto& span : spans) {
-    auto command = wal_dump(span.timeline, span.begin);
-    command.arg("--end=" + to_text(span.end)).arg("--rmgr=Transaction");
+    auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
+    command.arg("--rmgr=Transaction");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h, read_lines);
     if (outcome.has_error()) co_return outcome.error();
     if (late || !outcome->ok()) co_return true;

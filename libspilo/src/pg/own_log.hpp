@@ -53,7 +53,8 @@ class OwnLog {
   Async<bool> replayed_end_of_long_transaction(Divergence parted, LogPosition checkpoint) const;
 
  private:
-  Command wal_dump(TimelineId timeline, Lsn start) const;
+  // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
+  Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
   std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read
 
   const Places& places_;
