@@ -144,6 +144,20 @@ TEST_CASE("decide: a member keeps a timeline that a restored store has forgotten
       rejoin->task.losses, {TimelineId{2}, Lsn{800}}, {TimelineId{3}, Lsn{900}}, true));
 }
 
+TEST_CASE("decide: a member keeps its commits although a restored store has a second grant") {
+  auto c = healthy();
+  c.stopped();
+  c.memory.store_went_back = true;
+  c.node().streaming = false;
+  const auto own = c.node().timeline;
+  c.cluster().history = {HistoryLine{.timeline = own, .switch_lsn = Lsn{800}}};
+  c.cluster().term.timeline = TimelineId{to_int(own) + 1};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* rejoin = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
+  CHECK(may_be_newer(rejoin->task.losses, {own, Lsn{800}}, {own, Lsn{900}}, false));
+}
+
 TEST_CASE("decide: in an emptied store a member that has missed the promotion does not race") {
   auto c = healthy();
   first_back(c);

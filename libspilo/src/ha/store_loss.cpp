@@ -261,6 +261,10 @@ std::vector<LogPosition> losses_before_leader(const Plan& plan) {
   auto losses = plan.cluster->losses;
   const auto& term = plan.cluster->term;
   if (plan.mem.store_went_back && term.lsn != Lsn{}) unite(losses, {{term.timeline, term.lsn}});
+  // Each later grant writes a newer timeline into `term`. So take the end of our timeline from `history`.
+  if (plan.mem.store_went_back && plan.cluster->history && plan.standby == nullptr)
+    for (const auto& line : *plan.cluster->history)
+      if (line.timeline == plan.node->timeline) unite(losses, {{line.timeline, line.switch_lsn}});
   // A leader that was not promoted after the restore continues its old timeline, and its grant has no
   // new position. The store has forgotten our later timeline, wherever that has begun.
   constexpr Lsn anywhere{std::numeric_limits<std::int64_t>::max()};
