@@ -158,6 +158,15 @@ TEST_CASE("decide: a member keeps its commits although a restored store has a se
   CHECK(may_be_newer(rejoin->task.losses, {own, Lsn{800}}, {own, Lsn{900}}, false));
 }
 
+TEST_CASE("decide: the notes that show a restore stay until the member has the leader's history") {
+  auto c = healthy();
+  c.stopped();
+  c.memory.store_went_back = true;
+  c.node().streaming = false;
+  c.memory.remembered.newest_grant = c.node().remembered.newest_grant = 99;
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.newest_grant == 99);
+}
+
 TEST_CASE("decide: in an emptied store a member that has missed the promotion does not race") {
   auto c = healthy();
   first_back(c);

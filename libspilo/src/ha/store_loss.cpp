@@ -143,7 +143,13 @@ void remember_cluster(Plan& plan) {
     plan.mem.store_went_back = false;
     plan.mem.shared_history = true;
   }
-  const bool forgotten = plan.restored || term.version == dcs::Version{};
+  // Keep the old notes until this server has the leader's history, or until the key `losses` has the
+  // positions that this node reports.
+  // Only these notes show the restore to the next run of this agent.
+  const bool uncompared =
+      plan.mem.store_went_back && plan.standby == nullptr && !plan.id.tags.nostream &&
+      !(plan.mem.own_history && losses_before_leader(plan) == plan.cluster->losses);
+  const bool forgotten = plan.restored || uncompared || term.version == dcs::Version{};
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   plan.mem.remembered.sync = forgotten ? last.sync : plan.cluster->sync.version;
