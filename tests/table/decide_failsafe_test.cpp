@@ -216,7 +216,7 @@ TEST_CASE("decide: a promise lasts for the longer of both ttls, and is never sho
     return ha::decide(c.id, c.facts, c.memory).memory.promises.at(NodeName("n2")).until;
   };
   const auto mine = ha::timing(healthy().id, healthy().facts).ttl;
-  CHECK(promised(Duration(0), TimePoint{}) == t0 + mine);  // the question has no ttl
+  CHECK(promised(Duration(0), TimePoint{}) == t0 + 30s);  // Patroni sends no ttl
   CHECK(promised(mine / 2, TimePoint{}) == t0 + mine);
   CHECK(promised(mine * 3, TimePoint{}) == t0 + mine * 3);
   CHECK(promised(mine, t0 + mine * 2) == t0 + mine * 2);

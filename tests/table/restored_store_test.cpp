@@ -55,7 +55,9 @@ TEST_CASE("machine: after its session has expired a replica asks whether another
   }
   CHECK(look(machine, c, t0 + 40s).rule == "race-elsewhere");
   CHECK(look(machine, c, t0 + 49s).rule == "race-elsewhere");
-  CHECK(look(machine, c, t0 + 50s).rule == "acquire-lock");
+  // Patroni has led last, and its default ttl is 30 s.
+  for (const auto at : {55s, 62s, 69s}) CHECK(look(machine, c, t0 + at).rule == "race-elsewhere");
+  CHECK(look(machine, c, t0 + 70s).rule == "acquire-lock");
 }
 
 TEST_CASE(

@@ -70,6 +70,19 @@ struct Plan {
     const auto known = cluster == nullptr ? t.ttl : std::max(t.ttl, cluster->term.ttl);
     return restored ? std::max(known, mem.ttl_before_restore) : known;
   }
+  // The ttl of Patroni's nodes: 30 s if the configuration has none, and at least 20 s.
+  Duration patroni_ttl() const {
+    const auto* stored = config.document.find("ttl");
+    const bool is_set = stored != nullptr && !stored->is_null();
+    return std::max<Duration>(t.ttl, std::chrono::seconds(is_set ? 20 : 30));
+  }
+  // A promise that an earlier run of this agent has given ends by this time. If the last leader
+  // runs Patroni, `term` names no holder: see note_outdated_term().
+  TimePoint forgotten_promises_end() const {
+    const bool to_patroni = cluster != nullptr && cluster->term.holder.empty() &&
+                            cluster->failsafe && failsafe_is_stored();
+    return mem.started_at + std::max(longest_lease(), to_patroni ? patroni_ttl() : Duration{});
+  }
   // Whether the configuration in the store says that failsafe mode is on. If the setting is
   // missing, libspilo takes it for on, and Patroni's nodes take it for off. They would then take
   // the lock of a leader that relies on promises.

@@ -418,7 +418,7 @@ bool may_live_elsewhere(Plan& plan) {
   const bool listed = !kept || plan.cluster->failsafe->contains(plan.id.node);
   if (!failsafe_counts(plan) && !(listed && plan.mem.was_cut_off)) return false;
   if (overrides_failsafe(plan) && plan.request.candidate == plan.id.node) return false;
-  const auto remembers = plan.mem.started_at + plan.longest_lease();
+  const auto remembers = plan.forgotten_promises_end();
   if (listed && plan.now >= remembers) return false;
   auto others = kept ? listed_in_failsafe(plan) : std::vector<Member>();
   if (!kept)

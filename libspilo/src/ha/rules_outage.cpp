@@ -170,7 +170,9 @@ void answer_failsafe(Plan& plan) {
     promise.given = plan.now;
     // The leader relies on the ttl in its question, which can be longer than the one that this node
     // has read. So promise for the longer of the two. A new promise never shortens an earlier one.
-    promise.until = std::max(promise.until, plan.now + std::max(plan.t.ttl, question.ttl));
+    // A Patroni leader sends no ttl, and relies on its own.
+    const auto asked_for = question.ttl > Duration{} ? question.ttl : plan.patroni_ttl();
+    promise.until = std::max(promise.until, plan.now + std::max(plan.t.ttl, asked_for));
     // The leader can have a newer grant than this node has read.
     const auto known = plan.cluster != nullptr ? plan.cluster->term.number : 0;
     promise.term = std::max(question.term, known);

@@ -15,7 +15,7 @@ TimePoint round_began(const Plan& plan) {
   // An agent that has just started asks the members at their addresses in `failsafe`, which can be
   // outdated: see may_live_elsewhere(). Silence there does not show that a member is away. So once
   // this agent no longer relies on `failsafe`, it asks again.
-  const auto remembers = plan.mem.started_at + plan.longest_lease();
+  const auto remembers = plan.forgotten_promises_end();
   return plan.now < remembers ? began : std::max(began, remembers);
 }
 
