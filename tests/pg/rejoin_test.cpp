@@ -62,6 +62,7 @@ TEST_CASE("the new primary lacks rows of the old one, and of a replica that cras
       },
       std::chrono::seconds(20)));
   CHECK(c.logged.find("rejoin n2: rewind") != std::string::npos);
+  CHECK(c.logged.find("copying everything") == std::string::npos);
 
   // An operator wants a new copy of the old primary's data. Before that, the archive gets the WAL that
   // it has refused until now.

@@ -71,6 +71,7 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     postmaster.ended(old);
   }
   say("starting PostgreSQL");
+  replayed_timeline = TimelineId{};
   configuration.put_back_files();
   if (configuration.settings().depends_on_role) apply_settings(role_of(as_primary, wanted));
   auto valid = co_await configuration.validate(wanted);

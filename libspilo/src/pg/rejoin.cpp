@@ -344,7 +344,7 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
   // pg_rewind would not find these changes.
   const bool may_be_ahead =
-      facts.local.min_recovery_timeline > facts.local.timeline && (fits || can_replay);
+      facts.local.min_recovery_timeline > facts.local.timeline && can_replay && !facts.replayed;
   // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
   // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
   const bool may_have_replayed = fits && !facts.local.clean() && can_replay;
@@ -361,7 +361,9 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
       static_cast<std::int64_t>(to_int(end.end) - to_int(shared)) > *facts.removable)
     return {RejoinStep::keep, "the external server lacks the end of our WAL: " + where};
   if (fits) {
-    auto decision = follow(facts, "the upstream lacks the end of our WAL: " + where);
+    auto decision =
+        can_replay ? follow(facts, "the upstream lacks the end of our WAL: " + where)
+                   : copy(facts, "our WAL has a gap, and the upstream lacks its end: " + where);
     // An external server may lack data that an operator wants to keep.
     if (decision.step == RejoinStep::follow && !facts.removable) decision.step = RejoinStep::trim;
     if (decision.step == RejoinStep::full_copy) decision.parted = parted;

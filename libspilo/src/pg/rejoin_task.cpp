@@ -69,10 +69,9 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     facts.removable = 0;
   const bool was_standby = control->was_in_recovery() && !facts.is_backup;
   const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
-  // A standby that waits for a primary does not answer, so it is stopped after its replay.
-  const bool replayed =
-      replayed_timeline == line && control->clean() && !facts.removable && facts.losses.empty();
-  facts.end_unknown = live == nullptr && was_standby && !replayed;
+  // A standby that waits for a primary can't report its position. The agent stops it after the replay.
+  facts.replayed = replayed_timeline == line && control->clean();
+  facts.end_unknown = live == nullptr && was_standby;
   if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
       (control->min_recovery_timeline > control->timeline || !control->clean()))
     facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);

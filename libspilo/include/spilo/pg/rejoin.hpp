@@ -80,12 +80,14 @@ struct RejoinFacts {
   // The histories then seem to have this timeline in common, but the logs differ.
   bool begun_twice = false;
   // True if the directory is a backup without any WAL, as pgBackRest restores it. Only a standby can
-  // recover it, with WAL from the archive or from the upstream. Also true for a standby that has a gap in
-  // its WAL, if it has crashed or has no checkpoint on its timeline.
+  // recover it, with WAL from the archive or from the upstream. Also true for a standby with a gap in
+  // its WAL. The agent looks for a gap only after a crash, or if the standby's timeline has no checkpoint.
   bool lacks_wal = false;
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
   bool was_member = false;        // the notes in the data directory name the origin of a cluster
+  // True if this standby has replayed all its WAL, and was then shut down.
+  bool replayed = false;
 };
 
 enum class RejoinStep {
