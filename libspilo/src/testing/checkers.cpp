@@ -437,8 +437,13 @@ void PauseChecker::after_step(NodeId node,
   // The lease applies until the store has recorded the pause. Without its lock, a leader can't record it.
   const bool has_lock = facts.cluster->leader || facts.cluster->status.paused.str() == name;
   if (has_lock || !machine.memory().was_primary) paused_.insert(name);
+  // A leader whose calls to the store fail can't record the pause either.
+  const bool recorded = machine.memory().pause_told || facts.cluster->status.paused.str() == name;
+  const bool store_fails = !facts.store_answers || facts.read_failed_at != TimePoint{};
+  const bool keeps_lease = machine.memory().was_primary && !recorded && store_fails;
+  if (keeps_lease) paused_.erase(name);
   truth_.unfenced.insert(name);
-  const bool primary = facts.node && facts.node->accepts_writes();
+  const bool primary = facts.node && facts.node->accepts_writes() && !keeps_lease;
   for (const auto& effect : decision.effects) {
     const auto* start = std::get_if<ha::StartTask>(&effect);
     if (primary && start != nullptr && start->task.kind == ha::TaskKind::stop &&
