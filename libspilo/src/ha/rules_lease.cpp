@@ -31,8 +31,11 @@ bool lease_over(Plan& plan) {
   }
   plan.note_lost_lease();
   plan.kill("the lease has expired");
+  // A renewal clears `store_problem`, even while the reads fail.
+  const auto* cause = plan.f.read_failed_at != TimePoint{} ? "this node can't read the store"
+                                                           : "this process was held up";
   return plan.say("ending PostgreSQL at once: the lease has expired and was not renewed ({})",
-                  plan.f.store_problem.empty() ? "this process was held up" : plan.f.store_problem);
+                  plan.f.store_problem.empty() ? cause : plan.f.store_problem);
 }
 
 // Names the members that have refused their failsafe promise, or have not answered.
@@ -266,6 +269,10 @@ bool rebind_lock(Plan& plan) {
   if (plan.lock_on_promises() && !can_ask && plan.f.read_failed_at != TimePoint{}) return false;
   if (plan.f.session.empty())
     return plan.say("waiting for a session with the store, to take our lock again");
+  if (!can_ask && plan.f.read_failed_at != TimePoint{})
+    return plan.say(
+        "waiting for a read of the store, to take our lock again. If this lasts, check whether the "
+        "network drops large packets (MTU)");
   plan.take_lock(held.version);
   return release_may_follow
              ? plan.say("taking our lock again: a release got no answer and may still take effect")
