@@ -595,3 +595,21 @@ TEST_CASE("decide: the next primary keeps its logical slots, whichever node it f
   CHECK(decision.memory.slots_planned.retired.empty());
   REQUIRE(decision.memory.slots_planned.logical.size() == 1);
 }
+
+namespace {
+
+// Whether this node keeps a physical slot with the name `report`.
+bool keeps_report(const Case& c) {
+  const auto wanted = ha::decide(c.id, c.facts, c.memory).memory.slots_planned.wanted;
+  return std::ranges::count(wanted, "report", &WantedSlot::name) > 0;
+}
+
+}  // namespace
+
+TEST_CASE("decide: a leader that gets the tag nofailover keeps the permanent slots") {
+  auto c = healthy();
+  c.i_lead();
+  c.id.tags.nofailover = true;
+  c.config().permanent_slots = {"report"};
+  CHECK(keeps_report(c));
+}

@@ -77,8 +77,9 @@ bool gives_way(const Plan& plan, const Member& member) {
 
 std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   Wanted wanted(plan);
-  // A node that never leads needs only the slots of members that stream from it.
-  const bool may_lead = !plan.id.tags.nofailover;
+  // A node that never leads needs only the slots of members that stream from it. But a leader stays
+  // the leader when it gets the tag nofailover.
+  const bool may_lead = !plan.id.tags.nofailover || leader_of_slots(plan) == plan.id.node;
   const bool everywhere = may_lead && plan.config.member_slots_ttl > Duration{};
   const auto* leader = plan.leader_member();
   const bool leader_is_old = leader != nullptr && std::atoi(leader->version.c_str()) < 4;
