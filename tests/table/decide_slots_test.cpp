@@ -613,3 +613,11 @@ TEST_CASE("decide: a leader that gets the tag nofailover keeps the permanent slo
   c.config().permanent_slots = {"report"};
   CHECK(keeps_report(c));
 }
+
+TEST_CASE("decide: a primary that was not demoted yet keeps the slots for a primary cluster") {
+  auto c = healthy();
+  c.i_lead();
+  c.config() = *parse_dynamic_config(*json::parse(
+      R"({"standby_cluster":{"host":"10.9.9.9"},"slots":{"report":{"cluster_type":"primary"}}})"));
+  CHECK(keeps_report(c));
+}

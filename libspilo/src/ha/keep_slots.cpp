@@ -100,6 +100,9 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   if (!may_lead) return wanted.take();
   const bool primary = plan.node->role == NodeView::Role::primary || plan.leads_standby;
   for (const auto& name : plan.config.permanent_slots) wanted.add(name, primary);
+  // A demotion can be refused, and this cluster then keeps its primary.
+  if (plan.standby == nullptr)
+    for (const auto& name : plan.config.slots_until_demotion) wanted.add(name, primary);
   if (!everywhere) return wanted.take();
   // The leader keeps the slots of absent members for some time. An agent that has just started has
   // not seen any member yet. So it takes these slots from the list in the store.

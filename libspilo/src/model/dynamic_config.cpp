@@ -78,7 +78,8 @@ void read_permanent_slots(const json::Value& document, DynamicConfig& out) {
       // As in Patroni, the `cluster_type` of a slot has an effect only in a standby cluster.
       const bool elsewhere =
           out.standby_cluster && about.get_string("cluster_type", "standby") != "standby";
-      if (type == "physical" && !elsewhere) out.permanent_slots.push_back(name);
+      if (type == "physical")
+        (elsewhere ? out.slots_until_demotion : out.permanent_slots).push_back(name);
     }
     return;
   }

@@ -79,6 +79,9 @@ struct DynamicConfig {
   // If this is set, synchronous_mode has no effect.
   std::optional<StandbyCluster> standby_cluster;
   json::Value document;  // the whole document; unknown keys are kept
+  // Physical slots with `cluster_type: primary`, while `standby_cluster` is set. Every node keeps them
+  // until the cluster follows the external server.
+  std::vector<std::string> slots_until_demotion;
   bool operator==(const DynamicConfig&) const = default;
 };
 
