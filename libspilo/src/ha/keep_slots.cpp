@@ -182,7 +182,10 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
                                              [&](const auto& one) { return fits(one, slot); });
     const bool was_wanted = std::ranges::count(last.logical, slot.name, &LogicalSlot::name) > 0 ||
                             std::ranges::count(last.retired, slot.name) > 0;
-    if (!wanted && !ignored && !slot.synced && (follows || was_wanted))
+    // A member can have the name of a configured slot. Keep that slot: its reader would miss changes.
+    const bool configured =
+        primary && std::ranges::count(plan.config.logical_slots, slot.name, &LogicalSlot::name) > 0;
+    if (!wanted && !ignored && !configured && !slot.synced && (follows || was_wanted))
       next.retired.push_back(slot.name);
   }
   return behind || (next.drop_retired && !next.retired.empty());
