@@ -159,6 +159,15 @@ TEST_CASE("decide: a primary whose cluster must follow an external server") {
        },
        "yield-to-outside",
        {"ask-outside host='10.9.9.9' port='5432'"}},
+      {"a candidate that is named during a pause asks the external server",
+       [&](Case& c) {
+         primary(c);
+         c.node().role = NodeView::Role::replica;
+         c.config().pause = true;
+         c.cluster().failover.candidate = c.id.node;
+       },
+       "yield-to-outside",
+       {"ask-outside host='10.9.9.9' port='5432'", "sync-slots 2"}},
       {"a primary that is down does not start beside an external server that leads",
        [&](Case& c) {
          primary(c);

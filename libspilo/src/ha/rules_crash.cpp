@@ -124,7 +124,9 @@ bool yield_to_outside(Plan& plan) {
   const auto& node = *plan.node;
   const bool opens = node.down() ? was_in_production(node)
                                  : node.has_started() && node.role == NodeView::Role::replica;
-  if (!opens || !plan.lock_held || plan.paused || plan.mem.handover) return false;
+  if (!opens || !plan.lock_held || plan.mem.handover) return false;
+  // During a pause only a named candidate is promoted. That candidate must ask, too.
+  if (plan.paused && plan.request.candidate != plan.id.node) return false;
   if (plan.outside == nullptr || plan.standby != nullptr || plan.outside->host.empty() ||
       plan.goes_on_beside())
     return false;
