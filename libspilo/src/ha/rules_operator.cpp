@@ -36,6 +36,8 @@ bool restart_matches(const Plan& plan, const OperatorRequest& request) {
 // Whether an operator may reinitialize this node although it leads: it leads a standby cluster, and
 // a new copy of the external server contains everything. With `force`, it may also lack commits.
 bool copies_outside(const Plan& plan, bool force) {
+  // During a pause the histories are not compared, so `own_history` can be outdated.
+  if (!force && plan.paused && (plan.node == nullptr || !plan.streams_from_outside())) return false;
   return plan.standby != nullptr && plan.lock_held && plan.node != nullptr &&
          plan.node->role == NodeView::Role::replica && plan.cluster->term.follows_outside &&
          (force || !plan.cluster->term.own_history) && upstream_of(plan).remote;
