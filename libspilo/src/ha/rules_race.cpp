@@ -188,7 +188,7 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
 // Whether only the store says that this standby has every commit: its agent has just started, and no
 // other member answers. This is normal if only one machine survives a power failure. But the store
 // and this standby look just the same if the store was restored from a backup that was made when the
-// standby failed. So the node can't wait for the other members, and only says what it relies on.
+// standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
   return plan.synchronous && !plan.has_whole_log() && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
@@ -446,6 +446,15 @@ bool acquire_lock(Plan& plan) {
         needed,
         silent,
         plan.id.node.str());
+  // The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
+  const auto others_start = plan.mem.started_at + plan.longest_lease();
+  if (relies_on_store_alone(plan, probes) && plan.now < others_start) {
+    plan.wake_at(others_start);
+    return plan.say(
+        "not racing yet: this agent has just started, and no other member answers. Members with "
+        "newer data may report within {:.1f}s",
+        in_seconds(others_start - plan.now));
+  }
   if (leaves_lock_to_standby(plan))
     return plan.say("not racing yet: a synchronous standby can lead sooner");
   return take(plan,
