@@ -19,13 +19,20 @@ dcs::Version standby_version(const PublicStatus& status) {
   return status.node ? status.node->remembered.config : dcs::Version{};
 }
 
+// Returns a version of `sync` that the store may have lost, otherwise zero. An agent that has recognised a
+// restore reports the version in its notes, until `sync` tells the other members: see tell_restored().
+dcs::Version sync_version(const PublicStatus& status) {
+  if (!status.cluster) return {};
+  const auto& sync = status.cluster->sync;
+  if (status.store_restored && !sync.restored && status.node) return status.node->remembered.sync;
+  return status.store_answers ? dcs::Version{} : sync.version;
+}
+
 }  // namespace
 
 void add_election_facts(json::Value& out, const PublicStatus& status) {
-  if (!status.store_answers && status.cluster && status.cluster->sync.version != dcs::Version{}) {
-    const auto& read = status.cluster->sync.version;
+  if (const auto read = sync_version(status); read != dcs::Version{})
     out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
-  }
   const bool reads = status.store_answers && !status.read_failed && found_config(status);
   if (const auto read = reads ? dcs::Version{} : standby_version(status); read != dcs::Version{})
     out.set("standby_era", json::Value(read.era)).set("standby_count", json::Value(read.count));

@@ -18,6 +18,7 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->node = facts.node;
   status->cluster = facts.cluster;
   status->store_answers = facts.store_answers;
+  status->store_restored = memory.restored_at != TimePoint{};
   // One failed read is no reason to elect a member with less WAL.
   const auto last_read = facts.cluster ? facts.cluster->read_started : memory.started_at;
   status->read_failed = facts.read_failed_at != TimePoint{} &&
