@@ -117,17 +117,19 @@ struct PgController::Impl {
 
   // ---- instance.cpp ----
   // `more`: additional arguments for this start only.
+  // `only_replay`: the start is also complete if the standby has replayed its WAL and waits for a primary.
   Async<void> start_server(bool as_primary,
                            std::optional<Following> following,
                            Duration timeout,
-                           std::vector<std::string> more = {});
+                           std::vector<std::string> more = {},
+                           bool only_replay = false);
   // Starts the server with the configuration of its last start, because it has refused the current
   // one.
   Async<void> start_as_before(Launch launch, Error refusal);
   // Fails if the lease has expired, because the server must not accept writes then.
   Result<void> may_write(std::string_view what) const;
   Result<pid_t> spawn_postmaster(bool as_primary, std::vector<std::string> more = {});
-  Async<void> wait_until_ready(TimePoint deadline);
+  Async<void> wait_until_ready(TimePoint deadline, bool only_replay = false);
   Async<void> stop_server(ha::StopMode mode,
                           bool checkpoint_first,
                           Duration timeout,

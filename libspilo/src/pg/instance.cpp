@@ -45,7 +45,8 @@ Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<
 Async<void> PgController::Impl::start_server(bool as_primary,
                                              std::optional<Following> wanted,
                                              Duration timeout,
-                                             std::vector<std::string> more) {
+                                             std::vector<std::string> more,
+                                             bool only_replay) {
   if (data.mixed_files())
     co_return Error(
         errc::command_failed,
@@ -106,7 +107,7 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   sync_commits.note_start();
   pending.ask_again();
   started_as_before = false;
-  auto ready = co_await wait_until_ready(deadline);
+  auto ready = co_await wait_until_ready(deadline, only_replay);
   if (ready.has_value()) configuration.refuse("its changed configuration", "");
   if (ready.has_value() || !refused_start) co_return ready;
   if (const auto other = postmaster.live()) {
@@ -164,7 +165,7 @@ Async<void> PgController::Impl::start_as_before(Launch launch, Error refusal) {
   co_return ready;
 }
 
-Async<void> PgController::Impl::wait_until_ready(TimePoint deadline) {
+Async<void> PgController::Impl::wait_until_ready(TimePoint deadline, bool only_replay) {
   const auto begun = clock.now();
   const auto pid = postmaster.child();
   Duration pause = 1ms;
@@ -184,6 +185,10 @@ Async<void> PgController::Impl::wait_until_ready(TimePoint deadline) {
     }
     const auto file = read_postmaster_file(options.data_dir);
     recovers = recovers || (file && file->pid == pid && !file->status.empty());
+    // The data are consistent, but the server accepts no connections: see look_for_wait().
+    if (only_replay && seen && seen->postmaster_pid == pid && seen->waits_for_primary &&
+        seen->has_started())
+      co_return Result<void>{};
     if (file && (file->status == "ready" || file->status == "standby")) {
       const auto attempt = std::min(deadline, clock.now() + 3s);
       auto connection = co_await session.take(attempt);

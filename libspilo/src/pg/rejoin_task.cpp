@@ -642,7 +642,7 @@ Async<void> PgController::Impl::recover_standby() {
   const auto target = newest > control->timeline ? std::to_string(to_int(newest)) : "current";
   const std::vector<std::string> more{
       "--recovery_target_timeline=" + target, "--restore_command=", "--wal_keep_size=1000000000"};
-  const auto started = co_await start_server(false, nobody, limit, more);
+  const auto started = co_await start_server(false, nobody, limit, more, true);
   const bool called_off = co_await cancelled();
   if (started.has_value() && !called_off)
     co_return co_await stop_server(ha::StopMode::fast, false, 10min);
