@@ -386,11 +386,18 @@ bool stop_stuck(Plan& plan) {
                   in_seconds(plan.now - plan.mem.stopping_since));
 }
 
+// Whether a comparison in the last minute has shown that this replica has data that the leader lacks. The
+// rule own-history then tells the operator to choose.
+bool keeps_own_data(const Plan& plan) {
+  const auto& own = plan.mem.own_history;
+  return own && own->term == plan.cluster->term.number && plan.now < own->compared_at + 1min;
+}
+
 // A replica that waits for WAL was started while no node led, or while another node led. Its next
 // start compares its history with the leader's. Stop it in order: otherwise its files do not show the
 // end of its log, and the comparison would find no difference.
 bool started_alone(Plan& plan) {
-  if (!plan.leader_other || !waits_in_vain(plan)) return false;
+  if (!plan.leader_other || !waits_in_vain(plan) || keeps_own_data(plan)) return false;
   plan.start(Task{.kind = TaskKind::stop, .reason = "it gets no WAL from the leader"});
   return plan.say("PostgreSQL waits for WAL from a primary: starting it again to follow {}",
                   plan.cluster->leader->holder.str());
@@ -419,7 +426,8 @@ bool start_lacks_wal(Plan& plan) {
 bool server_starting(Plan& plan) {
   if (plan.node->running()) return false;
   // A replica that only waits for a primary can become the primary itself.
-  if (plan.node->has_started() && !plan.leader_other) return false;
+  if (plan.node->has_started() && (!plan.leader_other || (!plan.paused && keeps_own_data(plan))))
+    return false;
   return plan.say(
       "PostgreSQL is {}",
       plan.node->process == NodeView::Process::stopping ? "stopping" : "still starting up");

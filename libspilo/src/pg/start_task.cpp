@@ -219,7 +219,7 @@ Async<void> PgController::Impl::start_alone(ha::Task task) {
   // timeline in the archive. It would then try to follow that timeline, or refuse to start.
   std::vector<std::string> more;
   if (configuration.restores()) more.emplace_back("--restore_command=");
-  co_return co_await start_server(false, none, task.timeout, std::move(more));
+  co_return co_await start_server(false, none, task.timeout, std::move(more), true);
 }
 
 Async<void> PgController::Impl::start_with_own_history(ha::Task task, RejoinDecision decision) {
