@@ -453,15 +453,6 @@ const std::vector<RejoinRow> rows = {
        f.end_unknown = true;
      },
      RejoinStep::replay_first},
-    {"the same former leader replays its WAL only once",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x2010, 2);
-       f.local.state = "shut down in recovery";
-       f.local_history = {{TimelineId{1}, Lsn{0x2000}}};
-       f.upstream_timeline = TimelineId{3};
-       f.end_unknown = f.replayed = true;
-     },
-     RejoinStep::rewind},
     {"the same former leader is copied if its WAL has a gap",
      [](RejoinFacts& f) {
        as_standby(f, 0x2010, 2);

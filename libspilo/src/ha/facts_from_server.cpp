@@ -186,8 +186,10 @@ void AddEvent::operator()(PostgresObserved& event) {
   // A server that accepts no connections does not tell whether it streams. But one that streams soon
   // gets to the timeline of its leader. It also wakes for moments, in which it does not seem to wait.
   const bool waits = view.waits_for_primary || m_.not_streaming_since != TimePoint{};
+  // The store does not have the timeline of an external server, so a rejoin must ask that server.
+  const bool unknown = follows_external && !view.upstream.empty();
   const bool left_behind =
-      view.process == NodeView::Process::starting && waits && behind_the_leader(view);
+      view.process == NodeView::Process::starting && waits && (behind_the_leader(view) || unknown);
   note_since(
       m_.not_streaming_since, left_behind || (should_stream && !streams && !replays), f_.now);
   if (streams) m_.attempt_failures = 0;

@@ -320,6 +320,10 @@ struct PgController::Impl {
   Lsn end_when_silent{};  // the end of the log of a standby that did not answer the last question
   // The timeline on which a standby that accepts no connections has replayed all its WAL.
   TimelineId replayed_timeline{};
+  Lsn replayed_end{};      // the end of that standby's last record
+  Lsn replayed_log_end{};  // log_end() when the replay ended
+  TimePoint
+      next_blind_stop{};  // the earliest time to stop such a standby again, only to compare its WAL
 
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.

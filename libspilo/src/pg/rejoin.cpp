@@ -343,11 +343,11 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
   // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
   // pg_rewind would not find these changes.
-  const bool may_be_ahead =
-      facts.local.min_recovery_timeline > facts.local.timeline && can_replay && !facts.replayed;
+  const bool may_be_ahead = facts.local.min_recovery_timeline > facts.local.timeline && can_replay;
   // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
   // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
   const bool may_have_replayed = fits && !facts.local.clean() && can_replay;
+  if (facts.end_unknown && facts.lacks_wal && newer_if_it_ends_at(no_end)) return keep(where);
   if (facts.end_unknown &&
       (facts.removable || may_be_ahead || may_have_replayed || newer_if_it_ends_at(no_end)))
     return {RejoinStep::replay_first,

@@ -70,8 +70,11 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const bool was_standby = control->was_in_recovery() && !facts.is_backup;
   const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
   // A standby that waits for a primary can't report its position. The agent stops it after the replay.
-  facts.replayed = replayed_timeline == line && control->clean();
-  facts.end_unknown = live == nullptr && was_standby;
+  // The standby's control file then has the end of the WAL, unless the WAL has grown since.
+  const bool replayed = replayed_timeline == line && control->clean() &&
+                        control->min_recovery_point >= replayed_end &&
+                        log_end(options.data_dir, *control) == replayed_log_end;
+  facts.end_unknown = live == nullptr && was_standby && !replayed;
   if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
       (control->min_recovery_timeline > control->timeline || !control->clean()))
     facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
@@ -252,6 +255,17 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   }
   if (decision.step != RejoinStep::follow && incomplete) co_return still_replays;
   if (decision.step != RejoinStep::follow) co_return true;
+  // A standby leader that accepts no connections does not tell its position. If it stays on an older
+  // timeline, stop it: its files then show whether it has WAL that the external server lacks.
+  // Do this rarely, so that the steps below can find other causes.
+  if (live == nullptr && task.upstream.remote && seen && !seen->running()) {
+    if (has_streaming_receiver(postmaster.pid())) co_return false;
+    const auto line = std::max(facts->local.timeline, facts->local.min_recovery_timeline);
+    if (seen->has_started() && facts->upstream_timeline > line && clock.now() >= next_blind_stop) {
+      next_blind_stop = clock.now() + 2min;
+      co_return true;
+    }
+  }
   if (unmatched) {
     log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
     if (!task.follow) co_return false;  // a replica with the tag nostream gets no upstream

@@ -85,7 +85,8 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   // Before its data are consistent, PostgreSQL would end instead of being promoted.
   const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
   if (!*end || earlier || !consistent) co_return Result<void>{};
-  view->received = **end;
+  view->received = replayed_end = **end;
+  replayed_log_end = near;
   view->timeline = replayed_timeline = line;
   view->history = timelines.history(line);
   timelines.note(*view);
