@@ -100,7 +100,7 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   if (!may_lead) return wanted.take();
   const bool primary = plan.node->role == NodeView::Role::primary || plan.leads_standby;
   for (const auto& name : plan.config.permanent_slots) wanted.add(name, primary);
-  // A demotion can be refused, and this cluster then keeps its primary.
+  // Keep these slots until the demotion is complete, because it can be refused.
   if (plan.standby == nullptr)
     for (const auto& name : plan.config.slots_until_demotion) wanted.add(name, primary);
   if (!everywhere) return wanted.take();
@@ -182,7 +182,8 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
                                              [&](const auto& one) { return fits(one, slot); });
     const bool was_wanted = std::ranges::count(last.logical, slot.name, &LogicalSlot::name) > 0 ||
                             std::ranges::count(last.retired, slot.name) > 0;
-    // A member can have the name of a configured slot. Keep that slot: its reader would miss changes.
+    // Keep a configured logical slot even if a member has the same name. Otherwise the slot's reader
+    // would miss changes.
     const bool configured =
         primary && std::ranges::count(plan.config.logical_slots, slot.name, &LogicalSlot::name) > 0;
     if (!wanted && !ignored && !configured && !slot.synced && (follows || was_wanted))

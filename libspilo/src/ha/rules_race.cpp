@@ -448,11 +448,12 @@ bool acquire_lock(Plan& plan) {
         plan.id.node.str());
   // The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
   const auto others_start = plan.mem.started_at + plan.longest_lease();
-  if (relies_on_store_alone(plan, probes) && plan.now < others_start) {
+  const bool has_streamed = plan.f.wal_came_after != TimePoint{};  // so it knows the last leader
+  if (relies_on_store_alone(plan, probes) && !has_streamed && plan.now < others_start) {
     plan.wake_at(others_start);
     return plan.say(
-        "not racing yet: this agent has just started, and no other member answers. Members with "
-        "newer data may report within {:.1f}s",
+        "not racing yet: this agent has just started, and no other member's PostgreSQL answers. "
+        "Members with newer data may report within {:.1f}s",
         in_seconds(others_start - plan.now));
   }
   if (leaves_lock_to_standby(plan))

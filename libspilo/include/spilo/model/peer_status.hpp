@@ -43,8 +43,8 @@ struct PeerStatus {
   bool busy = false;
   // True if the server runs, but its agent had to answer before it knew the server's WAL position.
   bool late = false;
-  // If its agent gets no answer from the store: the version of `sync` that it has read last. If the
-  // store was restored: the version from before the restore.
+  // The last version of `sync` that the member has read. Set only if the store does not answer that
+  // member, or was restored.
   dcs::Version sync_read{};
   bool read_failed = false;  // its agent has not read the store for a ttl, or since its start
   // If its agent gets no configuration from the store, and its last one has `standby_cluster`: the

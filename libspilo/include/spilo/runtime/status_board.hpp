@@ -63,12 +63,13 @@ struct PublicStatus {
   std::string summary;
   // The agent was told to end. It also stops PostgreSQL, unless the cluster is paused.
   bool stopping = false;
-  TimePoint alive_until{};      // for /liveness: the agent counts as working until then
-  bool store_restored = false;  // the store has old data, and the lock was not granted since
-  std::uint64_t version = 0;    // number of this status
+  TimePoint alive_until{};    // for /liveness: the agent counts as working until then
+  std::uint64_t version = 0;  // number of this status
   // The version of the cluster's configuration that the server has loaded. Zero: the server is
   // about to load a new version. std::nullopt: not known yet.
   std::optional<dcs::Version> config_loaded;
+  // The store was restored from a backup, and no node has taken the lock since.
+  bool store_restored = false;
 };
 
 // Use it from one strand only.
