@@ -13,10 +13,6 @@ namespace {
 
 constexpr Duration recovery_limit = std::chrono::hours(6);
 
-Async<void> ok() {
-  co_return Result<void>{};
-}
-
 // The WAL may be on a volume of its own.
 bool wal_is_mounted(const std::string& data_dir) {
   const auto wal = without_links(data_dir + "/pg_wal");

@@ -23,7 +23,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
     // A server already runs here. Perhaps an earlier agent has started it. Use this server.
     postmaster.adopt(file->pid);
     if (!task.as_primary && !task.upstream.conn_url.empty()) co_return co_await follow(task);
-    co_return co_await ok();
+    co_return Result<void>{};
   }
   auto restored = co_await finish_restore(task);
   if (restored.has_error()) co_return restored;
