@@ -206,6 +206,15 @@ bool task_running(Plan& plan) {
     return plan.say("cancelling the creation of a cluster: {} has data of an existing cluster",
                     member->name.str());
   }
+  // Cancel the creation if another node has claimed the cluster. This node's claim was deleted, but
+  // its session is still valid, so the guard would not end the new primary.
+  if (running.task.kind == TaskKind::bootstrap && plan.cluster->initialize &&
+      plan.cluster->initialize->empty() &&
+      plan.cluster->read_started >= plan.mem.claim_written_at &&
+      plan.cluster->initialize_session != plan.mem.claim_session) {
+    plan.emit(CancelTask{running.id});
+    return plan.say("cancelling the creation of a cluster: another node has claimed it");
+  }
   // If PostgreSQL has died since the task began, cancel a reload or a change of the upstream
   // server. The task can no longer succeed, and delays the next start of PostgreSQL.
   const bool needs_server =
