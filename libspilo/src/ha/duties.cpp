@@ -366,6 +366,9 @@ void keep_config(Plan& plan) {
   }
   if (plan.node->down() && !plan.f.task) {
     plan.mem.reload_due = false;  // the next start reads everything
+  } else if (plan.node->from_backup) {
+    // Reload only after the recovery of a backup. A reload removes the restore_command of a recovery
+    // that a person has started. PostgreSQL would then end the recovery without the remaining WAL.
   } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {
     // Reload only a running server: one that starts or hangs would miss the signal. Only one task
     // can run at a time. So if a task runs, or this decision starts one, reload later.
