@@ -190,7 +190,12 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
 // and this standby look just the same if the store was restored from a backup that was made when the
 // standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
-  return plan.synchronous && !plan.has_whole_log() && !plan.mem.remembered.members.empty() &&
+  // A backup of the store can contain an old release of the lock. So the release counts only if this
+  // agent has seen the leader, or if this node has led last.
+  const bool saw_leader = !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0 ||
+                          plan.cluster->term.released_by(plan.id.node);
+  const bool complete = saw_leader && plan.has_whole_log();
+  return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
          std::ranges::none_of(probes.answers, &PeerStatus::reachable);
 }
