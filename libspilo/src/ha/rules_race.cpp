@@ -310,7 +310,9 @@ bool acquire_lock(Plan& plan) {
   for (const auto* asked : {&probes, &of_keyless})
     for (const auto* peer : asked->answers) {
       if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
-      if (is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
+      // An agent that starts without the store leaves its server down, so it reports no WAL position.
+      const bool untold = peer->read_failed && !peer->reachable;
+      if (untold || is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
     }
   if (doubts_sync(plan)) return true;
   int behind_us = 0;   // voters that certainly are not ahead of us

@@ -22,7 +22,8 @@ dcs::Version standby_version(const PublicStatus& status) {
 // Returns a version of `sync` that the store may have lost, otherwise zero. An agent that has recognised a
 // restore reports the version in its notes, until `sync` tells the other members: see tell_restored().
 dcs::Version sync_version(const PublicStatus& status) {
-  if (!status.cluster) return {};
+  // An agent that has not read the store since its start has only its notes.
+  if (!status.cluster) return status.node ? status.node->remembered.sync : dcs::Version{};
   const auto& sync = status.cluster->sync;
   if (status.store_restored && !sync.restored && status.node) return status.node->remembered.sync;
   return status.store_answers ? dcs::Version{} : sync.version;
