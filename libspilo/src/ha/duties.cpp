@@ -94,7 +94,9 @@ Member member_of(const Plan& plan) {
     me.state = "stopped";  // for good: see Member::left
     me.left = true;
   }
-  if (plan.node != nullptr && plan.cluster != nullptr && plan.cluster->term.follows_outside)
+  const bool by_hand = plan.mem.own_history && plan.mem.own_history->what == Member::by_hand;
+  if (plan.node != nullptr && plan.cluster != nullptr &&
+      (plan.cluster->term.follows_outside || by_hand))
     me.timeline_began = plan.timeline_began(plan.id.node, plan.node->timeline);
   me.pause = plan.unfenced();  // `pause --wait` waits for this
   if (plan.mem.own_history) me.own_history = plan.mem.own_history->what;

@@ -276,6 +276,18 @@ bool while_it_may_write(Plan& plan) {
   return true;
 }
 
+// Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
+// That member then has all commits of this node, and this node as a leader would have it rewound.
+bool continues_our_log(const Plan& plan, const PeerStatus& peer) {
+  const auto* key = plan.cluster->member(peer.node);
+  if (key == nullptr || key->own_history != Member::by_hand || !peer.answered ||
+      plan.cluster->status.paused.empty() || plan.is_forgotten(plan.node->timeline))
+    return false;
+  // A server that is stopping or starting may not tell where its timeline began.
+  return key->timeline_began == Lsn{} ? !peer.reachable
+                                      : key->timeline_began >= plan.node->last_lsn();
+}
+
 bool acquire_lock(Plan& plan) {
   if (!plan.unlocked || plan.node->role != NodeView::Role::replica) return false;
   auto& count_from = plan.mem.positions_count_from;
@@ -326,6 +338,11 @@ bool acquire_lock(Plan& plan) {
       compared_since = plan.now;
       return plan.say("not racing: Primary ({}) is still alive", peer->node.str());
     }
+    if (continues_our_log(plan, *peer))
+      return plan.say(
+          "not racing: a person has promoted {0} during the pause, and it may have later commits. "
+          "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          peer->node.str());
     // A restored store does not tell which promises the last leader relies on. An agent also gives
     // its promise while its PostgreSQL is down.
     if (plan.restored && peer->promised) {
