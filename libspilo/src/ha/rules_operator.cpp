@@ -38,6 +38,10 @@ bool restart_matches(const Plan& plan, const OperatorRequest& request) {
 bool copies_outside(const Plan& plan, bool force) {
   // During a pause the histories are not compared, so `own_history` can be outdated.
   if (!force && plan.paused && (plan.node == nullptr || !plan.streams_from_outside())) return false;
+  // An external standby that lags does not set `own_history`. But a copy of it lacks commits, too.
+  if (!force && plan.node != nullptr && !plan.node->streaming && plan.node->upstream_end != Lsn{} &&
+      plan.node->upstream_end < plan.node->last_lsn())
+    return false;
   return plan.standby != nullptr && plan.lock_held && plan.node != nullptr &&
          plan.node->role == NodeView::Role::replica && plan.cluster->term.follows_outside &&
          (force || !plan.cluster->term.own_history) && upstream_of(plan).remote;

@@ -319,11 +319,18 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     co_return false;
   }
   if (!task.upstream.remote || !now || now->slot.empty()) {
+    const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
+                      facts->upstream_flush < live->last_lsn();
     co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
     if (needs_archive) patience = 5min;
     leave_archive(startup_process_of(postmaster.pid()).pid, patience);
+    if (lags)
+      co_return Error(errc::unavailable,
+                      fmt::format("{} has less WAL than this server. This server streams again "
+                                  "when that server has caught up",
+                                  task.upstream.name.str()));
     auto why = server_log.last_words_of_receiver();
     if (why.empty()) why = "it still restores from its archive, or PostgreSQL's log here says why";
     co_return Error(errc::unavailable,
