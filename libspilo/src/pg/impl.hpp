@@ -202,22 +202,26 @@ struct PgController::Impl {
   Async<bool> must_stop(ha::Task task, const NodeView* live);
   // Lets the running standby follow another server. True: the standby must be stopped for this.
   Async<bool> must_stop_to_follow(ha::Task task);
-  // `live`: the last answer of the server. The server may have been stopped since.
-  Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
   Async<void> repair(ha::Task task, RejoinDecision decision, bool upstream_answers = true);
   boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
-  bool wal_is_gone() const;
-  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
   Lsn outside_end{};           // end of the external server's log when it was asked last
   bool wal_gone = false;       // the upstream of this rejoin has removed WAL that this node needs
   bool needs_archive = false;  // the same, but the archive may still have this WAL
   bool cannot_replay = false;  // for a minute now, WAL from the upstream was not replayed
+  // Archives the WAL of a former primary before it is removed.
+  Async<void> archive_rest(ha::Task task, RejoinDecision decision);
+
+  // ---- rejoin_facts.cpp ----
+  // `live`: the last answer of the server. The server may have been stopped since.
+  Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
+  bool wal_is_gone() const;
+  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
+
+  // ---- crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true);
   Command single_user_server(bool archive_mode);
   Async<void> run_recovery(Command server);
   Async<void> recover_standby();
-  // Archives the WAL of a former primary before it is removed.
-  Async<void> archive_rest(ha::Task task, RejoinDecision decision);
 
   // ---- clone.cpp ----
   Async<void> clone(ha::Task task);

@@ -1,0 +1,190 @@
+// Collects the facts for decide_rejoin(), from the files of this server and from its upstream.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "impl.hpp"
+#include "log_end.hpp"
+#include "wal_files.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+// The WAL may be on a volume of its own.
+bool wal_is_mounted(const std::string& data_dir) {
+  const auto wal = without_links(data_dir + "/pg_wal");
+  return exists(wal + "/archive_status") && missing_mount_of(wal).empty();
+}
+
+}  // namespace
+
+Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeView* live) {
+  RejoinFacts facts;
+  facts.full_copy_wanted = task.force;
+  if (facts.full_copy_wanted) co_return facts;  // whatever the files are, even unreadable
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error()) co_return control.error();
+  facts.local = *control;
+  if (live != nullptr) {
+    // Use the replay position that the running server has reported. The control file has only the
+    // position of the last restartpoint. But once the server is down, only its files count.
+    if (postmaster.live())
+      facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
+    if (live->timeline != TimelineId{}) facts.local.min_recovery_timeline = live->timeline;
+  }
+  facts.unfinished_rewind = data.mixed_files();
+  facts.losses = task.losses;
+  facts.from_before_loss = task.from_before_loss;
+  facts.was_member = seen && !seen->remembered.origin.empty();
+  facts.is_backup = exists(options.data_dir + "/backup_label");
+  facts.lacks_wal =
+      facts.is_backup && !control->was_in_recovery() && !has_wal(options.data_dir, control->redo);
+  facts.cannot_replay = live != nullptr && cannot_replay;
+  facts.wal_gone = wal_gone;
+  // The setting that allows full copies does not apply if the upstream is an external server: that
+  // server might lack this cluster's data.
+  facts.copy_allowed = configuration.settings().copy_on_diverged_timelines && !task.upstream.remote;
+  if (task.upstream.remote) facts.removable = dynamic.maximum_lag_on_failover;
+  // A site that has lost its store may have been created anew, as a copy of the other site.
+  if (!task.upstream.remote && dynamic.standby_cluster && task.from_before_loss)
+    facts.removable = 0;
+  const bool was_standby = control->was_in_recovery() && !facts.is_backup;
+  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+  // A standby that waits for a primary can't report its position. The agent stops it after the replay.
+  // The standby's control file then has the end of the WAL, unless the WAL has grown since.
+  const bool replayed = replayed_timeline == line && control->clean() &&
+                        control->min_recovery_point >= replayed_end &&
+                        log_end(options.data_dir, *control) == replayed_log_end;
+  facts.end_unknown = live == nullptr && was_standby && !replayed;
+  if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
+      (control->min_recovery_timeline > control->timeline || !control->clean()))
+    facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
+  facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
+                          (control->wal_log_hints || control->checksums);
+  facts.rewind_needs_checkpoint = programs.major() < 16;
+  facts.copy_configured = configuration.settings().copy_on_diverged_timelines;
+  const bool was_primary = !control->was_in_recovery();
+  if (was_primary && !control->clean()) {
+    auto end = co_await own_log.find_end(*control, clock.now() + 10s);
+    if (end.has_value()) facts.local_wal_end = *end;
+  }
+  const auto history =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(line)));
+  if (history.has_error() && !history.error().is(errc::not_found)) co_return history.error();
+  if (history.has_value()) facts.local_history = parse_timeline_history(*history);
+  if (to_int(line) > 1 && facts.local_history.empty())
+    log.warning(
+        "the history file of our timeline {} is missing or unusable, so only the timeline's number "
+        "can be compared",
+        to_int(line));
+  // A former primary can compare its history only with a server whose promotion is complete. Wait
+  // up to 10 s for that.
+  const auto patience = clock.now() + 10s;
+  Duration pause = 5ms;
+  for (;;) {
+    // A replica does not need the upstream's answer, because it can serve reads without an
+    // upstream. The upstream's machine might be gone for good.
+    const bool needs_answer = was_primary || facts.unfinished_rewind;
+    // A running replica can wait longer for an external server, which may be far away.
+    const bool waits = needs_answer || (task.upstream.remote && live != nullptr);
+    const auto deadline = answer_due(waits ? Duration(5s) : Duration());
+    auto state = co_await others.ask(task.upstream, deadline);
+    if (state.has_error() && needs_answer) co_return state.error();
+    if (state.has_error()) {
+      facts.upstream_problem = state.error().text();
+      break;
+    }
+    facts.upstream_system_id = state->system_id;
+    facts.upstream_timeline = state->timeline;
+    facts.upstream_flush = state->flush;
+    if (task.upstream.remote) outside_end = state->flush;
+    facts.upstream_in_recovery = state->in_recovery;
+    facts.standby_cluster = dynamic.standby_cluster.has_value();
+    facts.upstream_history = state->history;
+    // In a standby cluster, do not wait for a promotion. No member is promoted there, and the
+    // external server might be promoted much later.
+    if (!was_primary || !state->in_recovery || dynamic.standby_cluster) break;
+    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (clock.now() >= patience)
+      co_return Error(errc::unavailable,
+                      fmt::format("rejoin: {} is not a primary yet, and a former primary can "
+                                  "compare its history only with a primary",
+                                  task.upstream.name.str()));
+    co_await sleep_until(clock, clock.now() + pause);
+    pause = std::min<Duration>(pause * 2, 100ms);
+  }
+  // The leader of a standby cluster has less WAL than this replica. The leader may only lag, or an operator
+  // has replaced its data with those of a restored external server. Only that server's position tells which.
+  const auto our_end = facts.local.min_recovery_point;
+  if (live != nullptr && !task.upstream.remote && facts.upstream_in_recovery &&
+      facts.upstream_timeline == line && facts.upstream_flush < our_end &&
+      dynamic.standby_cluster && !dynamic.standby_cluster->host.empty()) {
+    ha::Upstream external;
+    external.name = NodeName(dynamic.standby_cluster->host);
+    external.conn_url = dynamic.standby_cluster->conninfo();
+    external.remote = true;
+    const auto there = co_await others.ask(external, answer_due(5s), false);
+    facts.external_lacks_end = there.has_value() && !there->in_recovery &&
+                               there->system_id == control->system_id && there->timeline == line &&
+                               facts.upstream_flush <= there->flush && there->flush < our_end;
+  }
+  // A copy that is not consistent yet needs all its WAL.
+  if (was_standby && control->backup_start == Lsn{} && !postmaster.live())
+    facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);
+  if (facts.upstream_problem.empty() && needs_proof(facts)) {
+    const auto same = co_await upstream_log.has_our_checkpoint(task.upstream, *control);
+    if (same.has_error()) co_return same.error();
+    facts.has_our_checkpoint = *same;
+  }
+  // After a crash, this server's WAL goes on after its checkpoint. So the checkpoint alone does not
+  // prove that the upstream has the rest, too.
+  const bool proves_part = facts.has_our_checkpoint && !control->clean();
+  if (!facts.upstream_problem.empty() || (needs_proof(facts) && !proves_part)) co_return facts;
+  const auto common = common_log(facts);
+  const auto step = decide_rejoin(facts).step;
+  // A running replica connects to a new upstream immediately, without a comparison of their WAL. If
+  // their WAL differs, the replica can't stream, and the next rejoin compares it.
+  // Data from before a loss of the store are always compared: the stream would overwrite their WAL.
+  const bool connects = live != nullptr && !follows(task.upstream) && step == RejoinStep::follow &&
+                        (!facts.from_before_loss || facts.losses.empty());
+  if (!common || connects) co_return facts;
+  bool compared = false;
+  const auto same = co_await upstream_log.is_same(task.upstream, *common, &compared);
+  // If the WAL can't be compared now, the replica can still try to follow, or disconnect from an external
+  // server that lacks its data. All other steps need the result of the comparison.
+  const bool leaves = step == RejoinStep::keep && task.upstream.remote;
+  if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
+  facts.begun_twice = same.has_value() && !*same;
+  // If the server can't replay the received WAL, that WAL may have overwritten its own.
+  // Equal bytes then prove nothing.
+  facts.same_log = same.has_value() && *same && compared && !facts.cannot_replay;
+  co_return facts;
+}
+
+bool PgController::Impl::wal_is_gone() const {
+  return server_log.last_words_of_receiver().find("has already been removed") != std::string::npos;
+}
+
+// Whether this standby can't become consistent, because its upstream has removed WAL that it lacks.
+// Such a server accepts no connections, so only its files tell the position.
+boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream) {
+  if (!wal_is_mounted(options.data_dir)) co_return false;
+  auto gap = gap_before_start(options.data_dir);
+  // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
+  // after its own.
+  const auto control = read_control_file(options.data_dir);
+  if (!gap && control.has_value() && control->backup_start != Lsn{} && postmaster.live())
+    gap = log_end(options.data_dir, *control);
+  if (!gap || *gap == Lsn{}) co_return false;
+  const auto removed = co_await upstream_log.has_removed(upstream, *gap);
+  NodeView position;
+  position.replayed = *gap;
+  // The upstream may refuse the account for pg_rewind. Then the log of the running server tells the
+  // upstream's last answer.
+  const bool refused = removed.has_value() ? *removed : (postmaster.live() && wal_is_gone());
+  co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
+}
+
+}  // namespace spilo::pg
