@@ -200,6 +200,15 @@ TEST_CASE("decide: a cluster that is not in the store") {
        lost_cluster,
        "claim-cluster",
        {}},
+      {"the creation of a cluster is cancelled if another node has claimed it",
+       [&](Case& c) {
+         creates(c);
+         c.cluster().members.clear();
+         c.facts.known_members.clear();
+         c.cluster().initialize_session = SessionId("s2");
+       },
+       "task-running",
+       {"cancel-task"}},
       {"the creation of a cluster is cancelled if a member with data appears",
        creates,
        "task-running",

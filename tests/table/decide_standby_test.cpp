@@ -464,6 +464,26 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        asked,
        "reinitialize",
        {"start-task rejoin upstream=10.9.9.9 force", "callback on_stop standby_leader"}},
+      {"a paused standby leader that does not stream needs --force for a copy",
+       [&](Case& c) {
+         asked(c);
+         c.config().pause = true;
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
+      {"a copy of an external server that lags needs --force",
+       [&](Case& c) {
+         asked(c);
+         c.node().upstream_end = Lsn{1};
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
       {"the leader of a standby cluster is not reinitialized while it may have the last own "
        "commits",
        [&](Case& c) {

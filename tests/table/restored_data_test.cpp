@@ -255,3 +255,26 @@ TEST_CASE("decide: once an agent no longer relies on failsafe, it asks all membe
   }
   CHECK(asked == 2);
 }
+
+TEST_CASE("decide: a server that recovers a backup is not reloaded") {
+  auto c = healthy();
+  c.memory.reload_due = true;
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.reload_due);
+  c.node().from_backup = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.reload_due);
+}
+
+TEST_CASE("decide: a member that a person has promoted during a pause gets the lock") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status.paused = c.id.node;
+  c.answered("n2", 900);
+  c.answered("n3", 2000).timeline = TimelineId{3};
+  auto& promoted = c.cluster().members[2];
+  promoted.own_history = Member::by_hand;
+  promoted.timeline_began = c.node().last_lsn();
+  c.facts.known_members[promoted.name] = promoted;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
+                decision.summary);
+}

@@ -36,6 +36,16 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
     term.end_timeline = TimelineId{2};
   };
   check({
+      {"a synchronous standby that starts alone gives the other members a ttl",
+       [&](Case& c) {
+         lost(c, "1", 0);
+         c.config().failsafe_mode = false;
+         c.cluster().failsafe.reset();
+         c.unreachable("n3");
+         c.memory.started_at = t0 - 1s;
+       },
+       "acquire-lock",
+       {}},
       {"the synchronous standby takes the lock although an asynchronous replica has more WAL",
        [&](Case& c) {
          lost(c, "1", 0);
