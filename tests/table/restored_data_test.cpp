@@ -259,8 +259,9 @@ TEST_CASE("decide: once an agent no longer relies on failsafe, it asks all membe
 TEST_CASE("decide: a server that recovers a backup is not reloaded") {
   auto c = healthy();
   c.memory.reload_due = true;
+  c.node().from_backup = true;  // a standby that streams may still have recovery.signal
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.reload_due);
-  c.node().from_backup = true;
+  c.node().streaming = false;
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.reload_due);
 }
 

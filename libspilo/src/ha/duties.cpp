@@ -368,7 +368,7 @@ void keep_config(Plan& plan) {
   }
   if (plan.node->down() && !plan.f.task) {
     plan.mem.reload_due = false;  // the next start reads everything
-  } else if (plan.node->from_backup) {
+  } else if (plan.node->from_backup && !plan.node->streaming && !plan.node->accepts_writes()) {
     // Reload only after the recovery of a backup. A reload removes the restore_command of a recovery
     // that a person has started. PostgreSQL would then end the recovery without the remaining WAL.
   } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {
