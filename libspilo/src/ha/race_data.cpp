@@ -48,7 +48,8 @@ bool doubts_sync(Plan& plan) {
   plan.mem.restored_at = plan.now;
   return plan.say(
       "not racing: the store was restored from a backup, because another member has read newer "
-      "data from it. If that member does not reach the store, restart its agent");
+      "data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
+      "--candidate NAME`");
 }
 
 bool missed_demotion(Plan& plan, const PeerStatus& peer) {

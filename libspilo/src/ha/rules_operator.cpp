@@ -38,7 +38,7 @@ bool restart_matches(const Plan& plan, const OperatorRequest& request) {
 bool copies_outside(const Plan& plan, bool force) {
   // During a pause the histories are not compared, so `own_history` can be outdated.
   if (!force && plan.paused && (plan.node == nullptr || !plan.streams_from_outside())) return false;
-  // An external standby that lags does not set `own_history`. But a copy of it lacks commits, too.
+  // `own_history` is not set if the external server only lags. A copy of that server would lack commits.
   if (!force && plan.node != nullptr && !plan.node->streaming && plan.node->upstream_end != Lsn{} &&
       plan.node->upstream_end < plan.node->last_lsn())
     return false;
@@ -210,8 +210,8 @@ bool task_running(Plan& plan) {
     return plan.say("cancelling the creation of a cluster: {} has data of an existing cluster",
                     member->name.str());
   }
-  // Cancel the creation if another node has claimed the cluster. This node's claim was deleted, but
-  // its session is still valid, so the guard would not end the new primary.
+  // Cancel the creation if another node has claimed the cluster. The guard would not end this node's
+  // new primary, because this node's session is still valid.
   if (running.task.kind == TaskKind::bootstrap && plan.cluster->initialize &&
       plan.cluster->initialize->empty() &&
       plan.cluster->read_started >= plan.mem.claim_written_at &&

@@ -277,7 +277,7 @@ bool while_it_may_write(Plan& plan) {
 }
 
 // Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
-// That member then has all commits of this node, and this node as a leader would have it rewound.
+// That member has all commits of this node. If this node led, that member would be rewound.
 bool continues_our_log(const Plan& plan, const PeerStatus& peer) {
   const auto* key = plan.cluster->member(peer.node);
   if (key == nullptr || key->own_history != Member::by_hand || !peer.answered ||
@@ -340,7 +340,7 @@ bool acquire_lock(Plan& plan) {
     }
     if (continues_our_log(plan, *peer))
       return plan.say(
-          "not racing: a person has promoted {0} during the pause, and it may have later commits. "
+          "not racing: a person has promoted {0} during the pause, so {0} may have later commits. "
           "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
           peer->node.str());
     // A restored store does not tell which promises the last leader relies on. An agent also gives
@@ -472,7 +472,8 @@ bool acquire_lock(Plan& plan) {
         plan.id.node.str());
   // The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
   const auto others_start = plan.mem.started_at + plan.longest_lease();
-  const bool has_streamed = plan.f.wal_came_after != TimePoint{};  // so it knows the last leader
+  // A standby that has streamed since the agent's start knows the last leader.
+  const bool has_streamed = plan.f.wal_came_after != TimePoint{};
   if (relies_on_store_alone(plan, probes) && !has_streamed && plan.now < others_start) {
     plan.wake_at(others_start);
     return plan.say(
