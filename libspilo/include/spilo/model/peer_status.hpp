@@ -44,7 +44,7 @@ struct PeerStatus {
   // True if the server runs, but its agent had to answer before it knew the server's WAL position.
   bool late = false;
   // The last version of `sync` that the member has read. Set only if the store does not answer that
-  // member, or was restored.
+  // member, or was restored. Before its first read, the member reports the version in its notes.
   dcs::Version sync_read{};
   bool read_failed = false;  // its agent has not read the store for a ttl, or since its start
   // If its agent gets no configuration from the store, and its last one has `standby_cluster`: the
