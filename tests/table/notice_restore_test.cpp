@@ -490,3 +490,50 @@ TEST_CASE("machine: a lock without a session shows that the keys were imported")
   CHECK(machine.memory().restored_at != TimePoint{});
   CHECK(look(machine, c, t0 + 1min).summary.find("never expires") != std::string::npos);
 }
+
+TEST_CASE("machine: an agent that starts after the next grant still recognises the restore") {
+  auto c = healthy();
+  auto& term = c.cluster().term;
+  auto& kept = c.node().remembered;
+  kept = {.newest_grant = term.number - 1, .sync = {5, 20}, .status = {6, 30}, .elected = "a"};
+  auto& election = term.election = {term.number, "b", kept.sync, {6, 31}};
+  // As on Consul, the keys have newer versions than the notes.
+  c.cluster().sync.version = {5, 80};
+  c.cluster().status_version = {6, 81};
+  bool restored = true;
+  SUBCASE("the grant follows what this node has read") {
+    restored = false;
+  }
+  SUBCASE("the election has found an older sync") {
+    election.sync = {5, 19};
+  }
+  SUBCASE("the election has found an older status") {
+    election.status = {6, 29};
+  }
+  SUBCASE("another session has got the same number") {
+    kept.newest_grant = term.number;
+  }
+  SUBCASE("this node has read the same grant") {
+    kept.newest_grant = term.number;
+    kept.elected = election.session;
+    election.sync = {5, 19};
+    restored = false;
+  }
+  c.stopped();
+  c.node().streaming = false;
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(machine.memory().store_went_back == restored);
+}
+
+TEST_CASE("decide: a leader's later grants keep the record of its election") {
+  auto c = healthy();
+  c.i_lead();
+  c.lead("n1", "s0");
+  c.cluster().term.election = {1, "s0", {5, 20}, {6, 30}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->next.election == c.cluster().term.election);
+}

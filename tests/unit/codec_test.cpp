@@ -237,6 +237,9 @@ TEST_CASE("status, failsafe and term") {
   CHECK(codec::dump_term(codec::parse_term(given_back)) == given_back);
   CHECK(codec::parse_term(given_back).reserved == TimelineId{5});
   CHECK(codec::parse_term(given_back).released);
+  const Term noted{.number = 3, .election = {2, "s2", {4, 9}, {0, 7}}};
+  CHECK(codec::parse_term(codec::dump_term(noted)) == noted);
+  CHECK(codec::parse_term(R"({"election":{"sync":"4","status":"-1/x"}})") == Term{});
   for (const char* text : {"", "3", "{}", R"({"number":-1})"})
     CHECK(codec::parse_term(text) == Term{});
 }

@@ -25,6 +25,14 @@ bool has_older_keys(const ClusterView& view, const ClusterMemory& kept) {
          went_back(view.config_version, kept.config);
 }
 
+// Whether the leader was elected in a store that had forgotten what this node has read. The keys' own
+// versions do not show this once they are written again, because Consul's index never goes back.
+bool elected_after_restore(const Term::Election& election, const ClusterMemory& kept) {
+  if (election.number > kept.newest_grant)
+    return went_back(election.sync, kept.sync) || went_back(election.status, kept.status);
+  return !election.session.empty() && !kept.elected.empty() && election.session != kept.elected;
+}
+
 // True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This node
 // has read a grant since, and newer versions of the other keys. An emptied store has no `status`.
 bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
@@ -537,7 +545,8 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // would have recorded the timeline on which this site had a primary of its own.
   const bool forgot_promotion = kept.led_itself && view.term.follows_outside && f_.node &&
                                 f_.node->timeline > view.term.timeline;
-  m_.store_went_back = older || went_back_since || forgot_promotion;
+  m_.store_went_back = older || went_back_since || forgot_promotion ||
+                       elected_after_restore(view.term.election, kept);
   if (!older) return;  // a node was granted the lock since the restore
   // Replace the older configuration in the restored store, as in keep_configuration(). But keep the
   // store's configuration if it has standby_cluster: an operator may have set that since the

@@ -361,6 +361,15 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   const auto& before = mem.last_term.origin;
   const bool continues = writable && mem.was_primary && !before.empty();
   order.next.origin = !term.origin.empty() ? term.origin : continues ? before : f.session.str();
+  auto& election = order.next.election;
+  // While the lock is held, a write of its holder can be missing in our last read.
+  const bool after_leader = !cluster->leader && !writable;
+  const bool leads_on = !after_leader && term.holder == id.node && term.election.number != 0;
+  election = leads_on ? term.election : Term::Election{order.next.number, f.session.str()};
+  if (after_leader) {
+    election.sync = cluster->sync.version;
+    election.status = cluster->status_version;
+  }
   order.next.conn_url = conn_url(id, f);
   order.next.system_id = is_valid(node->system_id) ? node->system_id : term.system_id;
   // Members that are still on the timeline before an unfinished promotion may lead, too.

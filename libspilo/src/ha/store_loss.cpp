@@ -152,6 +152,7 @@ void remember_cluster(Plan& plan) {
   const bool forgotten = plan.restored || uncompared || term.version == dcs::Version{};
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
+  plan.mem.remembered.elected = forgotten || !belongs ? last.elected : term.election.session;
   plan.mem.remembered.sync = forgotten ? last.sync : plan.cluster->sync.version;
   const bool has_config = !forgotten && plan.cluster->config_version != dcs::Version{};
   plan.mem.remembered.config = has_config ? plan.cluster->config_version : last.config;

@@ -57,6 +57,21 @@ json::Value number(TimelineId timeline) {
   return json::Value(std::int64_t{to_int(timeline)});
 }
 
+// A version is stored as "ERA/COUNT". Returns zero for any other text.
+dcs::Version version_of(std::string_view text) {
+  const auto slash = text.find('/');
+  if (slash == std::string_view::npos) return {};
+  const auto era = digits(text.substr(0, slash)).value_or(-1);
+  const auto count = digits(text.substr(slash + 1)).value_or(-1);
+  if (era < 0 || count < 0) return {};
+  return {static_cast<std::uint64_t>(era), static_cast<std::uint64_t>(count)};
+}
+
+void set_version(json::Value& object, const char* key, const dcs::Version& version) {
+  if (version != dcs::Version{})
+    object.set(key, std::to_string(version.era) + '/' + std::to_string(version.count));
+}
+
 bool empty_object(const json::Value& value) {
   const auto* object = value.as_object();
   return object == nullptr || object->empty();
@@ -458,6 +473,12 @@ Term parse_term(std::string_view text) {
   out.followed = timeline_of(data.find("followed"));
   out.followed_began = lsn_of(data.find("followed_began"));
   out.origin = data.get_string("origin");
+  if (const auto* election = data.find("election"))
+    out.election = {.number = static_cast<std::uint64_t>(
+                        std::max<std::int64_t>(integer(election->find("number")).value_or(0), 0)),
+                    .session = election->get_string("session"),
+                    .sync = version_of(election->get_string("sync")),
+                    .status = version_of(election->get_string("status"))};
   out.beside = data.get_string("beside");
   out.ttl = parse_promise_ttl(data);
   return out;
@@ -480,6 +501,14 @@ std::string dump_term(const Term& term) {
   if (term.followed != TimelineId{}) out.set("followed", number(term.followed));
   if (term.followed_began != Lsn{}) out.set("followed_began", number(term.followed_began));
   if (!term.origin.empty()) out.set("origin", term.origin);
+  if (term.election != Term::Election{}) {
+    auto election = json::Value::object();
+    election.set("number", json::Value(term.election.number));
+    election.set("session", term.election.session);
+    set_version(election, "sync", term.election.sync);
+    set_version(election, "status", term.election.status);
+    out.set("election", std::move(election));
+  }
   if (!term.beside.empty()) out.set("beside", term.beside);
   if (term.ttl > Duration{}) out.set("ttl", dump_promise_ttl(term.ttl));
   return json::dump(out);

@@ -40,6 +40,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.status = {number("status_era"), number("status_count")};
   out.config = {number("config_era"), number("config_count")};
   out.origin = document->get_string("origin");
+  out.elected = document->get_string("elected");
   out.led_itself = document->get_bool("led_itself");
   out.own_history = document->get_bool("own_history");
   out.led_server = document->get_string("led_server");
@@ -71,6 +72,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
       losses.has_value() && !memory.losses.empty())
     document.set("losses", *losses);
   document.set("grant", static_cast<std::int64_t>(memory.newest_grant));
+  document.set("elected", memory.elected);
   document.set("sync_era", static_cast<std::int64_t>(memory.sync.era));
   document.set("sync_count", static_cast<std::int64_t>(memory.sync.count));
   document.set("status_era", static_cast<std::int64_t>(memory.status.era));

@@ -201,6 +201,18 @@ struct Term {
   // identify a loss: two restores of one backup begin the same timeline at the same position.
   // A primary that leads throughout such a loss keeps the old value.
   std::string origin;
+  // The grant with which the holder of the lock began to lead. A leader also gets later grants, for example
+  // to record its timeline. They leave these values as they are.
+  struct Election {
+    std::uint64_t number = 0;  // Term::number of that grant
+    // The session that got that grant. A restored store can give the same number a second time.
+    std::string session;
+    // The versions of `sync` and `status` that the last leader had left. Zero: unknown.
+    dcs::Version sync;
+    dcs::Version status;
+    bool operator==(const Election&) const = default;
+  };
+  Election election;
 
   // True if `node` released the lock, and no node has got it since.
   bool released_by(const NodeName& node) const noexcept {
@@ -229,6 +241,7 @@ struct ClusterMemory {
   std::map<NodeName, std::string> failsafe;  // see ClusterView::failsafe, as read last
   bool own_history = false;                  // Term::own_history, as read last
   std::string origin;                        // Term::origin when these data were last up to date
+  std::string elected;                       // Term::Election::session under `newest_grant`
   bool operator==(const ClusterMemory&) const = default;
 };
 
