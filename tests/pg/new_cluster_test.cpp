@@ -91,6 +91,10 @@ TEST_CASE("new cluster: accounts and passwords") {
   creation.options.post_bootstrap = "sh -c 'echo the dump is incomplete; exit 3'";
   CHECK(error_of(run(bench.io, creation.steps.run_post_bootstrap()))
             .starts_with("post_bootstrap ended with exit status 3: the dump is incomplete"));
+  // The next attempt finds the program of a killed agent by this variable.
+  creation.options.post_bootstrap = "sh -c 'echo in $SPILO_WRITES_TO; exit 3'";
+  CHECK(error_of(run(bench.io, creation.steps.run_post_bootstrap()))
+            .find("in " + creation.places.data_dir()) != std::string::npos);
   write_text(creation.places.passfile(), pg::passfile_text(node.options));
   creation.options.post_bootstrap = "sh -c 'case \"$1\" in *secret*) exit 1;; esac; " +
                                     programs_directory() +

@@ -46,6 +46,7 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   }
   log.warning("the creation of this cluster was interrupted ({}): it is set aside",
               places.creating_marker());
+  end_writers_of(post_bootstrap_mark(places.data_dir()));
   const auto killed = postmaster.kill_now();
   if (killed.has_error()) {
     log.error("{}", killed.error().text());

@@ -11,6 +11,7 @@
 #include "files.hpp"
 #include "settings.hpp"
 #include "spilo/pg/command.hpp"
+#include "writers.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -159,6 +160,8 @@ Async<void> NewCluster::run_post_bootstrap() {
   command.arg(conninfo_text(pairs));
   command.env("PGPASSFILE", places_.passfile());
   command.env("PGOPTIONS", "-c synchronous_commit=local -c statement_timeout=0");
+  // The script outlives an agent that is killed. With this mark, the next agent ends it.
+  command.env(writes_to, post_bootstrap_mark(places_.data_dir()));
   say_("running post_bootstrap");
   // The script might load a large dump, so its time limit is a week. It is also ended if the lease
   // expires or the agent stops.
