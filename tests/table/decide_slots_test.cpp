@@ -10,7 +10,7 @@ namespace {
 
 // The slots that a decision plans, for example "n2 n3>900 keep:x". Empty if the slots do not
 // change. "n3>900": the slot n3 has no reader on this node, so it is moved to position 900.
-// "keep:x": the slot x is not dropped.
+// "keep:x": the slot x is not dropped. "drop:x": it is dropped.
 std::string plan_of(const ha::Decision& decision) {
   for (const auto& effect : decision.effects) {
     const auto* sync = std::get_if<ha::SyncSlots>(&effect);
@@ -21,6 +21,7 @@ std::string plan_of(const ha::Decision& decision) {
       if (!slot.read_here) out += ">" + std::to_string(to_int(slot.position));
     }
     for (const auto& name : sync->plan.spared) out += " keep:" + name;
+    for (const auto& name : sync->plan.unused) out += " drop:" + name;
     return out + (sync->plan.drop_others ? "" : " keep:all");
   }
   return {};
@@ -158,8 +159,18 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          crowds(c, "n3");
        },
        "n2>900 n3>1000 keep:all"},
-      {"a replica changes no slots without use_slots",
-       [](Case& c) { c.config().use_slots = false; },
+      {"without use_slots only the old slots of members are dropped",
+       [](Case& c) {
+         c.config().use_slots = false;
+         c.config().ignored_slots = {"n3"};
+         c.node().slots["barman"] = Lsn{400};
+       },
+       " drop:n2 keep:all"},
+      {"without use_slots no slot is dropped during a pause",
+       [](Case& c) {
+         c.config().use_slots = false;
+         c.config().pause = true;
+       },
        ""},
   });
 }

@@ -192,6 +192,26 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
   return behind || (next.drop_retired && !next.retired.empty());
 }
 
+// After `use_slots` was switched off, the members' slots would keep all WAL for ever. So drop them.
+// All other slots stay.
+void drop_slots_of_members(Plan& plan) {
+  if (!plan.cluster->config || plan.paused || plan.config.ignore_all_slots) return;
+  std::set<std::string> names;
+  for (const auto& [name, member] : plan.f.known_members) names.insert(codec::slot_name(name));
+  for (const auto& name : plan.node->remembered.members) names.insert(codec::slot_name(name));
+  for (const auto& name : plan.config.permanent_slots) names.erase(name);
+  for (const auto& name : plan.config.ignored_slots) names.erase(name);
+  for (const auto& sender : plan.node->wal_senders) names.erase(sender.slot);
+  // Name the slots, so that no slot is dropped that a person has just created.
+  SlotPlan next{.drop_others = false};
+  for (const auto& [name, position] : plan.node->slots)
+    if (names.contains(name)) next.unused.push_back(name);
+  if (next.unused.empty() || plan.now < plan.mem.slots_at + 3 * plan.t.loop_wait) return;
+  if (plan.busy(InFlight::slots)) return;
+  plan.mem.slots_at = plan.now;
+  plan.emit(SyncSlots{std::move(next)});
+}
+
 }  // namespace
 
 // Whether `node` keeps copies of the logical slots. Copies advance only with streamed WAL, so they
@@ -270,10 +290,11 @@ void remember_slots(Plan& plan) {
 }
 
 void keep_slots(Plan& plan) {
-  if (!plan.config.use_slots || !plan.node->running() || plan.f.task) return;
+  if (!plan.node->running() || plan.f.task) return;
   // Without a leader the slots stay as they are: the next leader decides which member streams from
   // which.
   if (leader_of_slots(plan).empty() || plan.f.stop_requested) return;
+  if (!plan.config.use_slots) return drop_slots_of_members(plan);
   SlotPlan next;
   next.wanted = wanted_slots(plan);
   // Without the cluster's configuration it is unknown which slots must stay, so drop none.

@@ -10,6 +10,7 @@
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
+#include "spilo/model/codec.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -99,8 +100,11 @@ Async<void> PgController::Impl::reload(bool asked) {
     configuration.use_sync_names(sync_commits.names_of_standby());
   }
   auto wanted = followed_now();
-  // The new configuration may name another slot on the external server. For any other upstream
-  // server the slot stays the same, because it always has this node's name.
+  // Without `use_slots`, the upstream drops this member's slot as soon as it is inactive.
+  if (wanted && !configuration.settings().use_slots &&
+      wanted->slot == codec::slot_name(options.name))
+    wanted->slot.clear();
+  // The new configuration may name another slot on the external server.
   if (wanted && role_of(false, wanted) == "standby_leader")
     wanted->slot = configuration.settings().use_slots && !without_remote_slot
                        ? dynamic.standby_cluster->primary_slot_name

@@ -37,7 +37,8 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
   for (const auto& slot : present) {
     const auto wanted = std::ranges::find(plan.wanted, slot.name, &WantedSlot::name);
     const bool known = wanted != plan.wanted.end();
-    const bool spared = !plan.drop_others || std::ranges::count(plan.spared, slot.name) > 0;
+    const bool spared = std::ranges::count(plan.unused, slot.name) == 0 &&
+                        (!plan.drop_others || std::ranges::count(plan.spared, slot.name) > 0);
     if (slot.active || (known ? !is_stale(slot, *wanted) : spared)) {
       kept.push_back(slot.name);
     } else {

@@ -343,6 +343,7 @@ void SimServer::set_slots(const SlotPlan& plan) {
   std::map<std::string, Lsn> next;
   for (const auto& [name, at] : slots_)
     if (!plan.drop_others || std::ranges::count(plan.spared, name) > 0) next[name] = at;
+  for (const auto& name : plan.unused) next.erase(name);
   for (const auto& slot : plan.wanted) {
     const auto present = slots_.find(slot.name);
     next[slot.name] =

@@ -42,6 +42,7 @@ struct SlotPlan {
   std::vector<LogicalSlot> logical;
   std::vector<std::string> retired;
   bool drop_retired = true;
+  std::vector<std::string> unused;  // physical slots to drop even without `drop_others`
   bool operator==(const SlotPlan&) const = default;
 };
 
