@@ -388,9 +388,12 @@ bool stop_stuck(Plan& plan) {
 
 // Whether a comparison in the last minute has shown that this replica has data that the leader lacks. The
 // rule own-history then tells the operator to choose.
-bool keeps_own_data(const Plan& plan) {
+bool keeps_own_data(Plan& plan) {
   const auto& own = plan.mem.own_history;
-  return own && own->term == plan.cluster->term.number && plan.now < own->compared_at + 1min;
+  if (!own || own->term != plan.cluster->term.number) return false;
+  const auto until = own->compared_at + 1min;
+  plan.wake_at(until);
+  return plan.now < until;
 }
 
 // A replica that waits for WAL was started while no node led, or while another node led. Its next
