@@ -474,6 +474,16 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        "task-running",
        {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
         "them, repeat the command with --force"}},
+      {"a copy of an external server that has not told its position needs --force",
+       [&](Case& c) {
+         asked(c);
+         c.node().upstream_end = Lsn{};
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
       {"a copy of an external server that lags needs --force",
        [&](Case& c) {
          asked(c);

@@ -39,7 +39,8 @@ bool copies_outside(const Plan& plan, bool force) {
   // During a pause the histories are not compared, so `own_history` can be outdated.
   if (!force && plan.paused && (plan.node == nullptr || !plan.streams_from_outside())) return false;
   // `own_history` is not set if the external server only lags. A copy of that server would lack commits.
-  if (!force && plan.node != nullptr && !plan.node->streaming && plan.node->upstream_end != Lsn{} &&
+  // The same may be true if that server has not told its position yet.
+  if (!force && plan.node != nullptr && !plan.node->streaming &&
       plan.node->upstream_end < plan.node->last_lsn())
     return false;
   return plan.standby != nullptr && plan.lock_held && plan.node != nullptr &&
