@@ -143,9 +143,9 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return false;
   }
-  if (!task.upstream.remote || !now || now->slot.empty()) {
-    const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
-                      facts->upstream_flush < live->last_lsn();
+  const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
+                    facts->upstream_flush < live->last_lsn();
+  if (!task.upstream.remote || !now || now->slot.empty() || lags) {
     co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
