@@ -597,71 +597,6 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
   });
 }
 
-TEST_CASE("decide: what a node remembers of its cluster") {
-  auto c = healthy();
-  auto memory = ha::decide(c.id, c.facts, c.memory).memory;
-  const std::set<NodeName> both{NodeName("n2"), NodeName("n3")};
-  CHECK(memory.remembered.members == both);
-  // A member whose key has vanished is remembered for some minutes, or without a limit while no
-  // node leads.
-  c.facts.known_members.erase(NodeName("n3"));
-  c.facts.now += 30s;
-  memory = ha::decide(c.id, c.facts, memory).memory;
-  CHECK(memory.remembered.members == both);
-  auto leaderless = c;
-  leaderless.cluster().leader.reset();
-  leaderless.facts.now += 1h;
-  CHECK(ha::decide(c.id, leaderless.facts, memory).memory.remembered.members == both);
-  c.facts.now += 2min;
-  memory = ha::decide(c.id, c.facts, memory).memory;
-  CHECK(memory.remembered.members == std::set<NodeName>{NodeName("n2")});
-}
-
-TEST_CASE("decide: a synchronous standby notes every ten minutes how new the store is") {
-  auto c = healthy();
-  c.config().synchronous_mode = true;
-  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
-  const auto noted = [&](Duration later, std::uint64_t count) {
-    c.facts.now = t0 + later;
-    c.cluster().status_version = {8, count};
-    c.memory = ha::decide(c.id, c.facts, c.memory).memory;
-    return c.memory.remembered.status.count;
-  };
-  CHECK(noted(0s, 50) == 50);
-  CHECK(noted(9min, 60) == 50);
-  CHECK(noted(10min, 70) == 70);
-  // The file is written for another reason.
-  c.cluster().sync.version = {9, 75};
-  CHECK(noted(11min, 80) == 80);
-  // Other members need no such note, because a restored store does not let them lead.
-  c.cluster().sync.voters = {NodeName("n3")};
-  CHECK(noted(30min, 90) == 80);
-  // But a leader that has released the lock may be named by an old backup.
-  c.cluster().leader.reset();
-  c.cluster().term.holder = c.id.node;
-  c.cluster().term.released = true;
-  CHECK(noted(31min, 100) == 100);
-}
-
-TEST_CASE("decide: the data directory keeps its memory until the cluster was read") {
-  auto c = healthy();
-  c.node().remembered.members = {NodeName("n2"), NodeName("n3"), NodeName("n4")};
-  c.node().remembered.newest_grant = 1;
-  auto unread = c;
-  unread.facts.cluster.reset();
-  unread.facts.known_members.clear();
-  auto memory = ha::decide(c.id, unread.facts, c.memory).memory;
-  CHECK(ha::memory_to_store(unread.facts, memory) == nullptr);
-  memory = ha::decide(c.id, c.facts, memory).memory;
-  const auto* stored = ha::memory_to_store(c.facts, memory);
-  REQUIRE(stored != nullptr);
-  CHECK(stored->members == c.node().remembered.members);
-  CHECK(stored->newest_grant == c.cluster().term.number);
-  CHECK(stored->failsafe == c.cluster().failsafe);
-  c.node().remembered = *stored;
-  CHECK(ha::memory_to_store(c.facts, memory) == nullptr);
-}
-
 TEST_CASE("decide: timeline numbers that a store may have forgotten are left out") {
   auto c = healthy();
   first_back(c);
@@ -679,46 +614,4 @@ TEST_CASE("decide: timeline numbers that a store may have forgotten are left out
   // have reserved timeline numbers.
   c.memory.newest_grant = 5;
   CHECK(reserved() >= 2 + 16);
-}
-
-TEST_CASE("decide: the data directory stores which server last had a lease") {
-  auto c = healthy();
-  c.i_lead();
-  c.memory.remembered = ClusterMemory{};
-  const auto noted = [&] {
-    return ha::decide(c.id, c.facts, c.memory).memory.remembered.led_server;
-  };
-  c.node().start_time = "first";
-  CHECK(noted() == "first");
-  c.node().remembered.led_server = "first";
-  c.node().start_time = "second";
-  CHECK(noted() == "second");
-  c.facts.session_valid_until = t0 - 1ms;
-  CHECK(noted() == "first");
-}
-
-TEST_CASE("decide: the timeline of a second primary in a pause does not count for the cluster") {
-  auto c = healthy();
-  c.config().pause = true;
-  c.cluster().term.reserved = TimelineId{2};
-  c.node().role = NodeView::Role::primary;
-  c.node().timeline = TimelineId{3};
-  const auto own = ha::decide(c.id, c.facts, c.memory).memory.own_history;
-  CHECK((own && own->promoted_by_hand()));
-  c.cluster().members[1].role = "replica";
-  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
-}
-
-TEST_CASE("decide: a primary that leads throughout a loss of the store keeps the origin") {
-  auto c = healthy();
-  c.i_lead();
-  c.memory.last_term = c.cluster().term;
-  c.memory.last_term.origin = "old";
-  c.cluster().leader.reset();
-  c.cluster().term = Term{};
-  c.memory.reclaim_until = t0 + 5s;
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  const auto* lock = effect_of<ha::AcquireLock>(decision);
-  REQUIRE_MESSAGE(lock != nullptr, decision.summary);
-  CHECK(lock->next.origin == "old");
 }

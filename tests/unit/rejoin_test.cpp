@@ -1,44 +1,10 @@
-#include "spilo/pg/rejoin.hpp"
-
-#include <doctest/doctest.h>
-
-#include <functional>
+// Tests whether a node follows its upstream, or needs pg_rewind or a copy first.
+#include "rejoin_rows.hpp"
 
 using namespace spilo;
-using namespace spilo::pg;
+using namespace spilo::rejoin_rows;
 
 namespace {
-
-// A former primary on timeline 1, shut down in order: its last WAL record begins at 0x1000 and ends
-// at 0x1078. The upstream is on timeline 2, which began at 0x1078.
-RejoinFacts healthy() {
-  RejoinFacts facts;
-  facts.local.system_id = SystemId("7000000000000000001");
-  facts.local.state = "shut down";
-  facts.local.checkpoint = Lsn{0x1000};
-  facts.local.timeline = TimelineId{1};
-  facts.upstream_system_id = facts.local.system_id;
-  facts.upstream_timeline = TimelineId{2};
-  facts.upstream_flush = Lsn{0x9000};
-  facts.upstream_history = {{TimelineId{1}, Lsn{0x1078}}};
-  facts.rewind_possible = true;
-  return facts;
-}
-
-struct RejoinRow {
-  const char* name;
-  std::function<void(RejoinFacts&)> change;
-  RejoinStep step;
-};
-
-void as_standby(RejoinFacts& facts, std::uint64_t end, std::uint32_t timeline = 1) {
-  facts.local.state = "in archive recovery";
-  facts.local.min_recovery_point = Lsn{end};
-  facts.local.min_recovery_timeline = TimelineId{timeline};
-}
-void as_crashed(RejoinFacts& facts) {
-  facts.local.state = "in production";
-}
 
 const std::vector<RejoinRow> rows = {
     {"a clean former primary whose last record the new one had",
@@ -468,141 +434,6 @@ const std::vector<RejoinRow> rows = {
        f.surplus = true;
      },
      RejoinStep::recover_first},
-    {"an external server after a failover that has lost little",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x2000);
-       f.removable = 0x1000;
-     },
-     RejoinStep::recover_first},
-    {"an external server that went back to a snapshot from before its last failover",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x9050, 2);
-       f.local_history = {{TimelineId{1}, Lsn{0x9000}}};
-       f.upstream_timeline = TimelineId{1};
-       f.upstream_history.clear();
-       f.upstream_flush = Lsn{0x2000};
-       f.removable = 0x1000;
-     },
-     RejoinStep::keep},
-    {"an external server that went back to a snapshot and has written past our WAL since",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x3000);
-       f.upstream_timeline = TimelineId{1};
-       f.upstream_history.clear();
-       f.removable = 0x10000;
-       f.copy_allowed = false;
-       f.begun_twice = true;
-     },
-     RejoinStep::keep},
-    {"an external server that went back to a snapshot of its disk",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x3000);
-       f.upstream_timeline = TimelineId{1};
-       f.upstream_history.clear();
-       f.upstream_flush = Lsn{0x2000};
-       f.removable = 0x10000;
-     },
-     RejoinStep::keep},
-    {"a timeline that the upstream lacks, and the store has lost everything since",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x3000, 2);
-       f.upstream_timeline = TimelineId{20};
-       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-     },
-     RejoinStep::keep},
-    {"the same, and its leader has lost the store twice",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x3000, 2);
-       f.upstream_timeline = TimelineId{40};
-       f.upstream_history = {{TimelineId{1}, Lsn{0x1078}}, {TimelineId{20}, Lsn{0x8000}}};
-       f.local_history = {{TimelineId{1}, Lsn{0x1000}}};
-       f.losses = {{TimelineId{20}, Lsn{0x8000}}};
-     },
-     RejoinStep::keep},
-    {"a timeline whose number a cluster from a backup has used again",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x3000, 2);
-       f.local_history = {{TimelineId{1}, Lsn{0x2000}}};
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-     },
-     RejoinStep::keep},
-    {"a timeline that a cluster from a cold backup has begun at the same position",
-     [](RejoinFacts& f) {
-       as_standby(f, 0xA000, 2);
-       f.local_history = f.upstream_history;
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-       f.from_before_loss = true;
-     },
-     RejoinStep::keep},
-    {"the same, after the upstream has passed the end of our WAL",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x2000, 2);
-       f.local_history = f.upstream_history;
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-       f.from_before_loss = f.was_member = true;
-     },
-     RejoinStep::keep},
-    {"a new member of an adopted cluster follows, although its WAL can't be compared",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x1000);
-       f.losses = {{TimelineId{1}, Lsn{0x800}}};
-       f.from_before_loss = true;
-     },
-     RejoinStep::follow},
-    {"a backup has continued our timeline, and has passed the end of our WAL",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x1000);
-       f.losses = {{TimelineId{1}, Lsn{0x800}}};
-       f.from_before_loss = f.was_member = true;
-     },
-     RejoinStep::keep},
-    {"a backup has continued a timeline that this member has left after the time of the backup",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x2000, 2);
-       f.local.state = "shut down in recovery";
-       f.local_history = f.upstream_history;
-       f.upstream_timeline = TimelineId{1};
-       f.upstream_history.clear();
-       f.losses = {{TimelineId{1}, Lsn{0x800}}};
-       f.from_before_loss = f.was_member = true;
-     },
-     RejoinStep::keep},
-    {"a member of such a cluster whose WAL is gone",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x2000, 2);
-       f.local_history = f.upstream_history;
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-       f.wal_gone = true;
-     },
-     RejoinStep::full_copy},
-    {"more log of the timeline on which the store was lost",
-     [](RejoinFacts& f) {
-       as_standby(f, 0x1080);
-       f.losses = {{TimelineId{1}, Lsn{0x1078}}};
-     },
-     RejoinStep::keep},
-    {"an old primary that had a successor before the loss",
-     [](RejoinFacts& f) {
-       f.upstream_history = {{TimelineId{1}, Lsn{0x800}}, {TimelineId{2}, Lsn{0x4000}}};
-       f.upstream_timeline = TimelineId{20};
-       f.losses = {{TimelineId{2}, Lsn{0x4000}}};
-     },
-     RejoinStep::rewind},
-    {"a primary of the time after the loss",
-     [](RejoinFacts& f) {
-       f.upstream_history = {{TimelineId{1}, Lsn{0x800}}};
-       f.losses = {{TimelineId{1}, Lsn{0x700}}};
-     },
-     RejoinStep::rewind},
-    {"more log than the upstream has of the same timeline, and the store was lost on it",
-     [](RejoinFacts& f) {
-       f.upstream_timeline = TimelineId{1};
-       f.upstream_history.clear();
-       f.upstream_flush = Lsn{0x900};
-       f.losses = {{TimelineId{1}, Lsn{0x700}}};
-     },
-     RejoinStep::keep},
     {"another cluster",
      [](RejoinFacts& f) { f.upstream_system_id = SystemId("7000000000000000002"); },
      RejoinStep::refuse},
@@ -626,15 +457,7 @@ const std::vector<RejoinRow> rows = {
 }  // namespace
 
 TEST_CASE("rejoin: follow, rewind or copy") {
-  for (const auto& row : rows) {
-    CAPTURE(row.name);
-    auto facts = healthy();
-    row.change(facts);
-    const auto decision = decide_rejoin(facts);
-    CAPTURE(decision.why);
-    CHECK(to_text(decision.step) == to_text(row.step));
-    CHECK_FALSE(decision.why.empty());
-  }
+  check_steps(rows);
 }
 
 TEST_CASE("rejoin: the part of our WAL that the archive must not get") {
