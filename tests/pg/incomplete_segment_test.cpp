@@ -74,3 +74,19 @@ TEST_CASE("an incomplete segment in the archive replaces a shorter one") {
   REQUIRE_OK(cluster.b.perform(ha::TaskKind::start));
   CHECK(cluster.has_rows("2"));
 }
+
+TEST_CASE("a standby warns of a restore_command that the agent does not check") {
+  PartialArchive cluster;
+  auto& b = cluster.b;
+  const auto warned = [&](const NodeView&) {
+    return b.logged.find("restore_command is set outside") != std::string::npos;
+  };
+  CHECK_FALSE(warned(b.observe()));
+  REQUIRE_OK(b.stop());
+  std::ofstream(b.options.data_dir + "/postgresql.base.conf", std::ios::app)
+      << "restore_command = 'false'\n";
+  b.options.parameters.erase("restore_command");
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::start, cluster.a));
+  CHECK(b.observe_until(warned));
+}

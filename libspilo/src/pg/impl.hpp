@@ -189,6 +189,7 @@ struct PgController::Impl {
   bool archive_hangs = false;  // it did not answer the last question of the agent
   // At the last start of this standby, PostgreSQL refused to start with restore_command.
   bool archive_refused = false;
+  bool told_unchecked_restore = false;  // warned of a restore_command from another file
   Async<void> start_standby(ha::Task task, std::optional<Following> wanted);
   // Starts the server on its present data, as a replica that follows no other server.
   Async<void> start_alone(ha::Task task);

@@ -11,6 +11,7 @@
 #include "cluster_memory.hpp"
 #include "impl.hpp"
 #include "log_end.hpp"
+#include "restore_calls.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -500,6 +501,13 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     // A new WAL receiver calls itself streaming before the upstream has accepted or refused it.
     const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
     if (!task_running && accepted) copy.remove_replaced(view.system_id);
+    const bool unchecked = !task_running && accepted && !view.restore_command.empty() &&
+                           !configuration.restores() && !is_checked(view.restore_command);
+    if (unchecked && !std::exchange(told_unchecked_restore, true))
+      log.warning(
+          "restore_command is set outside the agent's configuration, so the agent can't check the "
+          "files that it returns. An incomplete WAL segment can then lose commits in a failover. "
+          "Move the setting to postgresql.recovery_conf");
     if (!task_running && !background.closed()) {
       unarchived_wal.look_at_standby(view);
       unarchived_wal.go_on();

@@ -17,6 +17,10 @@ std::string checked_restore_command(const std::string& restore_command) {
          restore_command;
 }
 
+bool is_checked(std::string_view restore_command) {
+  return restore_command.find(checked_restore_command("")) != std::string_view::npos;
+}
+
 std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
   return checked_restore_command(

@@ -19,6 +19,9 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 //   the standby's segment, and the commits at its end would be lost.
 std::string checked_restore_command(const std::string& restore_command);
 
+// Whether `restore_command` makes these checks.
+bool is_checked(std::string_view restore_command);
+
 // Returns the restore_command for a standby with an upstream. It makes the checks above, and finds no
 // history files of newer timelines. Whenever a standby loses its stream, PostgreSQL looks for a newer
 // timeline in the archive, and follows it. But another cluster may have begun that timeline. The standby
