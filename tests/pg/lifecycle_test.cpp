@@ -3,8 +3,6 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
-#include <boost/asio/steady_timer.hpp>
-
 #include "../../libspilo/src/pg/files.hpp"
 #include "pg/node.hpp"
 #include "spilo/pg/command.hpp"
@@ -541,87 +539,6 @@ TEST_CASE("taken port, wrong password, odd values") {
         bench.io, [&] { return ::access((script + ".out").c_str(), R_OK) == 0; }, 60s));
     CHECK(slurp(script + ".out") == "first arg on_start primary test none\n");
   }
-}
-
-TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {
-  Bench bench;
-  Node node(bench, "n1");
-  DynamicConfig dynamic;
-  dynamic.document = json::Value::object();
-  dynamic.document.set("postgresql",
-                       *json::parse(R"({"parameters":{"max_prepared_transactions":5}})"));
-  node.controller->configure(dynamic);
-  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(node.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(node.sql(
-      "BEGIN; DO $$ BEGIN FOR i IN 1..100 LOOP BEGIN INSERT INTO t VALUES (i); "
-      "EXCEPTION WHEN others THEN NULL; END; END LOOP; END $$; PREPARE TRANSACTION 'open'"));
-  REQUIRE_OK(node.sql("CHECKPOINT"));
-  REQUIRE(node.controller->kill_now().has_value());
-  const std::filesystem::path programs = bench.directory / "bin";
-  boost::asio::steady_timer later(bench.io);
-  SUBCASE("its WAL is read") {}
-  SUBCASE("its WAL can't be read in time") {
-    std::filesystem::create_directory(programs);
-    for (const auto& program : std::filesystem::directory_iterator(programs_directory()))
-      if (program.path().filename() != "pg_waldump")
-        std::filesystem::create_symlink(program.path(), programs / program.path().filename());
-    {
-      std::ofstream slow(programs / "pg_waldump");
-      slow << "#!/bin/sh\nwhile sleep 0.1; do echo; done\n";
-    }
-    ::chmod((programs / "pg_waldump").c_str(), 0700);
-    node.options.bin_dir = programs;
-    node.agent();
-    node.controller->configure(dynamic);
-    later.expires_after(2s);
-    later.async_wait([&bench](auto) { bench.clock.ahead += 5min; });
-  }
-  REQUIRE_OK(node.perform(ha::TaskKind::start));
-  CHECK(node.observe_until([](const NodeView& view) { return view.running(); }));
-  CHECK(node.last.role == NodeView::Role::replica);
-}
-
-TEST_CASE("a replica that needs a primary before it accepts connections can be promoted") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  DynamicConfig dynamic;
-  dynamic.document = json::Value::object();
-  dynamic.document.set("postgresql",
-                       *json::parse(R"({"parameters":{"max_prepared_transactions":5}})"));
-  a.controller->configure(dynamic);
-  b.controller->configure(dynamic);
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  REQUIRE_OK(
-      a.sql("BEGIN; DO $$ BEGIN FOR i IN 1..100 LOOP BEGIN INSERT INTO t VALUES (i); "
-            "EXCEPTION WHEN others THEN NULL; END; END LOOP; END $$; PREPARE TRANSACTION 'open'"));
-  REQUIRE_OK(a.sql("CHECKPOINT"));
-  REQUIRE_OK(a.sql("INSERT INTO t VALUES (0)"));
-  const auto end = a.observe().flushed;
-  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
-  REQUIRE_OK(b.stop());
-  REQUIRE(a.controller->kill_now().has_value());
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.timeout = 1s;
-  CHECK(b.perform(start).error().is(errc::timed_out));
-  b.agent();
-  b.controller->configure(dynamic);
-  REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
-  CHECK(b.last.process == NodeView::Process::starting);
-  const auto received = b.last.received;
-  CHECK(received >= end);
-  CHECK(b.last.timeline == TimelineId{1});
-  CHECK(b.last.upstream.empty());
-  REQUIRE_OK(b.perform(ha::TaskKind::promote));
-  CHECK(b.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
-  // The new timeline begins where the log ended according to the files.
-  REQUIRE(b.last.history.size() == 1);
-  CHECK(b.last.history.back().switch_lsn == received);
-  CHECK(b.value("SELECT count(*) FROM t") == "1");
 }
 
 TEST_CASE("a replica whose replay has locked a system catalogue can be promoted") {

@@ -162,6 +162,16 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "started-alone",
        {"start-task stop"}},
+      {"a replica that waits for WAL is not started again while it keeps data that the leader "
+       "lacks",
+       [&](Case& c) {
+         waits(c);
+         c.node().upstream.clear();
+         c.memory.own_history = ha::OwnHistory{
+             .what = "timeline 2", .term = c.cluster().term.number, .compared_at = t0 - 10s};
+       },
+       "own-history",
+       {}},
       {"a replica that waits for WAL is started again if it follows the last leader",
        [&](Case& c) {
          waits(c);

@@ -1,0 +1,147 @@
+// Tests standbys that start while a transaction with more than 64 subtransactions is open.
+// PostgreSQL accepts no connections there until it has a primary.
+#include <sys/stat.h>
+
+#include <boost/asio/steady_timer.hpp>
+
+#include "pg/node.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+DynamicConfig with_prepared_transactions() {
+  DynamicConfig dynamic;
+  dynamic.document = json::Value::object();
+  dynamic.document.set("postgresql",
+                       *json::parse(R"({"parameters":{"max_prepared_transactions":5}})"));
+  return dynamic;
+}
+
+// The transaction stays open across restarts, because it is prepared.
+void open_many_subtransactions(Node& primary) {
+  REQUIRE_OK(primary.sql(
+      "BEGIN; DO $$ BEGIN FOR i IN 1..100 LOOP BEGIN INSERT INTO t VALUES (i); "
+      "EXCEPTION WHEN others THEN NULL; END; END LOOP; END $$; PREPARE TRANSACTION 'open'"));
+  REQUIRE_OK(primary.sql("CHECKPOINT"));
+}
+
+}  // namespace
+
+TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto dynamic = with_prepared_transactions();
+  node.controller->configure(dynamic);
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.sql("CREATE TABLE t (i int)"));
+  open_many_subtransactions(node);
+  REQUIRE(node.controller->kill_now().has_value());
+  const std::filesystem::path programs = bench.directory / "bin";
+  boost::asio::steady_timer later(bench.io);
+  SUBCASE("its WAL is read") {}
+  SUBCASE("its WAL can't be read in time") {
+    std::filesystem::create_directory(programs);
+    for (const auto& program : std::filesystem::directory_iterator(programs_directory()))
+      if (program.path().filename() != "pg_waldump")
+        std::filesystem::create_symlink(program.path(), programs / program.path().filename());
+    {
+      std::ofstream slow(programs / "pg_waldump");
+      slow << "#!/bin/sh\nwhile sleep 0.1; do echo; done\n";
+    }
+    ::chmod((programs / "pg_waldump").c_str(), 0700);
+    node.options.bin_dir = programs;
+    node.agent();
+    node.controller->configure(dynamic);
+    later.expires_after(2s);
+    later.async_wait([&bench](auto) { bench.clock.ahead += 5min; });
+  }
+  REQUIRE_OK(node.perform(ha::TaskKind::start));
+  CHECK(node.observe_until([](const NodeView& view) { return view.running(); }));
+  CHECK(node.last.role == NodeView::Role::replica);
+}
+
+TEST_CASE("a replica that needs a primary before it accepts connections can be promoted") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  const auto dynamic = with_prepared_transactions();
+  a.controller->configure(dynamic);
+  b.controller->configure(dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  open_many_subtransactions(a);
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (0)"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.stop());
+  REQUIRE(a.controller->kill_now().has_value());
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.timeout = 1s;
+  CHECK(b.perform(start).error().is(errc::timed_out));
+  b.agent();
+  b.controller->configure(dynamic);
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
+  CHECK(b.last.process == NodeView::Process::starting);
+  const auto received = b.last.received;
+  CHECK(received >= end);
+  CHECK(b.last.timeline == TimelineId{1});
+  CHECK(b.last.upstream.empty());
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  CHECK(b.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
+  // The new timeline begins where the log ended according to the files.
+  REQUIRE(b.last.history.size() == 1);
+  CHECK(b.last.history.back().switch_lsn == received);
+  CHECK(b.value("SELECT count(*) FROM t") == "1");
+}
+
+TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node c(bench, "n3");
+  for (auto* node : {&a, &b, &c}) node->controller->configure(with_prepared_transactions());
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
+  const auto catches_up = [&](Node& standby) {
+    const auto end = a.observe().flushed;
+    return standby.observe_until([&](const NodeView& view) { return view.replayed >= end; });
+  };
+  open_many_subtransactions(a);
+  REQUIRE(catches_up(b));
+  REQUIRE(catches_up(c));
+  REQUIRE_OK(c.sql("CHECKPOINT"));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (0)"));
+  REQUIRE(catches_up(c));
+  REQUIRE(c.controller->kill_now().has_value());
+  REQUIRE(a.controller->kill_now().has_value());
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.timeout = 1s;
+  CHECK(b.perform(start).has_error());
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
+  REQUIRE_OK(b.sql("ROLLBACK PREPARED 'open'"));
+  REQUIRE_OK(b.sql("CHECKPOINT"));
+  // The supervisor observes the server during a task. Only an observation sees the end of the replay.
+  std::optional<Result<void>> joined;
+  ha::Task rejoin;
+  rejoin.kind = ha::TaskKind::rejoin;
+  rejoin.upstream = b.as_upstream();
+  boost::asio::co_spawn(
+      bench.io,
+      c.controller->perform(rejoin),
+      [&](const std::exception_ptr&, const Result<void>& done) { joined = done; });
+  REQUIRE(c.observe_until([&](const NodeView&) { return joined.has_value(); }));
+  REQUIRE_OK(*joined);
+  REQUIRE(c.observe_until(Node::streams));
+  CHECK(c.value("SELECT count(*) FROM t") == "0");
+}
