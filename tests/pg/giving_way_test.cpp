@@ -450,4 +450,23 @@ TEST_CASE("a standby that fails during our demotion does not lead") {
   CHECK(answer.error().is(errc::conflict));
 }
 
+TEST_CASE("a forced copy does not replace the data by another cluster's") {
+  Bench bench;
+  Node ours(bench, "n1");
+  Node outside(bench, "n2");
+  REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(outside.perform(ha::TaskKind::bootstrap));
+  const auto system_id = ours.observe().system_id;
+  REQUIRE_OK(ours.stop());
+  ha::Task copy;
+  copy.kind = ha::TaskKind::rejoin;
+  copy.force = true;
+  copy.upstream = outside.as_upstream();
+  copy.upstream.remote = true;
+  const auto refused = ours.perform(copy);
+  REQUIRE(refused.has_error());
+  CHECK(refused.error().text().find("n2 has another cluster's data") != std::string::npos);
+  CHECK(ours.observe().system_id == system_id);
+}
+
 }  // namespace spilo::test

@@ -589,6 +589,19 @@ TEST_CASE("decide: logical slots outlive a failover") {
   });
 }
 
+TEST_CASE("decide: the primary keeps a configured logical slot that has a member's name") {
+  const LogicalSlot slot{.name = "n3", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.i_lead();
+  c.memory.slots_at = t0 - 1h;
+  c.node().slots.erase("n3");
+  c.config().logical_slots = c.node().logical_slots = c.memory.slots_planned.logical = {slot};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* sync = effect_of<ha::SyncSlots>(decision);
+  REQUIRE(sync != nullptr);
+  CHECK(sync->plan.retired.empty());
+}
+
 TEST_CASE("decide: the next primary keeps its logical slots, whichever node it followed") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();

@@ -101,3 +101,14 @@ TEST_CASE("decide: each lost lease is noted once") {
     c.facts.now += 200ms;
   }
 }
+
+TEST_CASE("decide: a leader whose lease ends while its reads fail names that cause") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().failsafe_mode = false;
+  c.facts.session_valid_until = t0 - 1s;
+  c.facts.read_failed_at = t0 - 5s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "lease-over");
+  CHECK(decision.summary.ends_with("(this node can't read the store)"));
+}

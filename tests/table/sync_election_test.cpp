@@ -46,6 +46,19 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {}},
+      {"a standby that starts alone waits although the store shows a release of the lock",
+       [&](Case& c) {
+         lost(c, "1", 0);
+         ended(c, 1000);
+         c.config().failsafe_mode = false;
+         c.cluster().failsafe.reset();
+         c.unreachable("n3");
+         c.memory.started_at = t0 - 1s;
+         c.memory.last_leader = NodeName();
+         c.memory.last_term = Term{};
+       },
+       "acquire-lock",
+       {}},
       {"the synchronous standby takes the lock although an asynchronous replica has more WAL",
        [&](Case& c) {
          lost(c, "1", 0);
