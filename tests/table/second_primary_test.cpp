@@ -305,3 +305,20 @@ TEST_CASE("decide: a promoted replica that lacks commits of a stopped leader tel
   REQUIRE(decision.memory.own_history);
   CHECK(decision.memory.own_history->promoted_by_hand());
 }
+
+TEST_CASE("decide: a promoted replica takes a released lock only with the leader's whole log") {
+  auto c = healthy();
+  promoted_in_pause(c);
+  c.unreachable("n2");
+  c.unreachable("n3");
+  auto& term = c.cluster().term;
+  term.released = true;
+  term.end_timeline = TimelineId{2};
+  const auto takes_lock = [&](std::uint64_t end) {
+    term.end = Lsn{end};
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    return effect_of<ha::AcquireLock>(decision) != nullptr;
+  };
+  CHECK(takes_lock(1000));
+  CHECK_FALSE(takes_lock(1100));
+}

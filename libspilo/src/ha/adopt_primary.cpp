@@ -98,6 +98,10 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const auto left_at = left_leader_at(plan);
   const auto& sync = plan.cluster->sync;
   auto end = plan.cluster->status.optime;
+  // A leader that released the lock has recorded the end of its log. A switchover must lose nothing,
+  // so no lag is allowed.
+  const auto& term = plan.cluster->term;
+  if (term.released && term.end != Lsn{}) return left_at >= std::max(end, term.end);
   const bool own_vote =
       sync.names(plan.id.node) && has_its_commits(plan, plan.id.node, plan.node->home, left_at);
   int votes = own_vote ? 1 : 0;
@@ -125,8 +129,7 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
 bool leaves_lock_to_paused(Plan& plan) {
   const auto& grant = plan.cluster->term;
   // If the grant has our address, the last leader was only renamed.
-  if (grant.holder.empty() || grant.holder == plan.id.node || grant.released ||
-      has_granted_address(plan))
+  if (grant.holder.empty() || grant.holder == plan.id.node || has_granted_address(plan))
     return false;
   auto& count_from = plan.mem.positions_count_from;
   if (race_outlived(plan)) {
