@@ -117,7 +117,7 @@ Exit await_goal(Cluster& cluster,
       in_seconds(limit),
       goal.standby
           ? fmt::format("To withdraw the order: `spiloctl promote-cluster {}`. ", cluster.name())
-          : "",
+          : "To withdraw the order: `spiloctl demote-cluster` with the other site's address. ",
       word_of(cluster, leader).summary));
   return Exit::unknown;
 }
@@ -138,10 +138,37 @@ Picture load_settled(Cluster& cluster) {
   }
 }
 
+// Writes `standby_cluster` back after `promote-cluster` has removed it, but before a member has been
+// promoted. Otherwise the promotion would happen later, for example at the end of a pause.
+Exit withdraw_promotion(Cluster& cluster,
+                        const Picture& picture,
+                        const VerbOptions& options,
+                        const json::Value& section) {
+  auto& app = cluster.app();
+  if (!options.force &&
+      !app.confirm(fmt::format("The promotion of {} is pending. Withdraw it?", cluster.name())))
+    throw Stop(Exit::error, "Aborted cluster demotion");
+  const InterruptNotice notice(change_was_sent, app.options().compat);
+  if (const auto refusal = set_section(cluster, picture, section)) {
+    app.say(fmt::format(
+        "Failed: demote cluster, status code={}, ({})", refusal->status, brief(*refusal)));
+    return exit_of_refusal(app, *refusal);
+  }
+  app.say(
+      "`standby_cluster` is set again. A promotion that has already begun can still complete: "
+      "check with `spiloctl list` before you promote the other site.");
+  return Exit::unknown;
+}
+
 Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::Value& section) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
   const Picture picture = load_settled(cluster);
   const auto& leader = picture.view.leader;
+  const auto* holder = leader ? picture.view.member(leader->holder) : nullptr;
+  const bool still_follows =
+      holder != nullptr ? holder->role == demotion.role : picture.view.term.follows_outside;
+  if (goal.standby && still_follows && picture.view.config && !picture.view.config->standby_cluster)
+    return withdraw_promotion(cluster, picture, options, section);
   if (!leader || picture.view.member(leader->holder) == nullptr)
     throw Stop(Exit::error, fmt::format("Cluster has no leader, {} is not possible", goal.noun));
   // If the leader cannot follow the configured external server, it remains a primary although

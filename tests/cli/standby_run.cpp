@@ -106,3 +106,12 @@ TEST_CASE("demote-cluster says that a paused cluster is demoted only after its p
   const auto ran = world.ctl({"demote-cluster", "--host", "h", "--force", "--no-wait"});
   CHECK(has(ran.out, "The cluster is paused: it is demoted after `spiloctl resume demo`"));
 }
+
+TEST_CASE("demote-cluster withdraws a promotion that the leader has not carried out") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("members/n1", R"({"state":"running","role":"standby_leader","version":"4.1.4"})");
+  const auto withdrawn = world.ctl({"demote-cluster", "--host", "10.9.9.9", "--force"});
+  CHECK(has(withdrawn.out, "`standby_cluster` is set again"));
+  CHECK(has(*world.get("config"), R"("standby_cluster":{"host":"10.9.9.9"})"));
+}
