@@ -421,7 +421,9 @@ Exit reinit(App& app, const VerbOptions& options) {
     auto answer = request(cluster, member, "POST", "/reinitialize", body, 15s);
     if (answer.has_value() && !answer->ok() && !options.force &&
         brief(*answer).ends_with(" already in progress") &&
-        app.confirm(brief(*answer) + ". Do you want to cancel it and reinitialize anyway?")) {
+        app.confirm(fmt::format("{}. Do you want to cancel it and reinitialize anyway{}?",
+                                brief(*answer),
+                                outside ? ", even if the external server lacks commits" : ""))) {
       body.set("force", true);
       answer = request(cluster, member, "POST", "/reinitialize", body, 15s);
     }

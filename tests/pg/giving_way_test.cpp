@@ -469,4 +469,32 @@ TEST_CASE("a forced copy does not replace the data by another cluster's") {
   CHECK(ours.observe().system_id == system_id);
 }
 
+TEST_CASE("without --force a standby is not replaced by an external server that lags") {
+  Bench bench;
+  Node primary(bench, "n1");
+  Node outside(bench, "n2");
+  Node ours(bench, "n3");
+  REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(outside.perform(ha::TaskKind::clone, primary));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, primary));
+  REQUIRE_OK(outside.stop());
+  REQUIRE_OK(outside.perform(ha::TaskKind::start));
+  REQUIRE_OK(primary.sql("CREATE TABLE t AS SELECT 1 AS i"));
+  const auto has_row = [&](const NodeView&) { return ours.value("SELECT i FROM t") == "1"; };
+  REQUIRE(ours.observe_until(has_row));
+  ha::Task copy;
+  copy.kind = ha::TaskKind::rejoin;
+  copy.force = copy.keeps_wal = true;
+  copy.upstream = outside.as_upstream();
+  copy.upstream.remote = true;
+  const auto refused = ours.perform(copy);
+  REQUIRE(refused.has_error());
+  CHECK(refused.error().text().find("n2 lacks WAL of this server") != std::string::npos);
+  CHECK(has_row(ours.observe()));
+  copy.upstream = primary.as_upstream();
+  copy.upstream.remote = true;
+  REQUIRE_OK(ours.perform(copy));
+  CHECK(ours.observe_until(has_row));
+}
+
 }  // namespace spilo::test

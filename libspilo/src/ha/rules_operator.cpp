@@ -336,6 +336,7 @@ bool reinitialize(Plan& plan) {
     plan.start(Task{.kind = empty ? TaskKind::clone : TaskKind::rejoin,
                     .upstream = source,
                     .force = true,
+                    .keeps_wal = outside && !request.force,
                     .follow = !plan.id.tags.nostream,
                     .from_leader = request.from_leader,
                     .reason = "an operator asked to reinitialize"});

@@ -215,6 +215,8 @@ struct PgController::Impl {
   // ---- rejoin_facts.cpp ----
   // `live`: the last answer of the server. The server may have been stopped since.
   Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
+  // Fails if a copy of the external server would lose data that the operator has not given up.
+  Async<void> may_copy_outside(ha::Task task);
   bool wal_is_gone() const;
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
 

@@ -187,4 +187,40 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
 }
 
+Async<void> PgController::Impl::may_copy_outside(ha::Task task) {
+  const auto own = read_control_file(options.data_dir);
+  const auto there = co_await others.ask(task.upstream, answer_due(5s), false);
+  if (there.has_error() && postmaster.live())
+    co_return Error(errc::unavailable, "rejoin: " + there.error().detail());
+  if (own.has_error()) co_return Result<void>{};
+  if (there.has_value() && there->system_id != own->system_id)
+    co_return Error(errc::command_failed,
+                    fmt::format("{} has another cluster's data, so the data here are kept. Check "
+                                "`standby_cluster`, or build this site anew with `spiloctl "
+                                "remove` and empty data directories",
+                                task.upstream.name.str()));
+  if (!task.keeps_wal) co_return Result<void>{};
+  // Compare the positions now: the last comparison may be old, and a WAL receiver also streams from
+  // a server that has less WAL of the same segment.
+  Result<NodeView> view = Error(errc::unavailable);
+  if (postmaster.live()) view = co_await observe_now(answer_due());
+  const NodeView* running = view.has_value() && view->running() ? &*view : nullptr;
+  task.force = false;
+  const auto facts = co_await rejoin_facts(task, running);
+  if (facts.has_error()) co_return facts.error().in("rejoin");
+  if (!facts->upstream_problem.empty())
+    co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
+  const auto ours = give_way_facts(*facts);
+  const auto end = std::max(ours.end, running != nullptr ? running->last_lsn() : Lsn{});
+  const auto common =
+      find_divergence(ours.timeline, ours.history, ours.outside_timeline, ours.outside_history);
+  if (common && common->timeline == ours.timeline &&
+      std::min(common->at, ours.outside_flush) >= end)
+    co_return Result<void>{};
+  co_return Error(errc::command_failed,
+                  fmt::format("{} lacks WAL of this server, so the data here are kept. To delete "
+                              "them, repeat the command with --force",
+                              task.upstream.name.str()));
+}
+
 }  // namespace spilo::pg

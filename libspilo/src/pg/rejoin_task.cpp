@@ -214,18 +214,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     co_return Error(errc::invalid_argument, "rejoin needs an upstream");
   wal_gone = needs_archive = cannot_replay = archive_hangs = false;
   if (task.unchanged) co_return co_await rejoin_unchanged(std::move(task));
-  // Refuse to copy an external server of another cluster: the copy would replace this site's data.
   if (task.force && task.upstream.remote) {
-    const auto own = read_control_file(options.data_dir);
-    const auto there = co_await others.ask(task.upstream, answer_due(5s), false);
-    if (there.has_error() && postmaster.live())
-      co_return Error(errc::unavailable, "rejoin: " + there.error().detail());
-    if (own.has_value() && there.has_value() && there->system_id != own->system_id)
-      co_return Error(errc::command_failed,
-                      fmt::format("{} has another cluster's data, so the data here are kept. Check "
-                                  "`standby_cluster`, or build this site anew with `spiloctl "
-                                  "remove` and empty data directories",
-                                  task.upstream.name.str()));
+    const auto allowed = co_await may_copy_outside(task);
+    if (allowed.has_error()) co_return allowed.error();
   }
   Result<NodeView> seen = Error(errc::unavailable);
   const NodeView* live = nullptr;

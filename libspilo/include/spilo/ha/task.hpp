@@ -80,6 +80,8 @@ struct Task {
   // For rejoin: an operator has requested `reinitialize`. Make a full copy at once, and keep the
   // old data directory until the server streams with the new one.
   bool force = false;
+  // For a `reinit` without `--force`: the task fails if the external server lacks WAL of this server.
+  bool keeps_wal = false;
   // For clone and rejoin: stream from `upstream` afterwards. For start: false if the server never
   // streams, and gets all its WAL from the archive.
   bool follow = true;
