@@ -59,6 +59,20 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {}},
+      {"the last leader also waits if it starts alone and the store shows its own release",
+       [&](Case& c) {
+         lost(c, "3", 0);
+         ended(c, 1000);
+         c.cluster().term.holder = c.cluster().sync.leader = c.id.node;
+         c.config().failsafe_mode = false;
+         c.cluster().failsafe.reset();
+         c.unreachable("n3");
+         c.memory.started_at = t0 - 1s;
+         c.memory.last_leader = NodeName();
+         c.memory.last_term = Term{};
+       },
+       "acquire-lock",
+       {}},
       {"the synchronous standby takes the lock although an asynchronous replica has more WAL",
        [&](Case& c) {
          lost(c, "1", 0);

@@ -191,9 +191,8 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
 // standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
   // A backup of the store can contain an old release of the lock. So the release counts only if this
-  // agent has seen the leader, or if this node has led last.
-  const bool saw_leader = !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0 ||
-                          plan.cluster->term.released_by(plan.id.node);
+  // run of the agent has seen the leader, or has led.
+  const bool saw_leader = !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0;
   const bool complete = saw_leader && plan.has_whole_log();
   return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
