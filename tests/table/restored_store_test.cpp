@@ -375,3 +375,18 @@ TEST_CASE("decide: in a restored store no old voter counts as complete from the 
   CHECK(order->sync->leader == c.id.node);
   CHECK(order->sync->voters.empty());
 }
+
+TEST_CASE("decide: no node races beside a primary that uses another copy of the store") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.say_failsafe_mode();
+  c.memory.last_leader = NodeName();
+  c.memory.last_term = Term{};
+  c.cluster().failsafe = {{NodeName("n1"), c.id.api_url}, {NodeName("n3"), "http://n3"}};
+  std::erase_if(c.cluster().members, [&](const Member& one) { return one.name != c.id.node; });
+  std::erase_if(c.facts.known_members, [&](const auto& one) { return one.first != c.id.node; });
+  c.answered("n3", 2000).in_recovery = false;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.starts_with("not racing: n3 runs as a primary, but has no key"),
+                decision.summary);
+}

@@ -185,15 +185,18 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
   return is_on_our_line(node, peer) || (granted && older);
 }
 
+// Whether this run of the agent has seen a leader, or has led.
+bool saw_leader(const Plan& plan) {
+  return !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0;
+}
+
 // Whether only the store says that this standby has every commit: its agent has just started, and no
 // other member answers. This is normal if only one machine survives a power failure. But the store
 // and this standby look just the same if the store was restored from a backup that was made when the
 // standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
-  // A backup of the store can contain an old release of the lock. So the release counts only if this
-  // run of the agent has seen the leader, or has led.
-  const bool saw_leader = !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0;
-  const bool complete = saw_leader && plan.has_whole_log();
+  // A backup of the store can contain an old release of the lock. So the release alone does not count.
+  const bool complete = saw_leader(plan) && plan.has_whole_log();
   return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
          std::ranges::none_of(probes.answers, &PeerStatus::reachable);
@@ -314,7 +317,9 @@ bool acquire_lock(Plan& plan) {
   const bool all_data_count = must_hear_all || (plan.store_is_blank() && plan.standby == nullptr);
   // The key of a member that does not reach the store expires, but `failsafe` still lists the member.
   std::vector<Member> keyless;
-  if ((plan.synchronous || plan.restored) && failsafe_is_kept(plan) && !plan.has_whole_log())
+  // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
+  if (failsafe_is_kept(plan) &&
+      (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
     for (auto& member : listed_in_failsafe(plan))
       if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
   const auto of_keyless = probe_now(plan, keyless);
@@ -326,6 +331,14 @@ bool acquire_lock(Plan& plan) {
       if (untold || is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
     }
   if (doubts_sync(plan)) return true;
+  for (const auto* peer : of_keyless.answers)
+    if (peer->reachable && !peer->in_recovery) {
+      compared_since = plan.now;
+      return plan.say(
+          "not racing: {} runs as a primary, but has no key in this store. Check that all agents "
+          "use the same store, or stop that server",
+          peer->node.str());
+    }
   int behind_us = 0;   // voters that certainly are not ahead of us
   std::string silent;  // the voters that give no vote, and why
   for (const auto* peer : of_keyless.answers)
