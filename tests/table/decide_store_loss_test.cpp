@@ -615,3 +615,15 @@ TEST_CASE("decide: timeline numbers that a store may have forgotten are left out
   c.memory.newest_grant = 5;
   CHECK(reserved() >= 2 + 16);
 }
+
+TEST_CASE("decide: after a restore of the store a replica is compared before it connects") {
+  auto c = healthy();
+  c.memory.store_went_back = true;
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(start != nullptr, decision.summary);
+  CHECK(start->task.kind == TaskKind::rejoin);
+  CHECK(start->task.from_before_loss);
+}

@@ -65,6 +65,15 @@ TEST_CASE("rejoin: an upstream that may lack our data") {
          f.losses = {{TimelineId{1}, Lsn{0x1078}}};
        },
        RejoinStep::keep},
+      {"more WAL on a timeline that began where a restored store granted the lock",
+       [](RejoinFacts& f) {
+         f.local.timeline = TimelineId{2};
+         f.local_history = f.upstream_history;
+         as_standby(f, 0x9000, 2);
+         f.upstream_flush = Lsn{0x2000};
+         f.losses = {{TimelineId{1}, Lsn{0x1078}}};
+       },
+       RejoinStep::keep},
       {"a timeline that a cluster from a cold backup has begun at the same position",
        [](RejoinFacts& f) {
          as_standby(f, 0xA000, 2);

@@ -509,7 +509,9 @@ void Plan::start(Task task) {
       task.newest_timeline == TimelineId{})
     task.newest_timeline = node->timeline;
   if (task.kind == TaskKind::rejoin) {
-    task.from_before_loss = mem.remembered.origin != cluster->term.origin;
+    // A restored store keeps its origin, but has also forgotten which timeline numbers are in use.
+    task.from_before_loss = mem.remembered.origin != cluster->term.origin ||
+                            (mem.store_went_back && standby == nullptr && !task.upstream.remote);
     // Each new standby cluster has `losses`. They say nothing about a timeline that this site has
     // begun since.
     // A demotion records that timeline in `term`. A newer one may be from a promotion that a restored

@@ -114,7 +114,13 @@ RejoinDecision decide_same_timeline(const RejoinFacts& facts, const LocalEnd& en
         fmt::format("this node has WAL up to {}, the upstream only up to {} of the same timeline",
                     to_text(end.end),
                     to_text(facts.upstream_flush));
-    if (lost_on(facts, end.timeline)) return keep(why);
+    // If this timeline began at a loss of the store, the upstream may have another one with this number.
+    const auto& history = facts.local_history;
+    const bool began_at_loss =
+        !history.empty() &&
+        std::ranges::count(facts.losses, LogPosition{history.back().timeline, history.back().end}) >
+            0;
+    if (lost_on(facts, end.timeline) || began_at_loss) return keep(why);
     if (facts.removable) return {RejoinStep::keep, std::move(why)};
     return copy(facts, std::move(why));
   }
