@@ -268,7 +268,12 @@ TEST_CASE("decide: a server that recovers a backup is not reloaded") {
 TEST_CASE("decide: a member that a person has promoted during a pause gets the lock") {
   auto c = healthy();
   c.nobody_leads();
-  c.cluster().status.paused = c.id.node;
+  SUBCASE("the last leader's server was stopped") {
+    c.cluster().status.paused = c.id.node;
+  }
+  SUBCASE("the last leader's server was made a replica") {
+    c.cluster().term.holder = c.id.node;
+  }
   c.answered("n2", 900);
   c.answered("n3", 2000).timeline = TimelineId{3};
   auto& promoted = c.cluster().members[2];

@@ -282,8 +282,13 @@ bool while_it_may_write(Plan& plan) {
 // That member has all commits of this node. If this node led, that member would be rewound.
 bool continues_our_log(const Plan& plan, const PeerStatus& peer) {
   const auto* key = plan.cluster->member(peer.node);
+  // `status` no longer shows the pause if a person has made the leader's server a replica. That leader
+  // has then deleted its lock without a release in `term`: see Plan::release().
+  const auto& term = plan.cluster->term;
+  const auto* last = plan.cluster->member(term.holder);
+  const bool demoted = !term.released && last != nullptr && last->role == "replica";
   if (key == nullptr || key->own_history != Member::by_hand || !peer.answered ||
-      plan.cluster->status.paused.empty() || plan.is_forgotten(plan.node->timeline))
+      (plan.cluster->status.paused.empty() && !demoted) || plan.is_forgotten(plan.node->timeline))
     return false;
   // A server that is stopping or starting may not tell where its timeline began.
   return key->timeline_began == Lsn{} ? !peer.reachable
