@@ -541,6 +541,19 @@ TEST_CASE("taken port, wrong password, odd values") {
   }
 }
 
+TEST_CASE("a promotion removes a recovery.signal that the standby has kept") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  const auto signal = b.options.data_dir + "/recovery.signal";
+  std::ofstream{signal}.flush();
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  CHECK_FALSE(std::filesystem::exists(signal));
+}
+
 TEST_CASE("a replica whose replay has locked a system catalogue can be promoted") {
   Bench bench;
   Node a(bench, "n1");

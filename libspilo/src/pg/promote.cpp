@@ -203,6 +203,13 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   }
   marks.forget_promotion();
   configuration.forget_following();
+  // If a standby has both signal files, PostgreSQL removes only standby.signal. The agent would take
+  // this primary's data for a backup after the next crash.
+  if (exists(options.data_dir + "/recovery.signal")) {
+    auto signals = standby_signal(options.data_dir, false);
+    const auto removed = co_await writer.write(std::move(signals), clock.now() + 5s);
+    if (removed.has_error()) log.warning("after the promotion: {}", removed.error().text());
+  }
   // A standby with more WAL of the old timeline reports its own position as flushed, and no commit
   // before that position waits any more. This agent's members do not connect then, but Patroni's do.
   // The position can only be in the segment in which our timeline began. So leave this segment.
