@@ -221,10 +221,14 @@ Upstream next_upstream(Plan& plan) {
 }
 
 // Whether this replica streams under another name than this node's, because the node was renamed while
-// its server ran. The leader can't make such a replica a synchronous standby.
-bool streams_under_old_name(const Plan& plan, const Upstream& upstream) {
+// its server ran. A replica that a person has started can also lack the name or the slot. The leader
+// can't make such a replica a synchronous standby.
+bool streams_as_stranger(const Plan& plan, const Upstream& upstream) {
   const auto& name = plan.node->streams_as;
-  return plan.node->streaming && !upstream.remote && !name.empty() && name != plan.id.node.str();
+  const bool renamed = !name.empty() && name != plan.id.node.str();
+  // Without synchronous_mode, a person's synchronous_standby_names may need the present name.
+  const bool unnamed = plan.config.synchronous_mode && plan.node->lacks_name_or_slot;
+  return plan.node->streaming && !upstream.remote && (renamed || unnamed);
 }
 
 bool follow(Plan& plan) {
@@ -234,7 +238,7 @@ bool follow(Plan& plan) {
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
   const bool same = follows(plan, upstream);
-  if (same && !streams_under_old_name(plan, upstream)) return follow_again(plan, upstream);
+  if (same && !streams_as_stranger(plan, upstream)) return follow_again(plan, upstream);
   const bool unmatched = is_unmatched(plan, upstream);
   // Wait after a failure only if the failed attempt was with the same upstream server.
   const auto& last = plan.f.last_task;
@@ -250,7 +254,8 @@ bool follow(Plan& plan) {
   }
   // A server that does not read the agent's configuration file must be restarted. A rejoin does this.
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
-  const char* change = same ? "this node has a new name" : "the leader has changed";
+  const char* change =
+      same ? "the server streams without this node's name or slot" : "the leader has changed";
   plan.start(Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
                   .upstream = upstream,
                   .reason = restarts

@@ -345,6 +345,9 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     view.upstream = host_and_port(seen_conninfo);
     view.upstream_is_standby = accepts_standby(seen_conninfo);
     view.streams_as = application_name_in(seen_conninfo);
+    const bool has_slot =
+        !configuration.settings().use_slots || seen_slot == codec::slot_name(options.name);
+    view.lacks_name_or_slot = view.streams_as.empty() || !has_slot;
     // Without a WAL receiver, this server does not know how much WAL its upstream has. Use the last
     // position that the agent got from the external server.
     const auto& outside = dynamic.standby_cluster;
