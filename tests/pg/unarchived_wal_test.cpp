@@ -4,6 +4,7 @@
 #include "../../libspilo/src/pg/unarchived_wal.hpp"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 #include "pg/parts.hpp"
 
@@ -152,6 +153,30 @@ TEST_CASE(
   CHECK(node.archives_later([&] { return !fs::exists(kept); }));
   for (int number = 2; number <= 3; ++number)
     CHECK(slurp(node.archive + "/" + segment(number)) == "WAL of " + segment(number));
+}
+
+TEST_CASE("no call of a slow archive begins shortly before the time limit") {
+  LostPrimary node;
+  node.has(segment(1));
+  node.has(segment(2));
+  LostPrimary::Agent agent(node);
+  // The first call seems to take two minutes: it waits at a FIFO while the clock moves on.
+  const auto gate = node.bench.directory / "gate";
+  REQUIRE(::mkfifo(gate.c_str(), 0600) == 0);
+  node.archives_by("cp %p " + node.archive + "/%f; [ ! -p " + gate + " ] || : <" + gate);
+  std::optional<Result<void>> done;
+  boost::asio::co_spawn(node.bench.io,
+                        agent.unarchived.archive(node.bench.clock.now() + 5min, ""),
+                        [&](const std::exception_ptr&, const Result<void>& out) { done = out; });
+  REQUIRE(run_until(
+      node.bench.io, [&] { return fs::exists(node.archive + "/" + segment(1)); }, 50s));
+  node.bench.clock.ahead += 2min;
+  std::ofstream{gate}.flush();
+  fs::remove(gate);
+  REQUIRE(run_until(
+      node.bench.io, [&] { return done.has_value(); }, 50s));
+  CHECK(node.is_archived(segment(1)));
+  CHECK_FALSE(fs::exists(node.archive + "/" + segment(2)));
 }
 
 }  // namespace spilo::test

@@ -111,8 +111,12 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
   // PostgreSQL uses relative paths, but some programs accept them only for the data directory.
   const bool kept = directory != places_.data_dir();
   const auto wal = kept ? directory + "/pg_wal/" : std::string("pg_wal/");
+  Duration slowest{};
   for (const auto& file : files) {
-    if (clock_.now() >= limit)
+    // Begin no call that `limit` is likely to end. A killed call can leave an incomplete file in the
+    // archive, and the archive may then refuse the complete one.
+    const auto began = clock_.now();
+    if (began + 2 * slowest >= limit)
       co_return Error(errc::timed_out, fmt::format("{} and what follows it is left", file));
     Command command("/bin/sh");
     command.arg("-c").arg(archive_command_for(*archiver, file, wal + file));
@@ -123,6 +127,7 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
     const auto path = directory + "/pg_wal/archive_status/" + file;
     if (outcome->ok()) {
       refusals = 0;
+      slowest = std::max<Duration>(slowest, clock_.now() - began);
       ::rename((path + ".ready").c_str(), (path + ".done").c_str());
       if (kept) ::unlink((wal + file).c_str());
       continue;
@@ -243,7 +248,9 @@ Async<void> UnarchivedWal::archive_kept() {
     log_.info("the archive has taken all files in {}", directory);
   } else if (archived.has_error()) {
     log_.warning(
-        "{} files in {} still wait for the archive. If it has them, remove this directory: {}",
+        "{} files in {} still wait for the archive. An interrupted archive_command may have left "
+        "incomplete files in the archive. Remove this directory only if the archive has equal "
+        "files: {}",
         left.size(),
         directory,
         archived.error().text());
