@@ -179,4 +179,18 @@ TEST_CASE("no call of a slow archive begins shortly before the time limit") {
   CHECK_FALSE(fs::exists(node.archive + "/" + segment(2)));
 }
 
+TEST_CASE("an old primary's WAL is archived by the command of the primary's role") {
+  LostPrimary node;
+  node.has(segment(1));
+  node.archives_by("true");
+  LostPrimary::Agent agent(node);
+  auto role = json::Value::object();
+  role.set("archive_command", "cp %p " + node.archive + "/%f");
+  agent.parts.dynamic.document.set("postgresql",
+                                   json::Value::object().set("parameters_primary", role));
+  agent.parts.use_programs("replica");
+  REQUIRE_OK(run(node.bench.io, agent.unarchived.archive(node.bench.clock.now() + 50s, "")));
+  CHECK(node.is_archived(segment(1)));
+}
+
 }  // namespace spilo::test

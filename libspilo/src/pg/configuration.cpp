@@ -355,6 +355,18 @@ Async<std::string> Configuration::in_files(std::string name) const {
   co_return Error(errc::command_failed, fmt::format("{}: {}", name, outcome->last_words()));
 }
 
+Async<std::string> Configuration::of_primary(std::string name) const {
+  auto present = co_await in_files(name);
+  if (present.has_error()) co_return present;
+  const auto primary = effective_settings(options_, dynamic_, programs_.major(), "primary");
+  const auto* wanted = primary.parameter(name);
+  const auto* own = settings_.parameter(name);
+  // A value that a person has set with ALTER SYSTEM applies in every role.
+  const bool by_hand = !value_in_file(places_.data_dir() + "/postgresql.auto.conf", name).empty();
+  if (wanted == nullptr || by_hand || (own != nullptr && *own == *wanted)) co_return present;
+  co_return *wanted;
+}
+
 std::string Configuration::last_conninfo() const {
   return value_in_file(path(), "primary_conninfo");
 }

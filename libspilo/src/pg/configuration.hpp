@@ -84,6 +84,8 @@ class Configuration {
   std::optional<std::string> on_command_line(const std::string& name) const;
   // Reads a parameter from the configuration files of a server that is down.
   Async<std::string> in_files(std::string name) const;
+  // Like in_files(), but returns the primary's value if the configured value depends on the role.
+  Async<std::string> of_primary(std::string name) const;
 
   // ---- judged_files.cpp ----
   // Lets the running server read its files again. If PostgreSQL refuses a line in these files, it may

@@ -95,13 +95,14 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
   if (mode.has_error()) co_return mode.error();
   if (*mode == "off") co_return Result<void>{};
   if (programs_.major() >= 15) {
-    const auto library = co_await configuration_.in_files("archive_library");
+    const auto library = co_await configuration_.of_primary("archive_library");
     if (library.has_value() && !library->empty())
       co_return Error(errc::unsupported, "only a server can archive by " + *library);
   }
-  const auto archiver = co_await configuration_.in_files("archive_command");
+  const auto archiver = co_await configuration_.of_primary("archive_command");
   if (archiver.has_error()) co_return archiver.error();
-  if (archiver->empty()) co_return Result<void>{};
+  // PostgreSQL also keeps its WAL while the command is empty.
+  if (archiver->empty()) co_return Error(errc::unavailable, "archive_command is empty");
   // The archive might refuse a file only because it already has it. So try the next file, but give
   // up after three refusals in a row. Kept files are all tried: the same refused ones would come first
   // each time.
