@@ -15,6 +15,7 @@
 #include <filesystem>
 #include <fstream>
 #include <memory>
+#include <optional>
 #include <set>
 #include <sstream>
 #include <thread>
@@ -37,10 +38,11 @@ using namespace std::chrono_literals;
 
 const std::string programs = programs_directory() + "/";
 
-// PostgreSQL refuses to run as root. So if the test runs as root, the command runs as another user.
+// PostgreSQL refuses to run as root. So if the test runs as root, the command runs as `nobody`. Other
+// tests use the user postgres. A guard under another group could take their orphans for its server's.
 std::vector<std::string> as_user(std::vector<std::string> command) {
   if (::geteuid() != 0) return command;
-  const char* user = ::getpwnam("postgres") != nullptr ? "postgres" : "nobody";
+  const char* user = "nobody";
   const auto group = std::to_string(::getpwnam(user)->pw_gid);
   std::vector<std::string> all{
       "setpriv", std::string("--reuid=") + user, "--regid=" + group, "--clear-groups", "--"};
@@ -266,8 +268,7 @@ TEST_CASE("a server that the system hides from the agent is not taken for one th
     return;
   }
   RealServer server;
-  const auto* user =
-      ::getpwnam("postgres") != nullptr ? ::getpwnam("postgres") : ::getpwnam("nobody");
+  const auto* user = ::getpwnam("nobody");
   const gid_t other_group = user->pw_gid + 1;
   const pid_t agent = ::fork();
   if (agent == 0) {
@@ -292,9 +293,24 @@ TEST_CASE("a server that runs under another group than the agent is found and en
   SUBCASE("beside another server whose directory has the same inode number") {
     key_in_use = true;
   }
+  bool crashes = false;
+  SUBCASE("after a crash of its postmaster") {
+    crashes = true;
+  }
   RealServer server(key_in_use);
-  const auto* user =
-      ::getpwnam("postgres") != nullptr ? ::getpwnam("postgres") : ::getpwnam("nobody");
+  std::optional<Process> session;
+  if (crashes) {
+    session.emplace(
+        server.client({"psql", "-Atc", "select pg_backend_pid()", "-c", "select pg_sleep(600)"}),
+        server.log("session.log"));
+    REQUIRE(wait_until([&] { return std::atoi(session->log().c_str()) > 0; }, 60s));
+    // A stopped backend does not notice the crash, like one that runs a long statement.
+    REQUIRE(::kill(std::atoi(session->log().c_str()), SIGSTOP) == 0);
+    const int postmaster = guard::postmaster_pid(server.data_dir().c_str());
+    REQUIRE(::kill(postmaster, SIGKILL) == 0);
+    REQUIRE(wait_until([&] { return !guard::can_act(postmaster); }, 60s));
+  }
+  const auto* user = ::getpwnam("nobody");
   const gid_t other_group = user->pw_gid + 1;
   const pid_t agent = ::fork();
   if (agent == 0) {

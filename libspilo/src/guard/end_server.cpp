@@ -280,12 +280,13 @@ int end_all_but_walsenders(const DirectoryId& id, int postmaster, int limit_ms) 
   return killed;
 }
 
-// True if the process is the postmaster that has created the shared memory of the server in this
-// data directory. PostgreSQL uses the directory's inode number as the key of this memory, and names
+// True if `matches` accepts the id of the postmaster that has created the shared memory of the server
+// in this data directory. PostgreSQL uses the directory's inode number as the key of this memory, and names
 // the postmaster and the directory at its start (PGShmemHeader in storage/pg_shmem.h). If another
 // server has this key, because its data directory has the same inode number on another disk,
 // PostgreSQL takes the next free key.
-bool owns_memory_of(int pid, const DirectoryId& id) noexcept {
+template <class Matches>
+bool has_memory_creator(const DirectoryId& id, Matches matches) noexcept {
   struct Header {
     std::int32_t magic;
     pid_t creator;
@@ -303,11 +304,32 @@ bool owns_memory_of(int pid, const DirectoryId& id) noexcept {
     if (memory == nullptr || memory == reinterpret_cast<void*>(-1)) continue;
     const auto& header = *static_cast<const Header*>(memory);
     const auto device = (std::uint64_t{major(header.device)} << 32) | minor(header.device);
-    const bool owns = header.creator == pid && header.inode == id.inode && device == id.device;
+    const bool ours = header.inode == id.inode && device == id.device;
+    const int creator = header.creator;
     ::shmdt(memory);
-    if (owns) return true;
+    if (ours && matches(creator)) return true;
   }
   return false;
+}
+
+bool owns_memory_of(int pid, const DirectoryId& id) noexcept {
+  return has_memory_creator(id, [pid](int creator) { return creator == pid; });
+}
+
+// True if the process has outlived its postmaster, and the postmaster of this data directory has
+// crashed. Such a process can still complete a statement and acknowledge its commit. The process may
+// belong to another crashed server of this user. Ending it does no harm: that server can't start while
+// the process lives.
+bool is_orphan_of(int pid, int parent, const DirectoryId& id) noexcept {
+  const auto has_ended = [](int other) {
+    const auto [state, its_parent] = status_of(other);
+    return state == 'Z' || !can_act(other) || !runs_postgres(other);
+  };
+  if (!has_ended(parent) || !has_memory_creator(id, has_ended)) return false;
+  // Only the children of a postmaster have such a title.
+  char title[16];
+  return read_small(ProcPath(pid, "cmdline").text, title, sizeof title) > 0 &&
+         std::strncmp(title, "postgres: ", 10) == 0;
 }
 
 // The kernel hides the working directory of a process that runs under another group than this one.
@@ -319,7 +341,7 @@ bool is_hidden_server_process(int pid, const DirectoryId& id) noexcept {
   if (::stat(ProcPath(pid, "").text, &info) != 0 || info.st_uid != ::geteuid()) return false;
   const auto [state, parent] = status_of(pid);
   if (state == 'Z' || !runs_postgres(pid)) return false;
-  return owns_memory_of(pid, id) || owns_memory_of(parent, id);
+  return owns_memory_of(pid, id) || owns_memory_of(parent, id) || is_orphan_of(pid, parent, id);
 }
 
 }  // namespace
