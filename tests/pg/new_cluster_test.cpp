@@ -106,4 +106,15 @@ TEST_CASE("new cluster: accounts and passwords") {
   CHECK(run(bench.io, creation.steps.run_post_bootstrap()).has_error());
 }
 
+TEST_CASE("a server program that the guard would not recognise is refused") {
+  Bench bench;
+  auto options = without_server(bench);
+  const auto copy = bench.directory / "pgserver";
+  fs::copy_file(programs_directory() + "/postgres", copy);
+  options.bin_name["postgres"] = copy;
+  Parts parts(bench, options);
+  CHECK(error_of(run(bench.io, parts.programs.look())).find("Create a link named postgres") !=
+        std::string::npos);
+}
+
 }  // namespace spilo::test

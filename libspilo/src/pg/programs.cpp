@@ -5,6 +5,8 @@
 #include <charconv>
 #include <chrono>
 #include <cstdlib>
+#include <filesystem>
+#include <fstream>
 #include <string_view>
 
 #include "answer_due.hpp"
@@ -12,6 +14,24 @@
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
+
+namespace {
+
+// Whether the agent and the guard would not recognise the processes of this program: see
+// runs_postgres() in guard/end_server.cpp. A script is accepted, because it runs another program.
+bool has_unknown_name(const std::filesystem::path& program) {
+  char magic[4] = {};
+  std::ifstream(program, std::ios::binary).read(magic, sizeof magic);
+  std::error_code error;
+  const auto target = std::filesystem::canonical(program, error).filename().string();
+  if (error || std::string_view(magic, sizeof magic) != "\177ELF") return false;
+  for (const char* name : {"postgres", "postmaster"})
+    if (target.find(name) != std::string::npos || program.filename().string().starts_with(name))
+      return false;
+  return true;
+}
+
+}  // namespace
 
 std::string Programs::path(const std::string& name) const {
   const auto renamed = options_.bin_name.find(name);
@@ -37,6 +57,11 @@ Async<void> Programs::look() {
   if (version < 13)
     co_return Error(errc::unsupported,
                     fmt::format("PostgreSQL {} is too old: 13 is the first one", version));
+  if (has_unknown_name(path("postgres")))
+    co_return Error(errc::unsupported,
+                    fmt::format("the guard can't end a server that runs as {}. Create a link named "
+                                "postgres to this program, and set bin_name.postgres to that link",
+                                path("postgres")));
   Command rewind(path("pg_rewind"));
   rewind.arg("--version");
   const auto rewinds = co_await run_program(clock_, rewind, answer_due(clock_, options_, 5s));
