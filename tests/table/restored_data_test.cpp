@@ -274,11 +274,20 @@ TEST_CASE("decide: a member that a person has promoted during a pause gets the l
   SUBCASE("the last leader's server was made a replica") {
     c.cluster().term.holder = c.id.node;
   }
+  bool restarts = false;
+  SUBCASE("the promoted member's key is from its restart") {
+    c.cluster().status.paused = c.id.node;
+    restarts = true;
+  }
   c.answered("n2", 900);
   c.answered("n3", 2000).timeline = TimelineId{3};
   auto& promoted = c.cluster().members[2];
   promoted.own_history = Member::by_hand;
-  promoted.timeline_began = c.node().last_lsn();
+  promoted.timeline_began = restarts ? Lsn{} : c.node().last_lsn();
+  if (restarts) {
+    promoted.state = "starting";
+    c.unreachable("n3");
+  }
   c.facts.known_members[promoted.name] = promoted;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),

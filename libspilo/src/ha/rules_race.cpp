@@ -280,19 +280,23 @@ bool while_it_may_write(Plan& plan) {
 
 // Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
 // That member has all commits of this node. If this node led, that member would be rewound.
-bool continues_our_log(const Plan& plan, const PeerStatus& peer) {
-  const auto* key = plan.cluster->member(peer.node);
+bool continues_our_log(Plan& plan, const Member& peer) {
   // `status` no longer shows the pause if a person has made the leader's server a replica. That leader
   // has then deleted its lock without a release in `term`: see Plan::release().
   const auto& term = plan.cluster->term;
   const auto* last = plan.cluster->member(term.holder);
   const bool demoted = !term.released && last != nullptr && last->role == "replica";
-  if (key == nullptr || key->own_history != Member::by_hand || !peer.answered ||
+  if (peer.name == plan.id.node || peer.own_history != Member::by_hand ||
       (plan.cluster->status.paused.empty() && !demoted) || plan.is_forgotten(plan.node->timeline))
     return false;
-  // A server that is stopping or starting may not tell where its timeline began.
-  return key->timeline_began == Lsn{} ? !peer.reachable
-                                      : key->timeline_began >= plan.node->last_lsn();
+  if (peer.timeline_began != Lsn{}) return peer.timeline_began >= plan.node->last_lsn();
+  // A server that is stopping or starting does not tell where its timeline began.
+  if (peer.state == "running") return false;
+  if (!plan.cluster->status.paused.empty()) return true;
+  // `demoted` is also true after a crash of the leader. So do not wait for a server that stays down.
+  const auto until = plan.mem.compared_since + plan.longest_lease();
+  plan.wake_at(until);
+  return plan.now < until;
 }
 
 bool acquire_lock(Plan& plan) {
@@ -344,6 +348,13 @@ bool acquire_lock(Plan& plan) {
           "use the same store, or stop that server",
           peer->node.str());
     }
+  // Only the member key counts here. While the server restarts, its agent's answer proves nothing.
+  for (const auto& member : plan.cluster->members)
+    if (continues_our_log(plan, member))
+      return plan.say(
+          "not racing: a person has promoted {0}, so {0} may have later commits. "
+          "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          member.name.str());
   int behind_us = 0;   // voters that certainly are not ahead of us
   std::string silent;  // the voters that give no vote, and why
   for (const auto* peer : of_keyless.answers)
@@ -355,11 +366,6 @@ bool acquire_lock(Plan& plan) {
       compared_since = plan.now;
       return plan.say("not racing: Primary ({}) is still alive", peer->node.str());
     }
-    if (continues_our_log(plan, *peer))
-      return plan.say(
-          "not racing: a person has promoted {0} during the pause, so {0} may have later commits. "
-          "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
-          peer->node.str());
     // A restored store does not tell which promises the last leader relies on. An agent also gives
     // its promise while its PostgreSQL is down.
     if (plan.restored && peer->promised) {
