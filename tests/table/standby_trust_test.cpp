@@ -605,3 +605,13 @@ TEST_CASE("facts: a replica reloads if a person has emptied its synchronous_stan
   machine.step(t0 + 1s, {}, ha::PostgresObserved{c.node()});
   CHECK(machine.memory().reload_due);
 }
+
+TEST_CASE("decide: the leader reports commits that wait for a person's standby names") {
+  auto c = healthy();
+  c.i_lead();
+  c.say_failsafe_mode();
+  c.node().sync_names = parse_sync_names("standby1");
+  c.memory.no_standby_since = t0 - 1min;
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.starts_with("commits wait: too few standbys match"), summary);
+}

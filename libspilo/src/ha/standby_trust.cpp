@@ -185,6 +185,30 @@ bool lost_all_standbys(Plan& plan) {
   return false;
 }
 
+// Without synchronous_mode the agent leaves synchronous_standby_names alone. An adopted server or a
+// backup can have a value with old names, but each member streams under its node's name.
+void watch_unmanaged_names(Plan& plan) {
+  auto& since = plan.mem.no_standby_since;
+  const auto connected = [&] {
+    return std::ranges::count_if(plan.node->wal_senders, [](const WalSender& sender) {
+      return sender.state == "streaming" && sender.sync_priority > 0;
+    });
+  };
+  if (plan.cluster == nullptr || plan.node == nullptr || !plan.lock_mine ||
+      plan.config.synchronous_mode || !plan.node->accepts_writes() || !plan.node->problem.empty() ||
+      connected() >= plan.node->sync_names.count || plan.node->synchronous_commit == "local" ||
+      plan.node->synchronous_commit == "off") {
+    since = TimePoint{};
+    return;
+  }
+  if (since == TimePoint{}) since = plan.now;
+  if (plan.now < since + patience(plan)) return plan.wake_at(since + patience(plan));
+  plan.mem.sync_problem = fmt::format(
+      "commits wait: too few standbys match synchronous_standby_names ({}). Members stream under "
+      "their node names. Start the standby, correct this setting, or switch synchronous_mode on",
+      spilo::to_text(plan.node->sync_names));
+}
+
 }  // namespace
 
 bool shares_name(const Plan& plan, const NodeName& member) {
@@ -211,8 +235,7 @@ void watch_standbys(Plan& plan) {
   if (plan.leader_other) plan.mem.other_wal.clear();  // this node may get that member's WAL now
   if (!has_standbys(plan)) {
     plan.mem.shared_names.clear();
-    plan.mem.no_standby_since = TimePoint{};
-    return;
+    return watch_unmanaged_names(plan);
   }
   find_shared_names(plan);
   // In strict mode commits can go on waiting for a shared name. The other server then confirms commits
