@@ -143,9 +143,10 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
     co_return false;
   }
+  const bool paused = live != nullptr && live->replay_paused;
   const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
                     facts->upstream_flush < live->last_lsn();
-  if (!task.upstream.remote || !now || now->slot.empty() || lags) {
+  if (!task.upstream.remote || !now || now->slot.empty() || lags || paused) {
     co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
@@ -156,6 +157,11 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
                       fmt::format("{} has less WAL than this server. This server streams again "
                                   "when that server has caught up",
                                   task.upstream.name.str()));
+    // PostgreSQL connects to an upstream only after it has replayed the WAL that it has.
+    if (paused)
+      co_return Error(errc::unavailable,
+                      "the replay is paused on this server, so PostgreSQL does not connect. If a "
+                      "person has paused the replay, run `SELECT pg_wal_replay_resume()` here");
     auto why = server_log.last_words_of_receiver();
     if (why.empty()) why = "it still restores from its archive, or PostgreSQL's log here says why";
     co_return Error(errc::unavailable,
