@@ -216,6 +216,10 @@ Async<void> PgController::Impl::rejoin_unchanged(ha::Task task) {
 }
 
 Async<void> PgController::Impl::rejoin(ha::Task task) {
+  // A standby cluster without `host` has no server to compare with. So only `reinit --force` replaces
+  // the data of its leader, by a program in create_replica_methods.
+  if (task.upstream.conn_url.empty() && task.upstream.remote && task.force && !task.keeps_wal)
+    co_return co_await clone(std::move(task));
   if (task.upstream.conn_url.empty())
     co_return Error(errc::invalid_argument, "rejoin needs an upstream");
   wal_gone = needs_archive = cannot_replay = archive_hangs = false;
