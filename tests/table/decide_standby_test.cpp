@@ -669,3 +669,16 @@ TEST_CASE("decide: a discarded timeline is recognised by the position at which i
   CHECK(refuses(2, 4, 200));        // the test included a failover
   CHECK_FALSE(refuses(2, 4, 400));  // the other site has had another failover
 }
+
+TEST_CASE("decide: a standby leader with the tag nostream streams if it has no archive") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.id.tags.nostream = true;
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(start != nullptr, decision.summary);
+  CHECK(start->task.upstream.remote);
+  CHECK_FALSE(start->task.upstream.conn_url.empty());
+}

@@ -302,7 +302,8 @@ bool rejoin_without_stream(Plan& plan) {
 
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
-  if (plan.id.tags.nostream) return rejoin_without_stream(plan);
+  if (plan.id.tags.nostream && upstream_of(plan).conn_url.empty())
+    return rejoin_without_stream(plan);
   const bool streams = plan.node->streaming && !plan.mem.ahead_of_primary;
   if (streams || plan.mem.not_streaming_since == TimePoint{} || !leader_ready(plan)) return false;
   // If the replica stays on an older timeline than its leader, the archive does not help it.
