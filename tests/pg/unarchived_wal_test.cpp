@@ -193,4 +193,17 @@ TEST_CASE("an old primary's WAL is archived by the command of the primary's role
   CHECK(node.is_archived(segment(1)));
 }
 
+TEST_CASE("a complete segment whose status file a power failure has lost is archived") {
+  LostPrimary node;
+  for (const int number : {1, 2, 3}) write_text(node.wal + "/" + segment(number), "WAL");
+  write_text(node.wal + "/archive_status/" + segment(1) + ".done", "");
+  LostPrimary::Agent agent(node);
+  constexpr std::uint64_t size = 16 << 20;
+  REQUIRE_OK(run(node.bench.io,
+                 agent.unarchived.restore_status_files({TimelineId{1}, Lsn{3 * size + 8}}, size)));
+  CHECK_FALSE(node.waits(segment(1)));
+  CHECK(node.waits(segment(2)));
+  CHECK_FALSE(node.waits(segment(3)));
+}
+
 }  // namespace spilo::test

@@ -392,6 +392,22 @@ Async<void> PgController::Impl::archive_rest(ha::Task task, RejoinDecision decis
     if (decision.step != RejoinStep::follow && !decision.parted)
       co_return Error(errc::conflict, decision.why);
   }
+  if (!control->was_in_recovery() && !exists(options.data_dir + "/backup_label")) {
+    LogPosition end{std::max(control->timeline, control->min_recovery_timeline),
+                    control->checkpoint};
+    if (decision.parted && decision.parted->timeline == end.timeline) {
+      end.lsn = std::min(decision.parted->at, log_end(options.data_dir, *control));
+    } else if (!decision.parted && !control->clean()) {
+      // log_end() can be too high. The next timeline may begin in the last segment.
+      const auto found = co_await own_log.find_end(*control, clock.now() + 10s);
+      if (found.has_value() && found->has_value()) end.lsn = **found;
+    }
+    const auto marked =
+        co_await unarchived_wal.restore_status_files(end, control->wal_segment_size);
+    if (marked.has_error())
+      log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
+                  marked.error().text());
+  }
   std::string foreign;
   if (decision.parted)
     foreign = fmt::format("{:08X}{}",

@@ -88,6 +88,27 @@ Async<void> UnarchivedWal::archive(TimePoint limit, std::string foreign) {
                               places_.unarchived_dir()));
 }
 
+// PostgreSQL does not sync the files in archive_status, so a power failure loses the newest ones.
+// A primary creates them again before it removes a segment, but a standby does not.
+Async<void> UnarchivedWal::restore_status_files(LogPosition end, std::uint64_t segment_size) {
+  const auto wal = places_.data_dir() + "/pg_wal/";
+  const auto timeline = fmt::format("{:08X}", to_int(end.timeline));
+  const auto incomplete = timeline + segment_with(end.lsn, segment_size);
+  std::vector<std::string> lost;
+  for (const auto& name : names_in(wal)) {
+    if (name.size() != 24 || !name.starts_with(timeline) || name >= incomplete) continue;
+    const auto status = wal + "archive_status/" + name;
+    if (!exists(status + ".done") && !exists(status + ".ready")) lost.push_back(status + ".ready");
+  }
+  if (lost.empty()) co_return Result<void>{};
+  const auto mode = co_await configuration_.in_files("archive_mode");
+  if (mode.has_error()) co_return mode.error();
+  if (*mode == "off") co_return Result<void>{};
+  for (const auto& path : lost)
+    if (const auto written = write_unsynced(path, ""); written.has_error()) co_return written;
+  co_return Result<void>{};
+}
+
 Async<void> UnarchivedWal::archive_from(std::string directory,
                                         std::vector<std::string> files,
                                         TimePoint limit) {

@@ -32,6 +32,9 @@ class UnarchivedWal {
   // segment that differs from the cluster's WAL. Empty: there is none. If the archive does not take
   // all files, copies the rest to Places::unarchived_dir(), and returns an error that says so.
   Async<void> archive(TimePoint limit, std::string foreign = "");
+  // For a former primary that is down. Marks its complete segments before `end` as waiting for the
+  // archive, if they have no status file.
+  Async<void> restore_status_files(LogPosition end, std::uint64_t segment_size);
   // Archives the copied files in the background. Call this again and again while a server runs.
   void go_on();
   // Whether the data directory has files that wait for the archive.
