@@ -82,6 +82,19 @@ Async<void> Copier::run(DirectoryMethod method,
     co_return Error(
         errc::command_failed,
         fmt::format("{} ended with {}: {}", method.name, outcome->how(), outcome->last_words()));
+  // Write the files to the disk before the copy counts as complete. tar, cp and rsync do not do this.
+  // After a power failure PostgreSQL would start with incomplete tables, and report no error.
+  say_("writing the files of " + method.name + " to the disk");
+  Command flush("/bin/sh");
+  flush.arg("-c").arg(
+      "for place in \"$1\" \"$1\"/pg_wal \"$1\"/pg_tblspc/*; do "
+      "test ! -e \"$place\" || sync -f -- \"$place\" || exit; done");
+  flush.arg("sh").arg(directory);
+  const auto flushed = co_await run_program(clock_, flush, clock_.now() + 6h);
+  if (flushed.has_error()) co_return flushed.error().in("sync " + directory);
+  if (!flushed->ok())
+    co_return Error(errc::command_failed,
+                    fmt::format("sync {}: {}", directory, flushed->last_words()));
   co_return Result<void>{};
 }
 
