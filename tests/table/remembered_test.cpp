@@ -112,3 +112,11 @@ TEST_CASE("decide: a primary that leads throughout a loss of the store keeps the
   REQUIRE_MESSAGE(lock != nullptr, decision.summary);
   CHECK(lock->next.origin == "old");
 }
+
+TEST_CASE("decide: a member without data no longer reports data that the leader lacks") {
+  auto c = healthy();
+  c.stopped();
+  c.node().data_dir = NodeView::DataDir::empty;
+  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
+}

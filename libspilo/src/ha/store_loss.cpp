@@ -102,6 +102,7 @@ void remember_cluster(Plan& plan) {
   if (plan.node->data_dir == NodeView::DataDir::empty && plan.f.node_current()) {
     plan.mem.remembered.newest_grant = 0;
     plan.mem.shared_history = false;
+    if (!plan.f.task) plan.mem.own_history.reset();
   }
   if (plan.node->data_dir != NodeView::DataDir::initialized) return;
   auto& seen = plan.mem.members_seen;
