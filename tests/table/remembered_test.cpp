@@ -120,3 +120,14 @@ TEST_CASE("decide: a member without data no longer reports data that the leader 
   c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
 }
+
+TEST_CASE("decide: the notes of data that are kept after a restore get another origin") {
+  auto c = healthy();
+  c.cluster().term.origin = c.memory.remembered.origin = c.node().remembered.origin = "first";
+  c.node().streaming = false;
+  c.memory.store_went_back = true;
+  const auto origin = [&] { return ha::decide(c.id, c.facts, c.memory).memory.remembered.origin; };
+  CHECK(origin() == "first");
+  c.memory.own_history = ha::OwnHistory{.what = "timeline 2", .compared_at = t0};
+  CHECK(origin() != "first");
+}

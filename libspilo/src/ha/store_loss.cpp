@@ -172,6 +172,12 @@ void remember_cluster(Plan& plan) {
   const bool current = std::exchange(plan.mem.just_copied, false) || first ||
                        (proven && reached >= plan.cluster->status.optime);
   plan.mem.remembered.origin = current ? term.origin : last.origin;
+  // A restored store keeps its origin, and the notes above no longer show the restore. So give kept
+  // data another origin. The next run of this agent then protects them, see is_from_before_loss().
+  const auto& own = plan.mem.own_history;
+  if (!current && plan.mem.store_went_back && plan.standby == nullptr && own &&
+      !own->promoted_by_hand())
+    plan.mem.remembered.origin = "before-restore";
   plan.mem.remembered.led_itself = plan.f.led_itself;
   plan.mem.remembered.own_history = forgotten ? last.own_history : term.own_history;
   const auto& server = *plan.node;
