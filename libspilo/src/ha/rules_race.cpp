@@ -196,7 +196,10 @@ bool saw_leader(const Plan& plan) {
 // standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
   // A backup of the store can contain an old release of the lock. So the release alone does not count.
-  const bool complete = saw_leader(plan) && plan.has_whole_log();
+  // A leader without synchronous standbys had no successor, unless an operator has named one.
+  const bool only_one =
+      plan.cluster->term.released_by(plan.id.node) && plan.cluster->sync.voters.empty();
+  const bool complete = (saw_leader(plan) || only_one) && plan.has_whole_log();
   return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
          plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
          std::ranges::none_of(probes.answers, &PeerStatus::reachable);
