@@ -626,4 +626,10 @@ TEST_CASE("decide: after a restore of the store a replica is compared before it 
   REQUIRE_MESSAGE(start != nullptr, decision.summary);
   CHECK(start->task.kind == TaskKind::rejoin);
   CHECK(start->task.from_before_loss);
+  // The same leader has led throughout.
+  c.cluster().term.election.session = c.memory.remembered.elected = c.node().remembered.elected =
+      "s2";
+  const auto harmless = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(effect_of<ha::StartTask>(harmless) != nullptr);
+  CHECK(effect_of<ha::StartTask>(harmless)->task.kind == TaskKind::follow);
 }

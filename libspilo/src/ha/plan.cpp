@@ -511,7 +511,7 @@ void Plan::start(Task task) {
   if (task.kind == TaskKind::rejoin) {
     // A restored store keeps its origin, but has also forgotten which timeline numbers are in use.
     task.from_before_loss = mem.remembered.origin != cluster->term.origin ||
-                            (mem.store_went_back && standby == nullptr && !task.upstream.remote);
+                            (may_differ_after_restore(*this) && !task.upstream.remote);
     // Each new standby cluster has `losses`. They say nothing about a timeline that this site has
     // begun since.
     // A demotion records that timeline in `term`. A newer one may be from a promotion that a restored

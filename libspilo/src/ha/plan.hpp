@@ -460,6 +460,8 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan);
 
 // Whether this node's data are from before a loss of the store, and have not followed a leader since.
 bool is_from_before_loss(const Plan& plan);
+// Whether a restored store has forgotten this node's history, and the leader may have another one.
+bool may_differ_after_restore(const Plan& plan);
 
 // The server that a replica on this node follows: the member in its tag replicatefrom if that
 // runs, else the leader. The leader of a standby cluster follows the external server.

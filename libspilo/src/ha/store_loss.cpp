@@ -95,6 +95,13 @@ bool is_from_before_loss(const Plan& plan) {
   return !plan.cluster->losses.empty() && !origin.empty() && origin != plan.cluster->term.origin;
 }
 
+bool may_differ_after_restore(const Plan& plan) {
+  // A leader that has led throughout the restore has only one history.
+  const auto& elected = plan.mem.remembered.elected;
+  const bool same_leader = !elected.empty() && elected == plan.cluster->term.election.session;
+  return plan.mem.store_went_back && plan.standby == nullptr && !same_leader;
+}
+
 void remember_cluster(Plan& plan) {
   if (plan.cluster == nullptr || plan.node == nullptr) return;
   // The next data may come from a backup, see may_be_backup(). An observation from before the end of
