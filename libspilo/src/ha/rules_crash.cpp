@@ -295,7 +295,7 @@ bool start_server(Plan& plan) {
                     .reason = "the server was down"});
     return plan.say("starting as a secondary of {}", upstream.name.str());
   }
-  const bool archive_only = plan.id.tags.nostream;  // a node with this tag never has an upstream
+  const bool archive_only = plan.id.tags.nostream;  // such a replica has no upstream
   if (plan.leader_other && !archive_only)
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
