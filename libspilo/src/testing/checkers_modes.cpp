@@ -1,0 +1,82 @@
+// The checkers for the modes that an operator switches on: the pause, and the standby cluster.
+#include <fmt/format.h>
+
+#include "spilo/model/codec.hpp"
+#include "spilo/model/keys.hpp"
+#include "spilo/testing/checkers.hpp"
+
+namespace spilo::testing {
+
+// ---- PauseChecker -------------------------------------------------------------------------------
+
+void PauseChecker::after_step(NodeId node,
+                              const ha::Machine& machine,
+                              const ha::Decision& decision) {
+  const auto& facts = machine.facts();
+  const auto& name = truth_.world.name(node);
+  if (!facts.cluster) return;
+  const auto& config = facts.cluster->config;
+  // After a loss of the store, a node without data may create a new cluster, which is not paused. Its
+  // leader writes the configuration shortly after the grant of the lock.
+  const bool another_cluster = truth_.store_was_emptied && facts.cluster->leader;
+  if (!config && !another_cluster) return;
+  if (!config || !config->pause) {
+    paused_.erase(name);
+    if (ha::guard_deadline(machine.identity(), facts, machine.memory()))
+      truth_.unfenced.erase(name);
+    return;
+  }
+  // The lease applies until the store has recorded the pause. Without its lock, a leader can't record it.
+  const bool has_lock = facts.cluster->leader || facts.cluster->status.paused.str() == name;
+  if (has_lock || !machine.memory().was_primary) paused_.insert(name);
+  // A leader whose calls to the store fail can't record the pause either.
+  const bool recorded = machine.memory().pause_told || facts.cluster->status.paused.str() == name;
+  const bool store_fails = !facts.store_answers || facts.read_failed_at != TimePoint{};
+  const bool keeps_lease = machine.memory().was_primary && !recorded && store_fails;
+  if (keeps_lease) paused_.erase(name);
+  truth_.unfenced.insert(name);
+  const bool primary = facts.node && facts.node->accepts_writes() && !keeps_lease;
+  for (const auto& effect : decision.effects) {
+    const auto* start = std::get_if<ha::StartTask>(&effect);
+    if (primary && start != nullptr && start->task.kind == ha::TaskKind::stop &&
+        !decision.memory.handover)
+      truth_.world.violation(
+          fmt::format("pause: {} stops its primary, because {}", name, start->task.reason));
+  }
+}
+
+void PauseChecker::fenced(SimServer& server) {
+  // If the server began to shut down before the pause, it is allowed to end during the pause.
+  const bool stopping = server.process() == NodeView::Process::stopping;
+  // If a server's data directory was moved away, its guard does not learn of a later pause. So the
+  // guard is allowed to end this server.
+  if (server.out_of_sight()) return;
+  if (paused_.contains(server.name()) && !server.in_recovery() && !stopping)
+    truth_.world.violation(fmt::format("pause: the primary of {} is ended at once", server.name()));
+}
+
+void PauseChecker::promotion_began(SimServer& server) {
+  // If the store was emptied, a new agent can't know that the cluster was paused.
+  if (truth_.store_was_emptied && !truth_.dcs.peek(truth_.scope, keys::config)) return;
+  if (server.running() && paused_.contains(server.name()) && !named_.contains(server.member()))
+    truth_.world.violation(
+        fmt::format("pause: {} is promoted, and no operator named it", server.name()));
+}
+
+// ---- StandbyChecker -----------------------------------------------------------------------------
+
+void StandbyChecker::configured(bool standby, Duration until_known) {
+  if (!standby) since_.reset();
+  if (standby && !since_) since_ = truth_.world.now() + until_known;
+}
+
+void StandbyChecker::promotion_began(SimServer& server) {
+  // The cluster becomes a standby cluster only when its primary has carried out the new
+  // configuration and recorded this in the key `term`. Until then a promotion is allowed.
+  const auto term = truth_.dcs.peek(truth_.scope, keys::term);
+  const bool follows = term && codec::parse_term(term->value).follows_outside;
+  if (since_ && truth_.world.now() > *since_ && server.in_recovery() && follows)
+    truth_.world.violation(fmt::format("standby cluster: {} is promoted", server.name()));
+}
+
+}  // namespace spilo::testing
