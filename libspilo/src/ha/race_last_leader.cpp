@@ -321,6 +321,7 @@ bool race_deleted(Plan& plan) {
 bool race_paused(Plan& plan) {
   const auto& last = last_leader(plan);
   if (!plan.unlocked || plan.paused || plan.standby != nullptr) return false;
+  if (plan.id.plant.no_pause_wait) return false;
   // Our name does not show that this machine has led: the grant may have another address.
   const auto& term = plan.cluster->term;
   const bool elsewhere = term.holder == last && !term.conn_url.empty() &&

@@ -63,6 +63,20 @@ void PauseChecker::promotion_began(SimServer& server) {
         fmt::format("pause: {} is promoted, and no operator named it", server.name()));
 }
 
+void PauseChecker::became_writable(SimServer& server) {
+  // An operator who names a leader declares that the last leader is gone. A store that was emptied
+  // or restored may not show the pause.
+  if (truth_.named.contains(server.member()) || !truth_.promises_hold() ||
+      truth_.store_was_emptied || truth_.store_was_set_back)
+    return;
+  for (const auto* other : truth_.servers->all())
+    if (other->member() != server.member() && other->writable() && paused_.contains(other->name()))
+      truth_.world.violation(fmt::format(
+          "pause: {} becomes writable beside {}, which does not know that the pause is over",
+          server.name(),
+          other->name()));
+}
+
 // ---- StandbyChecker -----------------------------------------------------------------------------
 
 void StandbyChecker::configured(bool standby, Duration until_known) {

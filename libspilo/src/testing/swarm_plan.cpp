@@ -73,6 +73,10 @@ const PlantRow plants[] = {
      true},
     {Plant::no_kept_copy, "no-kept-copy", &ha::Identity::Plant::no_kept_copy, {"source"}},
     {Plant::no_loss_check, "no-loss-check", &ha::Identity::Plant::no_loss_check, {"blackout"}},
+    {Plant::no_pause_wait,
+     "no-pause-wait",
+     &ha::Identity::Plant::no_pause_wait,
+     {"pause", "isolate"}},
 };
 
 // The name of each kind of fault, as it stands in the text of a plan.

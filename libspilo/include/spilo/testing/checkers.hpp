@@ -305,6 +305,8 @@ class LeaseChecker {
 // During a pause there is no fencing and no failover. Neither agent nor guard ends a primary, and
 // no replica is promoted unless an operator has named it. For each node the pause begins and ends
 // at the moment when the node reads the change from the store.
+// So a leader that is cut off continues after the pause, and no other server may become a primary
+// beside it.
 class PauseChecker final : public ServerWatcher {
  public:
   explicit PauseChecker(Truth& truth) : truth_(truth) {}
@@ -312,6 +314,7 @@ class PauseChecker final : public ServerWatcher {
   void after_step(NodeId node, const ha::Machine& machine, const ha::Decision& decision);
   void fenced(SimServer& server) override;
   void promotion_began(SimServer& server) override;
+  void became_writable(SimServer& server) override;
 
  private:
   Truth& truth_;

@@ -34,7 +34,8 @@ enum class Plant {
   no_data_check,
   no_stranger_check,
   no_kept_copy,
-  no_loss_check
+  no_loss_check,
+  no_pause_wait
 };
 std::string_view to_text(Plant plant) noexcept;
 std::optional<Plant> parse_plant(std::string_view text) noexcept;
