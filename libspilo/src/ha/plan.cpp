@@ -248,6 +248,7 @@ bool needs_session(const Identity& identity, const Facts& facts, const Memory& m
 }
 
 bool blocks_lock(const Identity& identity, const Facts& facts) noexcept {
+  if (identity.plant.no_read_check) return false;
   if (facts.read_failed_at == TimePoint{} || may_be_writable(facts)) return false;
   // A request for the lock may have succeeded although its answer was lost.
   if (facts.lock_in_doubt) return true;

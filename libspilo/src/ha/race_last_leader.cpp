@@ -279,7 +279,7 @@ bool race_deleted(Plan& plan) {
     // An agent reports failed reads only after a ttl, so an earlier answer does not show them.
     const bool gave_up = denial != nullptr &&
                          (denial->reachable || (!denial->read_failed && denial->asked_at >= until));
-    if (!may_renew_lease(plan) || gave_up) return false;
+    if (!may_renew_lease(plan) || gave_up || plan.id.plant.no_renewal_check) return false;
     plan.wake_at(round_began(plan) + round_of(plan));
     return plan.say(
         "not racing: the lock of {} was deleted, but its session still lives, and that node may "
