@@ -502,7 +502,7 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
       m_.restored_config = view.config_version;
     }
   }
-  if (changed || !config) return;
+  if (changed || !config || id_.plant.no_config_check) return;
   // Another member has reported the restore in `sync`. This node may have missed that synchronous mode
   // was switched on.
   const bool may_be_old = !before.config || (restored_now && view.sync.restored);

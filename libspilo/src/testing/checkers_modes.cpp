@@ -81,7 +81,20 @@ void PauseChecker::became_writable(SimServer& server) {
 
 void StandbyChecker::configured(bool standby, Duration until_known) {
   if (!standby) since_.reset();
+  if (!standby) informed_.clear();
   if (standby && !since_) since_ = truth_.world.now() + until_known;
+}
+
+void StandbyChecker::after_step(const SimServer& server, const ha::Machine& machine) {
+  const auto& view = machine.facts().cluster;
+  const auto& data = server.directory();
+  if (!since_ || !view || !view->term.follows_outside || informed_.contains(data.copy)) return;
+  const auto term = truth_.dcs.peek(truth_.scope, keys::term);
+  const auto config = truth_.dcs.peek(truth_.scope, keys::config);
+  if (term && config && term->version == view->term.version &&
+      data.memory.newest_grant == view->term.number && data.memory.config == config->version &&
+      !data.memory.led_itself && data.config.find("standby_cluster") != nullptr)
+    informed_.insert(data.copy);
 }
 
 void StandbyChecker::promotion_began(SimServer& server) {
@@ -91,6 +104,9 @@ void StandbyChecker::promotion_began(SimServer& server) {
   const bool follows = term && codec::parse_term(term->value).follows_outside;
   if (since_ && truth_.world.now() > *since_ && server.in_recovery() && follows)
     truth_.world.violation(fmt::format("standby cluster: {} is promoted", server.name()));
+  if (!follows && informed_.contains(server.data().copy))
+    truth_.world.violation(fmt::format(
+        "standby cluster: {} is promoted, although it has read the demotion", server.name()));
 }
 
 }  // namespace spilo::testing

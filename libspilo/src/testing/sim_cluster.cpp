@@ -461,6 +461,7 @@ void SimCluster::after_step(std::size_t host,
   pause_.after_step(node(host), machine, decision);
   lease_.after_step(node(host), machine, guard(host));
   failsafe_.after_step(node(host), machine);
+  standby_.after_step(server(host), machine);
   std::string effects;
   for (const auto& effect : decision.effects) {
     effects += effects.empty() ? "" : "; ";

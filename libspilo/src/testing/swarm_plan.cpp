@@ -77,6 +77,10 @@ const PlantRow plants[] = {
      "no-pause-wait",
      &ha::Identity::Plant::no_pause_wait,
      {"pause", "isolate"}},
+    {Plant::no_config_check,
+     "no-config-check",
+     &ha::Identity::Plant::no_config_check,
+     {"oldstore", "site"}},
 };
 
 // The name of each kind of fault, as it stands in the text of a plan.

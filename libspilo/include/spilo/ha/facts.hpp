@@ -71,6 +71,7 @@ struct Identity {
     bool no_pause_wait = false;      // does not wait for a leader that was cut off during a pause
     bool no_renewal_check = false;   // does not wait for a leader that can't read, but still renews
     bool no_read_check = false;      // renews a lock that it can't use, because its reads fail
+    bool no_config_check = false;    // applies the old configuration of a restored store
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the

@@ -347,6 +347,8 @@ class RequestChecker {
 };
 
 // While a cluster follows an external server, none of the cluster's own servers is promoted.
+// A store that was restored or emptied does not show the demotion. The rule then applies to the members
+// that have read the demotion before.
 class StandbyChecker final : public ServerWatcher {
  public:
   explicit StandbyChecker(Truth& truth) : truth_(truth) {}
@@ -354,10 +356,14 @@ class StandbyChecker final : public ServerWatcher {
   // after some time. So a promotion within `until_known` is no violation.
   void configured(bool standby, Duration until_known);
   void promotion_began(SimServer& server) override;
+  void data_replaced(SimServer& server) override { informed_.erase(server.directory().copy); }
+  void after_step(const SimServer& server, const ha::Machine& machine);
 
  private:
   Truth& truth_;
   std::optional<TimePoint> since_;
+  // The data directories (SimDataDir::copy) in which an agent has noted the present demotion.
+  std::set<std::uint64_t> informed_;
 };
 
 // Passes each event to all checkers. Servers with the host number `hosts` or higher do not belong

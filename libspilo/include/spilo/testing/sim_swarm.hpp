@@ -35,7 +35,8 @@ enum class Plant {
   no_stranger_check,
   no_kept_copy,
   no_loss_check,
-  no_pause_wait
+  no_pause_wait,
+  no_config_check
 };
 std::string_view to_text(Plant plant) noexcept;
 std::optional<Plant> parse_plant(std::string_view text) noexcept;
