@@ -516,7 +516,7 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
 // can also begin again with low numbers. But then `losses` has an entry that is new to this node.
 void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   const bool compared = m_.remembered.newest_grant != 0;  // in the first decision of this run
-  if (compared || !f_.cluster || kept.newest_grant == 0) return;
+  if (compared || !f_.cluster || kept.newest_grant == 0 || id_.plant.no_notes_check) return;
   auto& view = *f_.cluster;
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose commits that only its own

@@ -500,7 +500,8 @@ bool acquire_lock(Plan& plan) {
   const auto others_start = plan.mem.started_at + plan.longest_lease();
   // A standby that has streamed since the agent's start knows the last leader.
   const bool has_streamed = plan.f.wal_came_after != TimePoint{};
-  if (relies_on_store_alone(plan, probes) && !has_streamed && plan.now < others_start) {
+  if (relies_on_store_alone(plan, probes) && !has_streamed && plan.now < others_start &&
+      !plan.id.plant.no_start_wait) {
     plan.wake_at(others_start);
     return plan.say(
         "not racing yet: this agent has just started, and no other member's PostgreSQL answers. "

@@ -294,12 +294,44 @@ void SyncCommitChecker::acknowledged(SimServer& server, std::uint64_t row) {
   if (entry && codec::parse_sync(entry->value).leader.str() == server.member()) rows_.insert(row);
 }
 
+void SyncCommitChecker::after_step(NodeId node, const ha::Machine& machine) {
+  auto& cold = truth_.cold_restore;
+  if (!cold || cold->granted) return;
+  const auto& name = truth_.world.name(node);
+  const auto now = truth_.world.now();
+  cold->started.try_emplace(name, now);
+  const auto& facts = machine.facts();
+  const auto key = truth_.dcs.peek(truth_.scope, keys::member(machine.identity().node));
+  if (!cold->witnessed && cold->witnesses.contains(name) && facts.cluster && key &&
+      key->owner == facts.session && !machine.memory().published.home.empty())
+    cold->witnessed = now;
+  if (truth_.holder() != name || truth_.lock_is_old()) return;
+  cold->granted = now;
+  cold->ttl = ha::timing(machine.identity(), facts).ttl;
+}
+
+// True if the store was restored while no agent ran, and this server may lead without the commits
+// since the backup. Its notes are not newer than the backup, and no witness has reached the store
+// before the grant. Its agent has waited for a ttl, or a second outdated member has started.
+bool SyncCommitChecker::cannot_know_of_restore(const SimServer& server) const {
+  constexpr Duration report_takes = std::chrono::seconds(1);
+  const auto& cold = truth_.cold_restore;
+  if (!cold || !cold->granted || cold->witnesses.contains(server.name())) return false;
+  if (cold->witnessed && *cold->witnessed + report_takes < *cold->granted) return false;
+  return std::ranges::any_of(cold->started, [&](const auto& agent) {
+    return agent.first == server.name() ? agent.second + cold->ttl * 99 / 100 <= *cold->granted
+                                        : !cold->witnesses.contains(agent.first);
+  });
+}
+
 void SyncCommitChecker::became_writable(SimServer& server) {
+  const bool unknowing = cannot_know_of_restore(server);
+  truth_.cold_restore.reset();
   std::set<std::uint64_t> missing = rows_;
   for (const auto& record : server.data().wal) missing.erase(record.row);
   if (missing.empty()) return;
-  const bool excused =
-      truth_.named.contains(server.member()) || !truth_.promises_hold() || truth_.store_was_emptied;
+  const bool excused = truth_.named.contains(server.member()) || !truth_.promises_hold() ||
+                       truth_.store_was_emptied || unknowing;
   if (!excused)
     truth_.world.violation(
         fmt::format("synchronous: {} became the primary without {} rows that clients were told of, "

@@ -62,6 +62,7 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.open_transaction, &Nemesis::open_transaction);
   add(w.lose_reads, &Nemesis::lose_reads);
   add(w.lose_writes, &Nemesis::lose_writes);
+  add(w.restore_cold, &Nemesis::restore_cold);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {
@@ -72,7 +73,10 @@ std::uint64_t Nemesis::strike_until(TimePoint end) {
     auto chosen = rng_.below(total_);
     for (const auto& [weight, action] : actions_) {
       if (chosen < weight) {
+        // Some faults have several steps, and let time pass. The phase is longer by that time.
+        const auto began = world_.now();
         (this->*action)();
+        end += world_.now() - began;
         ++count;
         break;
       }
@@ -84,7 +88,8 @@ std::uint64_t Nemesis::strike_until(TimePoint end) {
       backups_.push_back(cluster_.server(victim()).data());
     // A backup from before the cluster existed would let the nodes create another one.
     const auto named = cluster_.dcs().peek(cluster_.scope(), keys::initialize);
-    if (plan_.weights.old_store > 0 && named && !named->value.empty() && rng_.chance(300))
+    if (weights.old_store + weights.restore_cold > 0 && named && !named->value.empty() &&
+        rng_.chance(300))
       store_backups_.push_back(cluster_.dcs().back_up());
   }
   is_over_ = true;

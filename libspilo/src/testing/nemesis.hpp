@@ -77,6 +77,8 @@ class Nemesis {
   void refuse();
   void move_data();
   void restore_store();
+  void put_back(const SimDcs::Backup& backup);
+  void stop_all();
   void delete_key();
   void fill_disk();
   void hang_disk();
@@ -99,6 +101,7 @@ class Nemesis {
   void disk_stalls(std::size_t host, TimePoint until);
   void insist();
   void open_transaction();
+  void restore_cold();
   SimDataDir some_directory(std::size_t host);
   // True if this host can lose its data, because the other servers have all commits that must not
   // be lost.

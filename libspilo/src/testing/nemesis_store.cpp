@@ -3,6 +3,7 @@
 
 #include "nemesis.hpp"
 #include "spilo/model/keys.hpp"
+#include "spilo/runtime/cluster_store.hpp"
 
 namespace spilo::testing {
 
@@ -87,6 +88,26 @@ void Nemesis::replace_store() {
   });
 }
 
+void Nemesis::put_back(const SimDcs::Backup& backup) {
+  say("puts a backup in the store's place");
+  auto& truth = cluster_.truth();
+  truth.store_was_set_back = true;
+  const auto lock = cluster_.dcs().peek(cluster_.scope(), keys::leader);
+  // The restored store does not know the present leader, whose lease is still valid. So remember
+  // this leader for the checkers. If the present lock itself comes from an earlier backup, keep
+  // the leader that was remembered when that backup was restored.
+  if (lock && !truth.lock_is_old())
+    truth.deleted_lock = {
+        .holder = truth.holder(),
+        .session = lock->owner,
+        .lease_ends = cluster_.dcs().session_expires(lock->owner).value_or(world_.now())};
+  cluster_.dcs().restore(backup);
+  // A backup from before the first grant of the lock is like an empty store.
+  if (!cluster_.dcs().peek(cluster_.scope(), keys::term)) truth.store_was_emptied = true;
+  const auto old = cluster_.dcs().peek(cluster_.scope(), keys::leader);
+  truth.old_lock = old ? old->version : dcs::Version{};
+}
+
 void Nemesis::restore_store() {
   // Operators hardly ever restore a store twice. A third backup within a minute would only hide what
   // the others do.
@@ -95,25 +116,58 @@ void Nemesis::restore_store() {
   store_down();
   undo_later([this, backup = rng_.pick(store_backups_)] {
     if (is_over_) return;
-    say("puts a backup in the store's place");
-    auto& truth = cluster_.truth();
-    truth.store_was_set_back = true;
-    const auto lock = cluster_.dcs().peek(cluster_.scope(), keys::leader);
-    // The restored store does not know the present leader, whose lease is still valid. So remember
-    // this leader for the checkers. If the present lock itself comes from an earlier backup, keep
-    // the leader that was remembered when that backup was restored.
-    if (lock && !truth.lock_is_old())
-      truth.deleted_lock = {
-          .holder = truth.holder(),
-          .session = lock->owner,
-          .lease_ends = cluster_.dcs().session_expires(lock->owner).value_or(world_.now())};
-    cluster_.dcs().restore(*backup);
-    // A backup from before the first grant of the lock is like an empty store.
-    if (!cluster_.dcs().peek(cluster_.scope(), keys::term)) truth.store_was_emptied = true;
-    const auto old = cluster_.dcs().peek(cluster_.scope(), keys::leader);
-    truth.old_lock = old ? old->version : dcs::Version{};
+    put_back(*backup);
     cluster_.dcs().set_down(SimDcs::Down::no);
   });
+}
+
+// Powers all machines off. In half of the cases their agents are first stopped in order.
+void Nemesis::stop_all() {
+  const auto before = std::exchange(cluster_.restart_after, Duration(0));
+  if (rng_.chance(500)) {
+    for (std::size_t host = 0; host < cluster_.size(); ++host) cluster_.stop_agent(host);
+    world_.run_until([this] { return !cluster_.agent_stops(); }, ttl());
+  }
+  cluster_.end_namesake();
+  for (std::size_t host = 0; host < cluster_.size(); ++host) cluster_.kill_host(host);
+  cluster_.restart_after = before;
+}
+
+// Restores the store while all machines are down, and starts them in a random order. In half of the
+// cases one machine has failed right after the backup, and is the first to start.
+void Nemesis::restore_cold() {
+  if (restores_ == 2) return;
+  std::shared_ptr<const SimDcs::Backup> backup;
+  std::optional<std::size_t> first;
+  if (cluster_.leader() && rng_.chance(500)) {
+    backup = cluster_.dcs().back_up();
+    first = victim();
+    say(fmt::format("backs the store up, and powers {} off", cluster_.name(*first)));
+    stay_down(*first);
+    world_.run_for(ttl() + rng_.between(seconds(5), ttl()));
+  } else if (!store_backups_.empty()) {
+    backup = rng_.pick(store_backups_);
+  } else {
+    return;
+  }
+  ++restores_;
+  say("stops all machines, to restore the store");
+  stop_all();
+  put_back(*backup);
+  auto& cold = cluster_.truth().cold_restore.emplace();
+  const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
+  const auto is_newer = [](const dcs::Version& noted, const dcs::Version& stored) {
+    return stored != dcs::Version{} && noted.count > stored.count;
+  };
+  const auto spread = rng_.between(seconds(1), ttl() * 3);
+  for (std::size_t host = 0; host < cluster_.size(); ++host) {
+    const auto& notes = cluster_.server(host).data().memory;
+    if (notes.newest_grant > view.term.number || is_newer(notes.sync, view.sync.version) ||
+        is_newer(notes.status, view.status_version) || is_newer(notes.config, view.config_version))
+      cold.witnesses.insert(cluster_.name(host));
+    const auto away = host == first ? seconds(1) : rng_.between(seconds(1), spread);
+    world_.after(away, [this, host] { cluster_.start_agent(host); });
+  }
 }
 
 void Nemesis::delete_key() {

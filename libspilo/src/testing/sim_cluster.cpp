@@ -462,6 +462,7 @@ void SimCluster::after_step(std::size_t host,
   lease_.after_step(node(host), machine, guard(host));
   failsafe_.after_step(node(host), machine);
   standby_.after_step(server(host), machine);
+  sync_commits_.after_step(node(host), machine);
   std::string effects;
   for (const auto& effect : decision.effects) {
     effects += effects.empty() ? "" : "; ";

@@ -81,6 +81,16 @@ const PlantRow plants[] = {
      "no-config-check",
      &ha::Identity::Plant::no_config_check,
      {"oldstore", "site"}},
+    {Plant::no_notes_check,
+     "no-notes-check",
+     &ha::Identity::Plant::no_notes_check,
+     {"coldstore"},
+     true},
+    {Plant::no_start_wait,
+     "no-start-wait",
+     &ha::Identity::Plant::no_start_wait,
+     {"coldstore"},
+     true},
 };
 
 // The name of each kind of fault, as it stands in the text of a plan.
@@ -133,6 +143,7 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"subtransactions", &SwarmWeights::open_transaction},
     {"noreads", &SwarmWeights::lose_reads},
     {"nowrites", &SwarmWeights::lose_writes},
+    {"coldstore", &SwarmWeights::restore_cold},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only
@@ -166,6 +177,7 @@ bool may_have(const SimCluster::Options& cluster, std::string_view fault) {
   if (fault == "site") return cluster.standby;
   // A standby that follows another one confirms no commits.
   if (fault == "tags") return !cluster.wait_for_all_standbys;
+  if (fault == "coldstore") return !cluster.wait_for_all_standbys;
   // These faults can lose commits that all standbys had received. With `wait_for_all_standbys`, the
   // checkers would report such a loss.
   if (fault == "source" || fault == "blackout" || fault == "clone")

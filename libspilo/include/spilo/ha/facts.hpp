@@ -72,6 +72,8 @@ struct Identity {
     bool no_renewal_check = false;   // does not wait for a leader that can't read, but still renews
     bool no_read_check = false;      // renews a lock that it can't use, because its reads fail
     bool no_config_check = false;    // applies the old configuration of a restored store
+    bool no_notes_check = false;  // does not compare the store with the notes in its data directory
+    bool no_start_wait = false;   // does not wait for other members after its start
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the

@@ -114,6 +114,16 @@ struct Truth {
   bool lost_its_lease(const std::string& server) const {
     return !promises_hold() && holder() != server;
   }
+
+  // Set from a restore of the store while no agent ran, until a server accepts writes again.
+  struct ColdRestore {
+    std::set<std::string> witnesses;           // machines whose notes are newer than the backup
+    std::map<std::string, TimePoint> started;  // the first start of each agent since the restore
+    std::optional<TimePoint> witnessed;        // when the first witness had written its member key
+    std::optional<TimePoint> granted;          // when the lock was first granted again
+    Duration ttl{};                            // as the holder of that grant has read it
+  };
+  std::optional<ColdRestore> cold_restore;
 };
 
 // Only one primary is writable at any time. An old primary acknowledges nothing after a newer one
@@ -260,6 +270,7 @@ class LostCommitChecker final : public ServerWatcher {
 // server that lacks some commits. A store that has lost all keys no longer knows which standbys
 // have every commit. An external server can confirm commits under the name of a member until the
 // leader notices it. Commits from before synchronous mode was switched off may be lost, too.
+// For a store that was restored while no agent ran, see cannot_know_of_restore().
 class SyncCommitChecker final : public ServerWatcher {
  public:
   explicit SyncCommitChecker(Truth& truth) : truth_(truth) {}
@@ -267,8 +278,11 @@ class SyncCommitChecker final : public ServerWatcher {
   void acknowledged(SimServer& server, std::uint64_t row) override;
   void became_writable(SimServer& server) override;
 
+  void after_step(NodeId node, const ha::Machine& machine);
+
  private:
   bool stranger_is_new(const SimServer& primary);
+  bool cannot_know_of_restore(const SimServer& server) const;
 
   Truth& truth_;
   bool synchronous_ = true;

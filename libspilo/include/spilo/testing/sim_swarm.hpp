@@ -36,7 +36,9 @@ enum class Plant {
   no_kept_copy,
   no_loss_check,
   no_pause_wait,
-  no_config_check
+  no_config_check,
+  no_notes_check,
+  no_start_wait
 };
 std::string_view to_text(Plant plant) noexcept;
 std::optional<Plant> parse_plant(std::string_view text) noexcept;
@@ -93,8 +95,9 @@ struct SwarmWeights {
   unsigned insist = 0;       // an operator repeats a request until the candidate leads
   // Standbys that start need a primary before they accept connections.
   unsigned open_transaction = 0;
-  unsigned lose_reads = 0;   // a host can renew its session, but can't read the store
-  unsigned lose_writes = 0;  // the store refuses the writes of a host, or of all hosts
+  unsigned lose_reads = 0;    // a host can renew its session, but can't read the store
+  unsigned lose_writes = 0;   // the store refuses the writes of a host, or of all hosts
+  unsigned restore_cold = 0;  // a backup replaces the data of the store while no agent runs
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
