@@ -117,6 +117,7 @@ Member member_of(const Plan& plan) {
   me.timeline = node.timeline;
   me.home = node.home;
   me.data_unusable = node.data_dir == NodeView::DataDir::unusable || node.volume_missing;
+  if (plan.id.plant.no_volume_check) me.data_unusable = false;
   me.disk_low = node.disk_low;
   if (plan.leads_standby) me.outside_end = node.upstream_end;
   me.backup = node.backup;

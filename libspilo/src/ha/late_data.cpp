@@ -15,7 +15,7 @@ void AddEvent::note_late_data(const NodeView& view) {
   const bool made_here = f_.task || m_.bootstrapped_here || m_.just_copied;
   const bool no_config = f_.cluster && f_.cluster->config_version == dcs::Version{};
   const bool brought = appeared && no_config && !made_here && !view.from_backup;
-  if (!first_notes && !brought) return;
+  if ((!first_notes && !brought) || id_.plant.no_mount_check) return;
   const auto document = json::parse(view.saved_config);
   // A reload right after the mount sets `last_config`, but not `bootstrap_dcs`.
   if (document.has_error() || (!appeared && *document == id_.last_config)) return;

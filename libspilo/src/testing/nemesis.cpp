@@ -63,6 +63,7 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.lose_reads, &Nemesis::lose_reads);
   add(w.lose_writes, &Nemesis::lose_writes);
   add(w.restore_cold, &Nemesis::restore_cold);
+  add(w.mount_late, &Nemesis::mount_late);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {

@@ -79,6 +79,9 @@ class Nemesis {
   void restore_store();
   void put_back(const SimDcs::Backup& backup);
   void stop_all();
+  // Starts a machine that is down. With the fault `mount`, its volume is often mounted late.
+  void boot(std::size_t host);
+  void delay_mount(std::size_t host);
   void delete_key();
   void fill_disk();
   void hang_disk();
@@ -102,6 +105,7 @@ class Nemesis {
   void insist();
   void open_transaction();
   void restore_cold();
+  void mount_late();
   SimDataDir some_directory(std::size_t host);
   // True if this host can lose its data, because the other servers have all commits that must not
   // be lost.

@@ -109,6 +109,28 @@ void Nemesis::set_disk_back() {
   server.set_back(rng_.pick(older));
 }
 
+void Nemesis::delay_mount(std::size_t host) {
+  if (is_over_ || cluster_.agent_runs(host) || !cluster_.server(host).down()) return;
+  say(fmt::format("delays the mount of the volume of {}", cluster_.name(host)));
+  cluster_.server(host).faults.volume_missing = true;
+  world_.after(ttl() + length(), [this, host] {
+    if (std::exchange(cluster_.server(host).faults.volume_missing, false))
+      say(fmt::format("mounts the volume of {}", cluster_.name(host)));
+  });
+}
+
+void Nemesis::boot(std::size_t host) {
+  if (plan_.weights.mount_late > 0 && rng_.chance(600)) delay_mount(host);
+  cluster_.start_agent(host);
+}
+
+void Nemesis::mount_late() {
+  const auto host = victim();
+  cluster_.restart_after = rng_.between(milliseconds(500), ttl());
+  cluster_.kill_host(host);
+  delay_mount(host);
+}
+
 void Nemesis::fill_disk() {
   const auto host = victim();
   if (cluster_.suspended(host)) return;

@@ -166,7 +166,7 @@ void Nemesis::restore_cold() {
         is_newer(notes.status, view.status_version) || is_newer(notes.config, view.config_version))
       cold.witnesses.insert(cluster_.name(host));
     const auto away = host == first ? seconds(1) : rng_.between(seconds(1), spread);
-    world_.after(away, [this, host] { cluster_.start_agent(host); });
+    world_.after(away, [this, host] { boot(host); });
   }
 }
 
@@ -198,7 +198,7 @@ void Nemesis::blackout() {
       const auto& data = cluster_.server(host).data();
       truth.known_when_lost[data.copy] = data.memory.members;
       const auto away = host == old ? seconds(1) : rng_.between(seconds(1), ttl() * 3);
-      world_.after(away, [this, host] { cluster_.start_agent(host); });
+      world_.after(away, [this, host] { boot(host); });
     }
     cluster_.dcs().replace();
   });

@@ -211,7 +211,7 @@ ha::Identity SimCluster::identity(std::size_t host) const {
   // If the node has kept a copy of the cluster's configuration, use this copy and not the first
   // configuration. A real node does the same when it starts again.
   const auto& kept = hosts_[host]->server->kept_config();
-  if (!kept.is_null()) {
+  if (!kept.is_null() && !hosts_[host]->server->faults.volume_missing) {
     id.bootstrap_dcs = id.last_config = kept;
     return id;
   }

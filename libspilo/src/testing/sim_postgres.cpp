@@ -220,6 +220,8 @@ Async<void> SimPostgres::perform(ha::Task task) {
 }
 
 Async<void> SimPostgres::perform_unguarded(ha::Task task) {
+  if (server_.faults.volume_missing)
+    co_return Error(errc::unavailable, "simulated PostgreSQL: the volume is not mounted");
   switch (task.kind) {
     case ha::TaskKind::bootstrap: {
       auto made = co_await bootstrap();

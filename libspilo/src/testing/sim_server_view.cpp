@@ -27,6 +27,8 @@ bool SimServer::refuses_to_tell(const SimServer& asker) const noexcept {
 
 NodeView SimServer::view() const {
   NodeView v;
+  v.volume_missing = faults.volume_missing;
+  if (v.volume_missing) return v;
   const auto& data = directory();
   v.data_dir = data.initialized ? NodeView::DataDir::initialized : NodeView::DataDir::empty;
   v.process = !out_of_sight() ? process() : data.shut_down() ? Process::stopped : Process::crashed;

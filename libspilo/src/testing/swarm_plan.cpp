@@ -91,6 +91,14 @@ const PlantRow plants[] = {
      &ha::Identity::Plant::no_start_wait,
      {"coldstore"},
      true},
+    {Plant::no_mount_check,
+     "no-mount-check",
+     &ha::Identity::Plant::no_mount_check,
+     {"mount", "coldstore", "site"}},
+    {Plant::no_volume_check,
+     "no-volume-check",
+     &ha::Identity::Plant::no_volume_check,
+     {"mount", "blackout"}},
 };
 
 // The name of each kind of fault, as it stands in the text of a plan.
@@ -144,6 +152,7 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"noreads", &SwarmWeights::lose_reads},
     {"nowrites", &SwarmWeights::lose_writes},
     {"coldstore", &SwarmWeights::restore_cold},
+    {"mount", &SwarmWeights::mount_late},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only

@@ -74,6 +74,8 @@ struct Identity {
     bool no_config_check = false;    // applies the old configuration of a restored store
     bool no_notes_check = false;  // does not compare the store with the notes in its data directory
     bool no_start_wait = false;   // does not wait for other members after its start
+    bool no_mount_check = false;  // ignores the saved configuration of data that appear late
+    bool no_volume_check = false;  // reports a volume that is not mounted as an empty directory
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the

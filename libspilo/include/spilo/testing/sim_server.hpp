@@ -121,6 +121,9 @@ struct ServerFaults {
   // Only nodes that ask whether this server is a primary notice it. Empty: the host name is
   // correct.
   std::string address_of;
+  // The volume of the data directory is listed in /etc/fstab, but not mounted. The agent finds an
+  // empty directory, and creates no files there. Set this only while the server is down.
+  bool volume_missing = false;
 };
 
 class SimServer {

@@ -38,7 +38,9 @@ enum class Plant {
   no_pause_wait,
   no_config_check,
   no_notes_check,
-  no_start_wait
+  no_start_wait,
+  no_mount_check,
+  no_volume_check
 };
 std::string_view to_text(Plant plant) noexcept;
 std::optional<Plant> parse_plant(std::string_view text) noexcept;
@@ -98,6 +100,7 @@ struct SwarmWeights {
   unsigned lose_reads = 0;    // a host can renew its session, but can't read the store
   unsigned lose_writes = 0;   // the store refuses the writes of a host, or of all hosts
   unsigned restore_cold = 0;  // a backup replaces the data of the store while no agent runs
+  unsigned mount_late = 0;    // an agent starts before its volume is mounted
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
