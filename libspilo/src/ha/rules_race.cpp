@@ -353,7 +353,7 @@ bool acquire_lock(Plan& plan) {
     }
   // Only the member key counts here. While the server restarts, its agent's answer proves nothing.
   for (const auto& member : plan.cluster->members)
-    if (continues_our_log(plan, member))
+    if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
       return plan.say(
           "not racing: a person has promoted {0}, so {0} may have later commits. "
           "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",

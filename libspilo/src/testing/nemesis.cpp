@@ -64,6 +64,8 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.lose_writes, &Nemesis::lose_writes);
   add(w.restore_cold, &Nemesis::restore_cold);
   add(w.mount_late, &Nemesis::mount_late);
+  add(w.promote_by_hand, &Nemesis::promote_by_hand);
+  add(w.switch_by_hand, &Nemesis::switch_by_hand);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {

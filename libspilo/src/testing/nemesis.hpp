@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -106,6 +107,13 @@ class Nemesis {
   void open_transaction();
   void restore_cold();
   void mount_late();
+  void promote_by_hand();
+  void switch_by_hand();
+  // Ends all faults for a person's work. Returns a replica, or nothing if the cluster is not healthy.
+  std::optional<std::size_t> prepare_work();
+  bool pause_and_wait();
+  bool promote(std::size_t host);
+  void expect_to_lead(std::size_t host);
   SimDataDir some_directory(std::size_t host);
   // True if this host can lose its data, because the other servers have all commits that must not
   // be lost.
@@ -125,6 +133,7 @@ class Nemesis {
   unsigned total_ = 0;
   bool is_over_ = false;
   int restores_ = 0;            // how often the store was put back to a backup
+  int works_ = 0;               // how often a person has worked by hand
   bool blackout_ = false;       // the blackout has begun
   bool awaits_rewind_ = false;  // waits for a rewind, to kill its source
   std::vector<SimDataDir> backups_;

@@ -99,6 +99,7 @@ const PlantRow plants[] = {
      "no-volume-check",
      &ha::Identity::Plant::no_volume_check,
      {"mount", "blackout"}},
+    {Plant::no_hand_check, "no-hand-check", &ha::Identity::Plant::no_hand_check, {"handover"}},
 };
 
 // The name of each kind of fault, as it stands in the text of a plan.
@@ -153,6 +154,8 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"nowrites", &SwarmWeights::lose_writes},
     {"coldstore", &SwarmWeights::restore_cold},
     {"mount", &SwarmWeights::mount_late},
+    {"promote", &SwarmWeights::promote_by_hand},
+    {"handover", &SwarmWeights::switch_by_hand},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only
@@ -187,6 +190,8 @@ bool may_have(const SimCluster::Options& cluster, std::string_view fault) {
   // A standby that follows another one confirms no commits.
   if (fault == "tags") return !cluster.wait_for_all_standbys;
   if (fault == "coldstore") return !cluster.wait_for_all_standbys;
+  if (fault == "promote" || fault == "handover")
+    return !cluster.wait_for_all_standbys && !cluster.standby;
   // These faults can lose commits that all standbys had received. With `wait_for_all_standbys`, the
   // checkers would report such a loss.
   if (fault == "source" || fault == "blackout" || fault == "clone")

@@ -76,6 +76,7 @@ struct Identity {
     bool no_start_wait = false;   // does not wait for other members after its start
     bool no_mount_check = false;  // ignores the saved configuration of data that appear late
     bool no_volume_check = false;  // reports a volume that is not mounted as an empty directory
+    bool no_hand_check = false;    // takes the lock although a person has promoted another member
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the

@@ -387,6 +387,8 @@ class WatcherList final : public ServerWatcher {
   explicit WatcherList(std::size_t hosts) : hosts_(hosts) {}
   void watch(const SimServer& server) { more_.insert(server.host()); }
   void add(ServerWatcher& watcher) { list_.push_back(&watcher); }
+  // Hides the events of one server from the checkers. Null: of none.
+  void ignore(const SimServer* server) noexcept { ignored_ = server; }
   void promotion_began(SimServer& server) override {
     for (auto* one : of(server)) one->promotion_began(server);
   }
@@ -411,12 +413,14 @@ class WatcherList final : public ServerWatcher {
 
  private:
   std::span<ServerWatcher* const> of(const SimServer& server) const {
+    if (&server == ignored_) return {};
     if (server.host() < hosts_ || more_.contains(server.host())) return list_;
     return {};
   }
   std::size_t hosts_;
   std::set<std::size_t> more_;
   std::vector<ServerWatcher*> list_;
+  const SimServer* ignored_ = nullptr;
 };
 
 }  // namespace spilo::testing

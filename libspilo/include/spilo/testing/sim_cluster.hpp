@@ -82,6 +82,7 @@ class SimCluster {
   Truth& truth() noexcept { return truth_; }
   LostCommitChecker& commits() noexcept { return commits_; }
   RequestChecker& requests() noexcept { return requests_; }
+  WatcherList& watchers() noexcept { return watchers_; }
   // The synchronous standbys that the key `sync` names. Empty if the key is absent.
   std::vector<NodeName> sync_standbys() const;
 

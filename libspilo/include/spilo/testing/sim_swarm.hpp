@@ -40,7 +40,8 @@ enum class Plant {
   no_notes_check,
   no_start_wait,
   no_mount_check,
-  no_volume_check
+  no_volume_check,
+  no_hand_check
 };
 std::string_view to_text(Plant plant) noexcept;
 std::optional<Plant> parse_plant(std::string_view text) noexcept;
@@ -97,10 +98,12 @@ struct SwarmWeights {
   unsigned insist = 0;       // an operator repeats a request until the candidate leads
   // Standbys that start need a primary before they accept connections.
   unsigned open_transaction = 0;
-  unsigned lose_reads = 0;    // a host can renew its session, but can't read the store
-  unsigned lose_writes = 0;   // the store refuses the writes of a host, or of all hosts
-  unsigned restore_cold = 0;  // a backup replaces the data of the store while no agent runs
-  unsigned mount_late = 0;    // an agent starts before its volume is mounted
+  unsigned lose_reads = 0;       // a host can renew its session, but can't read the store
+  unsigned lose_writes = 0;      // the store refuses the writes of a host, or of all hosts
+  unsigned restore_cold = 0;     // a backup replaces the data of the store while no agent runs
+  unsigned mount_late = 0;       // an agent starts before its volume is mounted
+  unsigned promote_by_hand = 0;  // a person promotes a replica while another node leads
+  unsigned switch_by_hand = 0;   // a person switches over by hand during a pause
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
