@@ -22,6 +22,7 @@ void PauseChecker::after_step(NodeId node,
   if (!config && !another_cluster) return;
   if (!config || !config->pause) {
     paused_.erase(name);
+    store_failed_.erase(name);
     if (ha::guard_deadline(machine.identity(), facts, machine.memory()))
       truth_.unfenced.erase(name);
     return;
@@ -29,10 +30,12 @@ void PauseChecker::after_step(NodeId node,
   // The lease applies until the store has recorded the pause. Without its lock, a leader can't record it.
   const bool has_lock = facts.cluster->leader || facts.cluster->status.paused.str() == name;
   if (has_lock || !machine.memory().was_primary) paused_.insert(name);
-  // A leader whose calls to the store fail can't record the pause either.
+  // A leader whose calls to the store fail can't record the pause either. After a failed write it needs
+  // a new read, so a later call that succeeds is not enough.
   const bool recorded = machine.memory().pause_told || facts.cluster->status.paused.str() == name;
-  const bool store_fails = !facts.store_answers || facts.read_failed_at != TimePoint{};
-  const bool keeps_lease = machine.memory().was_primary && !recorded && store_fails;
+  if (!facts.store_answers || facts.read_failed_at != TimePoint{}) store_failed_.insert(name);
+  const bool keeps_lease =
+      machine.memory().was_primary && !recorded && store_failed_.contains(name);
   if (keeps_lease) paused_.erase(name);
   truth_.unfenced.insert(name);
   const bool primary = facts.node && facts.node->accepts_writes() && !keeps_lease;

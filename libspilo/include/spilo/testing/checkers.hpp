@@ -334,6 +334,7 @@ class PauseChecker final : public ServerWatcher {
   Truth& truth_;
   std::set<std::string> paused_;
   std::set<std::string> named_;
+  std::set<std::string> store_failed_;  // nodes with a failed call to the store in this pause
 };
 
 // Each request of an operator gets exactly one answer, unless the agent that received the request
