@@ -106,6 +106,10 @@ void Nemesis::put_back(const SimDcs::Backup& backup) {
   if (!cluster_.dcs().peek(cluster_.scope(), keys::term)) truth.store_was_emptied = true;
   const auto old = cluster_.dcs().peek(cluster_.scope(), keys::leader);
   truth.old_lock = old ? old->version : dcs::Version{};
+  // The replicas ask only the last leader that they know whether its server has outlived agent and guard.
+  const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
+  for (const auto& orphan : truth.orphans)
+    if (orphan != view.term.holder.str()) truth.unfenced.insert(orphan);
 }
 
 void Nemesis::restore_store() {
