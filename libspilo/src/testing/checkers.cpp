@@ -89,6 +89,7 @@ void PositionChecker::store_changed() {
   const auto lock = truth_.dcs.peek(truth_.scope, keys::leader);
   const auto status = truth_.dcs.peek(truth_.scope, keys::status);
   const auto version = status ? status->version : spilo::dcs::Version{};
+  const auto position = status ? codec::parse_status(status->value).optime : Lsn{};
   // The store shows a backup if the version of `status` goes back, or if `status` has changed, but is
   // not the latest change.
   const bool latest = version.count >= truth_.dcs.snapshot(truth_.scope).index().value;
@@ -96,14 +97,16 @@ void PositionChecker::store_changed() {
   if (!lock || lock->version != lock_ || truth_.lock_is_old() || restored) {
     lock_ = lock ? lock->version : spilo::dcs::Version{};
     position_ = Lsn{};
+    inherited_ = position;
   } else if (status && version != status_) {
-    const auto position = codec::parse_status(status->value).optime;
     if (position < position_)
       truth_.world.violation(fmt::format("position: {} leads, and `status` goes back from {} to {}",
                                          lock->value,
                                          to_text(position_),
                                          to_text(position)));
-    position_ = position;
+    // Before its promotion, a leader repeats the last leader's position when it records a pause. A
+    // candidate that an operator has named can have less WAL than that.
+    if (position_ != Lsn{} || position != inherited_) position_ = position;
   }
   status_ = version;
 }

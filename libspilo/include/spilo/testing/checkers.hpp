@@ -200,7 +200,8 @@ class PositionChecker {
   Truth& truth_;
   spilo::dcs::Version lock_;
   spilo::dcs::Version status_;
-  Lsn position_{};  // in the last write of this leader; zero: it has not written `status` yet
+  Lsn position_{};   // in the last write of this leader; zero: it has not written `status` yet
+  Lsn inherited_{};  // in `status` when this leader was granted the lock
 };
 
 // Only the holder of the lock is promoted. The exception is a leader in failsafe mode: it may
