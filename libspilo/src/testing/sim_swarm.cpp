@@ -92,11 +92,18 @@ void resume(SimCluster& cluster) {
     cluster.world().trace("OPERATOR", "gives the cluster a primary of its own");
 }
 
+// After a restore of the store, a member can write `standby_cluster` back. The operator then has to
+// repeat the promotion.
+bool is_demoted_again(SimCluster& cluster) {
+  const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
+  return cluster.truth().store_was_set_back && view.config && view.config->standby_cluster;
+}
+
 bool recover(SimCluster& cluster, Duration limit) {
   const auto end = cluster.world().now() + limit;
   while (cluster.world().now() < end && cluster.world().violations().empty()) {
     resume(cluster);
-    if (cluster.run_until_healthy(seconds(5))) return true;
+    if (cluster.run_until_healthy(seconds(5)) && !is_demoted_again(cluster)) return true;
     cure_foreign_data(cluster);
   }
   return false;
