@@ -293,3 +293,19 @@ TEST_CASE("decide: a member that a person has promoted during a pause gets the l
   CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
                 decision.summary);
 }
+
+TEST_CASE("decide: a member that a person has promoted gets the lock although it is starting") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status.paused = c.id.node;
+  c.memory.compared_since = c.memory.unlocked_since = t0 - 1h;  // no wait for its WAL position
+  c.answered("n2", 900);
+  c.unreachable("n3");
+  c.facts.peers[NodeName("n3")].starting = true;
+  auto& promoted = c.cluster().members[2];
+  promoted.own_history = Member::by_hand;
+  c.facts.known_members[promoted.name] = promoted;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
+                decision.summary);
+}

@@ -294,7 +294,9 @@ bool continues_our_log(Plan& plan, const Member& peer) {
     return false;
   if (peer.timeline_began != Lsn{}) return peer.timeline_began >= plan.node->last_lsn();
   // A server that is stopping or starting does not tell where its timeline began.
-  if (peer.state == "running") return false;
+  const auto answer = plan.f.peers.find(peer.name);
+  const bool starts = answer != plan.f.peers.end() && answer->second.starting;
+  if (peer.state == "running" && !starts) return false;
   if (!plan.cluster->status.paused.empty()) return true;
   // `demoted` is also true after a crash of the leader. So do not wait for a server that stays down.
   const auto until = plan.mem.compared_since + plan.longest_lease();
