@@ -1,0 +1,60 @@
+// Simulates whole clusters whose store is restored from a backup while all machines are down.
+#include <string>
+#include <vector>
+
+#include "cluster_bench.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+namespace {
+
+// The synchronous standby fails right after the backup, and starts first after the restore. Its
+// successor starts within a ttl. The last leader starts much later.
+std::vector<std::string> violations_after_restore(ha::Identity::Plant plant) {
+  auto chosen = options(23);
+  chosen.synchronous_mode = "on";
+  chosen.failsafe = false;
+  chosen.plant = plant;
+  HealthyCluster cluster(chosen);
+  auto& world = cluster.world();
+  world.run_for(20s);
+  const auto outdated = cluster.host_of(cluster.sync_standbys().at(0).str());
+  const auto backup = cluster.dcs().back_up();
+  cluster.restart_after = 0s;
+  cluster.kill_host(outdated);
+  world.run_for(30s);
+  const auto successor = cluster.host_of(cluster.sync_standbys().at(0).str());
+  REQUIRE(successor != outdated);
+  for (std::size_t host = 0; host < cluster.size(); ++host) cluster.kill_host(host);
+  cluster.dcs().restore(*backup);
+  world.run_for(30s);
+  cluster.start_agent(outdated);
+  world.run_for(6s);
+  cluster.start_agent(successor);
+  world.run_for(1min);
+  cluster.start_all();
+  if (world.violations().empty())
+    CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
+  return world.violations();
+}
+
+void check_loses_commits(ha::Identity::Plant plant) {
+  const auto found = violations_after_restore(plant);
+  REQUIRE(!found.empty());
+  CHECK_MESSAGE(found.front().starts_with("synchronous: "), found.front());
+}
+
+}  // namespace
+
+TEST_CASE("cluster: an outdated standby that starts first after a restore does not lead") {
+  for (const auto& text : violations_after_restore({})) FAIL_CHECK(text);
+}
+
+TEST_CASE("plant no-notes-check: no member notices a restore, and an outdated standby leads") {
+  check_loses_commits({.no_notes_check = true});
+}
+
+TEST_CASE("plant no-start-wait: an outdated standby leads before another member has started") {
+  check_loses_commits({.no_start_wait = true});
+}
