@@ -670,9 +670,14 @@ TEST_CASE("decide: a discarded timeline is recognised by the position at which i
   CHECK_FALSE(refuses(2, 4, 400));  // the other site has had another failover
 }
 
-TEST_CASE("decide: a standby leader with the tag nostream streams if it has no archive") {
+TEST_CASE("decide: a standby leader with the tag nostream streams if it must") {
   auto c = healthy();
   i_lead_it(c);
+  SUBCASE("without restore_command") {}
+  SUBCASE("with it, but after a demotion") {
+    c.config().standby_cluster->restore_command = "false";
+    c.cluster().term.own_history = true;
+  }
   c.id.tags.nostream = true;
   c.node().streaming = false;
   c.node().upstream.clear();

@@ -99,9 +99,11 @@ Upstream remote_of(const StandbyCluster& standby) {
 Upstream upstream_of(const Plan& plan) {
   if (plan.cluster == nullptr) return {};
   // The leader of a standby cluster streams despite the tag nostream if it has no other way to get the
-  // other site's WAL.
+  // other site's WAL. It also streams once after a demotion: only the external server shows whether
+  // this leader needs pg_rewind.
   const bool feeds_site = plan.lock_mine && plan.standby != nullptr &&
-                          !plan.standby->host.empty() && plan.standby->restore_command.empty();
+                          !plan.standby->host.empty() &&
+                          (plan.standby->restore_command.empty() || plan.cluster->term.own_history);
   if (plan.id.tags.nostream && !feeds_site) return {};
   // Follow the external server only once the store says that our own timelines no longer count.
   // Before that, a replica that follows it could not be elected.
