@@ -150,6 +150,11 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
           last->failure->detail(),
           plan.id.scope.str(),
           plan.id.node.str());
+    // The agent does not ask the external server during a pause, so that server may be a primary by now.
+    if (plan.paused)
+      return plan.say("not following {} during a pause. Run `spiloctl resume {}`",
+                      upstream.name.str(),
+                      plan.id.scope.str());
     if (asked && last->failure)
       return plan.say(
           "not following {}: {}. If you are certain that the other site has no primary, run "
