@@ -110,14 +110,20 @@ Exit await_goal(Cluster& cluster,
     show_members(app, *now);
     return Exit::done;
   }
+  // `promote-cluster` does not withdraw `--discard`: the other site has a primary of its own.
+  std::string withdrawal =
+      "To withdraw the order: `spiloctl demote-cluster` with the other site's address. ";
+  if (goal.standby && options.discard.empty())
+    withdrawal =
+        fmt::format("To withdraw the order: `spiloctl promote-cluster {}`. ", cluster.name());
+  else if (goal.standby)
+    withdrawal = "Do not run `spiloctl promote-cluster` here while the other site has a primary. ";
   app.say(fmt::format(
       "The cluster is not {} after {:.0f} s. This may still happen: check with `spiloctl list`. "
       "{}{}",
       goal.done,
       in_seconds(limit),
-      goal.standby
-          ? fmt::format("To withdraw the order: `spiloctl promote-cluster {}`. ", cluster.name())
-          : "To withdraw the order: `spiloctl demote-cluster` with the other site's address. ",
+      withdrawal,
       word_of(cluster, leader).summary));
   return Exit::unknown;
 }
