@@ -86,9 +86,13 @@ Async<void> Copier::run(DirectoryMethod method,
   // After a power failure PostgreSQL would start with incomplete tables, and report no error.
   say_("writing the files of " + method.name + " to the disk");
   Command flush("/bin/sh");
+  // A backup in the tar format has no links in pg_tblspc. PostgreSQL creates them from tablespace_map,
+  // but only after its own sync of the files. `read` removes the backslashes that this file uses.
   flush.arg("-c").arg(
-      "for place in \"$1\" \"$1\"/pg_wal \"$1\"/pg_tblspc/*; do "
-      "test ! -e \"$place\" || sync -f -- \"$place\" || exit; done");
+      "flush() { test ! -e \"$1\" || sync -f -- \"$1\" || exit; }; "
+      "for place in \"$1\" \"$1\"/pg_wal \"$1\"/pg_tblspc/*; do flush \"$place\"; done; "
+      "test ! -e \"$1\"/tablespace_map || "
+      "while read oid place; do flush \"$place\"; done < \"$1\"/tablespace_map");
   flush.arg("sh").arg(directory);
   const auto flushed = co_await run_program(clock_, flush, clock_.now() + 6h);
   if (flushed.has_error()) co_return flushed.error().in("sync " + directory);
