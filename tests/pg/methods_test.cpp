@@ -300,6 +300,24 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   CHECK(c.observe().data_dir == NodeView::DataDir::empty);
 }
 
+TEST_CASE("the recovery of a snapshot runs although its postmaster.pid says ready") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  const auto& dir = a.options.data_dir;
+  const auto of_running_server = slurp(dir + "/postmaster.pid");
+  REQUIRE_OK(a.stop(ha::StopMode::immediate));
+  std::ofstream(dir + "/postmaster.pid") << of_running_server;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
+  a.agent();
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  REQUIRE_OK(a.perform(recovery));
+  CHECK(to_int(a.observe().timeline) == 2);
+}
+
 TEST_CASE("the recovery of a restored cluster continues after its agent was killed") {
   Bench bench;
   Node a(bench, "n1");

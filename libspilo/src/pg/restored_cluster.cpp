@@ -296,10 +296,13 @@ Async<void> PgController::Impl::wait_until_recovered() {
     // After a mount or a move, the server runs on in a directory that data_dir no longer shows.
     if (identity_of(options.data_dir + "/global") != files)
       co_return Error(errc::conflict, "data_dir was replaced during the recovery of a backup");
-    const auto file = read_postmaster_file(options.data_dir);
+    // A snapshot of a running primary has that server's postmaster.pid, with the status "ready". live()
+    // ignores this file, unless the new server has the same process id, as it can in a container. So
+    // also wait until PostgreSQL has removed recovery.signal.
+    const auto file = postmaster.live();
     // A hot standby also has the status "ready". So check in the control file that the recovery is
     // over.
-    if (file && file->status == "ready") {
+    if (file && file->status == "ready" && !exists(options.data_dir + "/recovery.signal")) {
       const auto control = read_control_file(options.data_dir);
       if (control.has_value() && !control->was_in_recovery()) co_return Result<void>{};
     }
