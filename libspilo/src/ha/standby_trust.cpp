@@ -107,7 +107,10 @@ bool name_is_shared(Plan& plan, const Member& member) {
                          !same_data(seen->second, member.home));
   const bool waited_for =
       sync.names(member.name) || plan.node->sync_names.names.contains(member.name);
-  const bool streams = member.replication_state == "streaming" || member.home.empty();
+  // Without the store, the member key can be outdated for hours. So ask the member itself.
+  const bool key_current = plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
+  const bool streams =
+      (key_current && member.replication_state == "streaming") || member.home.empty();
   return waited_for && !replaced && (several || !streams) &&
          lacks(plan, member, confirmed, several);
 }
