@@ -610,7 +610,13 @@ TEST_CASE("decide: the leader reports commits that wait for a person's standby n
   auto c = healthy();
   c.i_lead();
   c.say_failsafe_mode();
-  c.node().sync_names = parse_sync_names("standby1");
+  SUBCASE("a name") {
+    c.node().sync_names_text = "standby1";
+  }
+  SUBCASE("any standby") {
+    c.node().sync_names_text = "*";
+  }
+  c.node().sync_names = parse_sync_names(c.node().sync_names_text);
   c.memory.no_standby_since = t0 - 1min;
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.starts_with("commits wait: too few standbys match"), summary);

@@ -197,10 +197,15 @@ void watch_unmanaged_names(Plan& plan) {
       return sender.state == "streaming" && sender.sync_priority > 0;
     });
   };
+  const auto needed = [&] {
+    const auto& node = *plan.node;
+    if (node.synchronous_commit == "local" || node.synchronous_commit == "off") return 0;
+    // A list with `*` needs at least one standby.
+    return std::max(node.sync_names.count, node.sync_names_text.empty() ? 0 : 1);
+  };
   if (plan.cluster == nullptr || plan.node == nullptr || !plan.lock_mine ||
       plan.config.synchronous_mode || !plan.node->accepts_writes() || !plan.node->problem.empty() ||
-      connected() >= plan.node->sync_names.count || plan.node->synchronous_commit == "local" ||
-      plan.node->synchronous_commit == "off") {
+      connected() >= needed()) {
     since = TimePoint{};
     return;
   }
@@ -209,7 +214,7 @@ void watch_unmanaged_names(Plan& plan) {
   plan.mem.sync_problem = fmt::format(
       "commits wait: too few standbys match synchronous_standby_names ({}). Members stream under "
       "their node names. Start the standby, correct this setting, or switch synchronous_mode on",
-      spilo::to_text(plan.node->sync_names));
+      plan.node->sync_names_text);
 }
 
 }  // namespace

@@ -258,6 +258,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.restore_command = rows.text(0, Column::restore_command);
   view.wal_senders = wal_senders(rows.text(0, Column::senders));
   view.sync_names = replica ? SyncNames{} : parse_sync_names(rows.text(0, Column::sync_names));
+  if (!replica) view.sync_names_text = rows.text(0, Column::sync_names);
   view.sync_names_emptied = replica && dynamic.synchronous_mode &&
                             configuration.sync_names().count > 0 &&
                             rows.text(0, Column::sync_names).empty();
