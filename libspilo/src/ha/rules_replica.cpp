@@ -434,6 +434,13 @@ bool secondary(Plan& plan) {
     return plan.say("DCS is not accessible ({}); still following {}",
                     plan.f.store_problem,
                     plan.cluster->leader->holder.str());
+  // Without synchronous_mode the agent keeps a person's settings: see streams_as_stranger().
+  if (plan.node->streaming && plan.node->lacks_name_or_slot && plan.config.use_slots)
+    return plan.say(
+        "this server streams without the name or the slot of {0}, so that slot may keep all WAL on "
+        "the leader. Check that the leader's synchronous_standby_names does not need the present "
+        "name. Then run `pg_ctl stop` here: the agent starts the server again as {0}",
+        plan.id.node.str());
   return plan.say("no action. I am ({}), a secondary, and following a {} ({})",
                   plan.id.node.str(),
                   plan.standby != nullptr ? "standby leader" : "leader",
