@@ -416,6 +416,9 @@ bool has_all_commits(const Plan& plan, const NodeName& node) {
 }
 
 SyncState sync_after_us(const Plan& plan) {
+  // An operator has chosen data that the last leader lacked. That leader's standbys lack them, too.
+  const auto& own = plan.mem.own_history;
+  if (own && !own->promoted_by_hand()) return led_by_us(plan, {});
   const auto& before = plan.cluster->sync;
   auto voters = voters_of(before);
   // The last leader becomes a voter, and this node is no voter any more. So of any `quorum` + 1
