@@ -402,11 +402,7 @@ Async<void> PgController::Impl::archive_rest(ha::Task task, RejoinDecision decis
       const auto found = co_await own_log.find_end(*control, clock.now() + 10s);
       if (found.has_value() && found->has_value()) end.lsn = **found;
     }
-    const auto marked =
-        co_await unarchived_wal.restore_status_files(end, control->wal_segment_size);
-    if (marked.has_error())
-      log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
-                  marked.error().text());
+    co_await mark_for_archive(end, control->wal_segment_size);
   }
   std::string foreign;
   if (decision.parted)

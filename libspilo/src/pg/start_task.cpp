@@ -3,7 +3,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "impl.hpp"
+#include "log_end.hpp"
 #include "restore_calls.hpp"
 #include "wal_files.hpp"
 
@@ -32,6 +35,16 @@ Async<void> PgController::Impl::start(ha::Task task) {
     co_return co_await start_server(true, none, task.timeout);
   }
   if (data.mixed_files() && !task.upstream.conn_url.empty()) co_return co_await rejoin(task);
+  // Mark the WAL of a crashed primary for the archive now. After this start the control file shows
+  // a standby. PostgreSQL syncs a segment before it begins the next, so only the last is in doubt.
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_value() && !control->was_in_recovery() && !control->clean() &&
+      !data.mixed_files() && !exists(options.data_dir + "/backup_label")) {
+    const auto end = std::max(control->checkpoint, log_end(options.data_dir, *control));
+    const LogPosition last{std::max(control->timeline, control->min_recovery_timeline),
+                           Lsn{to_int(end) - 1}};
+    co_await mark_for_archive(last, control->wal_segment_size);
+  }
   auto made = co_await following(task.upstream);
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
@@ -50,6 +63,24 @@ Async<void> PgController::Impl::start(ha::Task task) {
   // A standby that never streams gets all its WAL from the archive.
   if (!task.follow) co_return co_await start_server(false, wanted, task.timeout);
   co_return co_await start_standby(std::move(task), wanted);
+}
+
+// After a power failure this server may have led again, on a new timeline. So the segments without a
+// status file can also belong to earlier timelines.
+boost::asio::awaitable<void> PgController::Impl::mark_for_archive(LogPosition end,
+                                                                  std::uint64_t segment_size) {
+  std::vector<LogPosition> ends{end};
+  const auto history =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(end.timeline)));
+  if (history.has_value())
+    for (const auto& line : parse_timeline_history(*history))
+      ends.push_back(LogPosition{line.timeline, line.end});
+  for (const auto& one : ends) {
+    const auto marked = co_await unarchived_wal.restore_status_files(one, segment_size);
+    if (marked.has_error())
+      log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
+                  marked.error().text());
+  }
 }
 
 // Runs crash recovery if a standby on this data could not accept connections without a primary. A
