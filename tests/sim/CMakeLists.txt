@@ -20,11 +20,8 @@ foreach(fault replay noreads nowrites)
   set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
-# Two known faults of the agent fail later seeds:
-# - coldstore, seed 30: an outdated node begins a timeline with the same number and position as one that the store has forgotten.
-# - promote, seed 35: a restarted agent forgets that a person has promoted its server, and no node leads.
 foreach(fault coldstore mount promote handover)
-  add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 29 --fault ${fault})
+  add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 60 --fault ${fault})
   set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
 endforeach()
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)

@@ -143,3 +143,19 @@ TEST_CASE("decide: a timeline on which a node has led counts although `history` 
   CHECK(timeline(3, 1000) == 3);  // it was stopped in order before it could write `history`
   CHECK(timeline(2, 0) == 3);     // the store was restored, and has forgotten the promotion
 }
+
+TEST_CASE("decide: an agent that has just started skips timeline numbers if a member is absent") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.node().streaming = false;
+  const auto reserved = [&c] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    REQUIRE(effect_of<ha::AcquireLock>(decision) != nullptr);
+    return to_int(effect_of<ha::AcquireLock>(decision)->next.reserved);
+  };
+  CHECK(reserved() >= 2 + 16);
+  c.answered("n2", 900);
+  CHECK(reserved() == 3);
+}

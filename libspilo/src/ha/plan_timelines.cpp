@@ -60,8 +60,14 @@ TimelineId Plan::timeline_to_reserve() const {
   for (const auto& [name, member] : f.known_members) seen = std::max(seen, member.timeline);
   for (const auto& [name, peer] : f.peers) seen = std::max(seen, peer.timeline);
   const bool forgetful = (store_is_blank() && !nothing_given) || restored || is_forgotten(seen);
-  if (!forgetful) return TimelineId{next};
-  // The store has forgotten which timeline numbers it gave. An absent node might have used some of
+  // An agent that has just started can't rule a restore of the store out. Only the members can.
+  const bool just_started = mem.last_term.number == 0 && !mem.shared_history && !node->streaming;
+  const bool unheard = just_started && std::ranges::any_of(mem.remembered.members, [&](auto& name) {
+                         const auto peer = f.peers.find(name);
+                         return peer == f.peers.end() || peer->second.timeline == TimelineId{};
+                       });
+  if (!forgetful && !unheard) return TimelineId{next};
+  // The store may have forgotten which timeline numbers it gave. An absent node might have used some of
   // these numbers, so skip a range of them. If the store is emptied once more, another node might
   // also skip a range, without knowing our number. The length of the range depends on the node and
   // the time, so the two nodes hardly ever choose the same number.
