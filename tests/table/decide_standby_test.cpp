@@ -687,3 +687,14 @@ TEST_CASE("decide: a standby leader with the tag nostream streams if it must") {
   CHECK(start->task.upstream.remote);
   CHECK_FALSE(start->task.upstream.conn_url.empty());
 }
+
+TEST_CASE("decide: a demoted site says that it does not follow during a pause") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.cluster().term.own_history = true;
+  c.config().pause = true;
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("during a pause. Run `spiloctl resume") != std::string::npos, summary);
+}

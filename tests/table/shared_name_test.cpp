@@ -8,6 +8,21 @@
 using namespace spilo;
 using namespace spilo::tables;
 
+TEST_CASE("decide: while its reads fail the leader asks a voter whose key says that it streams") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  streams(c, "n2");
+  c.cluster().members[1].home = "its@boot";
+  c.cluster().members[1].replication_state = "streaming";
+  c.answered("n2", 999);
+  const auto shared = [&c] {
+    return ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n2"));
+  };
+  CHECK_FALSE(shared());
+  c.facts.read_failed_at = t0 - 1s;
+  CHECK(shared());
+}
+
 TEST_CASE("decide: another server may use the name of a member") {
   const std::string warning =
       "warn Another server streams from here under the name of member n2, and can confirm commits "

@@ -626,3 +626,23 @@ TEST_CASE(
   c.node().observed_at = c.facts.now;
   CHECK(next() == Texts{"probe n2", "probe n3"});
 }
+
+TEST_CASE("decide: a leader with kept data takes over no voter of the last leader") {
+  auto c = healthy();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n3")}, .version = {20, 20}};
+  c.nobody_leads();
+  c.request("", "n1");
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  const auto voters = [&c] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* grant = effect_of<ha::AcquireLock>(decision);
+    REQUIRE_MESSAGE(grant != nullptr, decision.summary);
+    REQUIRE(grant->sync);
+    return grant->sync->voters.size();
+  };
+  CHECK(voters() == 1);
+  c.memory.own_history = ha::OwnHistory{.what = "timeline 2", .compared_at = t0};
+  CHECK(voters() == 0);
+}
