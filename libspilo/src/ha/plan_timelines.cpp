@@ -60,7 +60,8 @@ TimelineId Plan::timeline_to_reserve() const {
   for (const auto& [name, member] : f.known_members) seen = std::max(seen, member.timeline);
   for (const auto& [name, peer] : f.peers) seen = std::max(seen, peer.timeline);
   const bool forgetful = (store_is_blank() && !nothing_given) || restored || is_forgotten(seen);
-  // An agent that has just started can't rule a restore of the store out. Only the members can.
+  // An agent that has just started can't rule out a restore of the store. So it skips numbers unless
+  // every member has reported its timeline.
   const bool just_started = mem.last_term.number == 0 && !mem.shared_history && !node->streaming;
   const bool unheard = just_started && std::ranges::any_of(mem.remembered.members, [&](auto& name) {
                          const auto peer = f.peers.find(name);

@@ -196,7 +196,7 @@ bool saw_leader(const Plan& plan) {
 // standby failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
   // A backup of the store can contain an old release of the lock. So the release alone does not count.
-  // A leader without synchronous standbys had no successor, unless an operator has named one.
+  // Without synchronous standbys a successor is unlikely, so such a leader restarts without a wait.
   const bool only_one =
       plan.cluster->term.released_by(plan.id.node) && plan.cluster->sync.voters.empty();
   const bool complete = (saw_leader(plan) || only_one) && plan.has_whole_log();
@@ -471,7 +471,8 @@ bool acquire_lock(Plan& plan) {
           plan.id.tags.failover_priority);
     if (leaves_lock_to_faster(plan, *peer)) return true;
   }
-  if (!probes.waiting_for.empty() && !needs_no_answer(plan))
+  // An agent that has just started also needs the members' timelines: see timeline_to_reserve().
+  if (!probes.waiting_for.empty() && !(saw_leader(plan) && needs_no_answer(plan)))
     return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
   if (!of_keyless.waiting_for.empty())
     return plan.ask("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
