@@ -365,7 +365,9 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   auto& election = order.next.election;
   // While the lock is held, a write of its holder can be missing in our last read.
   const bool after_leader = !cluster->leader && !writable;
-  const bool leads_on = !after_leader && term.holder == id.node && term.election.number != 0;
+  // A server that was down at the agent's start may come from a snapshot, like the store.
+  const bool leads_on = !after_leader && term.holder == id.node && term.election.number != 0 &&
+                        (writable || mem.last_term.number != 0);
   election = leads_on ? term.election : Term::Election{order.next.number, f.session.str()};
   if (after_leader) {
     election.sync = cluster->sync.version;
