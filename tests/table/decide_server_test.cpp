@@ -580,7 +580,8 @@ TEST_CASE("decide: the slots of a replica follow the primary's") {
 TEST_CASE("decide: a replica that a person has started connects again with its name and slot") {
   auto c = healthy();
   c.node().lacks_name_or_slot = true;
-  CHECK(ha::decide(c.id, c.facts, c.memory).summary.starts_with("this server streams without"));
+  CHECK(
+      ha::decide(c.id, c.facts, c.memory).summary.starts_with("this server does not stream with"));
   c.config().synchronous_mode = true;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   const auto* start = effect_of<ha::StartTask>(decision);

@@ -437,10 +437,11 @@ bool secondary(Plan& plan) {
   // Without synchronous_mode the agent keeps a person's settings: see streams_as_stranger().
   if (plan.node->streaming && plan.node->lacks_name_or_slot && plan.config.use_slots)
     return plan.say(
-        "this server streams without the name or the slot of {0}, so that slot may keep all WAL on "
-        "the leader. Check that the leader's synchronous_standby_names does not need the present "
-        "name. Then run `pg_ctl stop` here: the agent starts the server again as {0}",
-        plan.id.node.str());
+        "this server does not stream with the name {0} and its slot. That slot may keep all WAL on "
+        "the leader. Check that the leader's synchronous_standby_names does not need another name "
+        "for this server. Then run {1}`pg_ctl stop` here: the agent starts the server again as {0}",
+        plan.id.node.str(),
+        plan.paused ? "`spiloctl resume`, and after that " : "");
   return plan.say("no action. I am ({}), a secondary, and following a {} ({})",
                   plan.id.node.str(),
                   plan.standby != nullptr ? "standby leader" : "leader",
