@@ -65,8 +65,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
   co_return co_await start_standby(std::move(task), wanted);
 }
 
-// After a power failure this server may have led again, on a new timeline. So the segments without a
-// status file can also belong to earlier timelines.
+// An earlier power failure may have lost status files of earlier timelines, so marks their segments, too.
 boost::asio::awaitable<void> PgController::Impl::mark_for_archive(LogPosition end,
                                                                   std::uint64_t segment_size) {
   std::vector<LogPosition> ends{end};

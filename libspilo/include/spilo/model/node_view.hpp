@@ -93,7 +93,8 @@ struct NodeView {
   std::vector<WalSender> wal_senders;
   SyncNames sync_names;            // the standbys that commits wait for
   std::string synchronous_commit;  // the setting synchronous_commit; empty: PostgreSQL's default
-  // Primary: synchronous_standby_names as PostgreSQL shows it. `sync_names` omits a list with `*`.
+  // Primary: synchronous_standby_names as PostgreSQL shows it. Without synchronous_mode, `sync_names`
+  // omits a list with `*`.
   std::string sync_names_text;
   // True if synchronous_standby_names is empty on this replica, although the agent has set a value.
   bool sync_names_emptied = false;
