@@ -322,8 +322,9 @@ bool SyncCommitChecker::cannot_know_of_restore(const SimServer& server) const {
   if (!cold || !cold->granted || cold->witnesses.contains(server.name())) return false;
   if (cold->witnessed && *cold->witnessed + report_takes < *cold->granted) return false;
   return std::ranges::any_of(cold->started, [&](const auto& agent) {
-    return agent.first == server.name() ? agent.second + cold->ttl * 99 / 100 <= *cold->granted
-                                        : !cold->witnesses.contains(agent.first);
+    return agent.first == server.name()
+               ? agent.second + cold->ttl * 99 / 100 <= *cold->granted
+               : cold->second_is_enough && !cold->witnesses.contains(agent.first);
   });
 }
 

@@ -33,9 +33,11 @@ void PauseChecker::after_step(NodeId node,
   // A leader whose calls to the store fail can't record the pause either. After a failed write it needs
   // a new read, so a later call that succeeds is not enough.
   const bool recorded = machine.memory().pause_told || facts.cluster->status.paused.str() == name;
-  if (!facts.store_answers || facts.read_failed_at != TimePoint{}) store_failed_.insert(name);
-  const bool keeps_lease =
-      machine.memory().was_primary && !recorded && store_failed_.contains(name);
+  if (!facts.store_answers || facts.read_failed_at != TimePoint{}) store_failed_[name] = facts.now;
+  const auto failed = store_failed_.find(name);
+  const bool lately = failed != store_failed_.end() &&
+                      facts.now < failed->second + ha::timing(machine.identity(), facts).ttl;
+  const bool keeps_lease = machine.memory().was_primary && !recorded && lately;
   if (keeps_lease) paused_.erase(name);
   truth_.unfenced.insert(name);
   const bool primary = facts.node && facts.node->accepts_writes() && !keeps_lease;

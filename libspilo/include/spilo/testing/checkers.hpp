@@ -122,6 +122,7 @@ struct Truth {
     std::optional<TimePoint> witnessed;        // when the first witness had written its member key
     std::optional<TimePoint> granted;          // when the lock was first granted again
     Duration ttl{};                            // as the holder of that grant has read it
+    bool second_is_enough = false;             // a second outdated member ends the wait for a ttl
   };
   std::optional<ColdRestore> cold_restore;
 };
@@ -335,7 +336,7 @@ class PauseChecker final : public ServerWatcher {
   Truth& truth_;
   std::set<std::string> paused_;
   std::set<std::string> named_;
-  std::set<std::string> store_failed_;  // nodes with a failed call to the store in this pause
+  std::map<std::string, TimePoint> store_failed_;  // each node's last failed call in this pause
 };
 
 // Each request of an operator gets exactly one answer, unless the agent that received the request
