@@ -38,8 +38,8 @@ using namespace std::chrono_literals;
 
 const std::string programs = programs_directory() + "/";
 
-// PostgreSQL refuses to run as root. So if the test runs as root, the command runs as the user
-// "nobody". With the user "postgres", a guard under another group could end the orphans of other tests.
+// PostgreSQL refuses to run as root. So if the test runs as root, the command runs as an
+// unprivileged user. With the user "postgres", a guard under another group could end the orphans of other tests.
 std::vector<std::string> as_user(std::vector<std::string> command) {
   if (::geteuid() != 0) return command;
   const char* user = "nobody";
