@@ -22,4 +22,22 @@ inline void failed(Case& c, ha::Task task) {
   c.memory.last_callback_task = ha::TaskId{3};
 }
 
+// n1 leads the standby cluster, which is healthy.
+inline void i_lead_it(Case& c) {
+  standby(c);
+  c.lead("n1", "s1");
+  c.node().upstream = "10.9.9.9:5432";
+  c.cluster().term.holder = c.id.node;
+  c.cluster().term.reserved = TimelineId{3};
+  c.cluster().term.follows_outside = true;
+  c.cluster().history = std::vector<HistoryLine>{};
+  c.cluster().history->push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+  c.node().history = *c.cluster().history;
+  c.memory.status_written = c.cluster().status;
+  c.memory.status_written.slots = {{"n1", Lsn{1000}}, {"n2", Lsn{1000}}, {"n3", Lsn{1000}}};
+  c.memory.status_written.retain_slots = {"n1", "n2", "n3"};
+  c.memory.slots_planned.wanted = {{"n2"}, {"n3"}};
+  c.memory.last_callback_role = "standby_leader";
+}
+
 }  // namespace spilo::tables

@@ -1,0 +1,176 @@
+// Table tests of how the leader of a standby cluster copies and follows the external server.
+#include "standby_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+using ha::TaskKind;
+
+TEST_CASE("decide: the leader of a standby cluster copies the external server anew") {
+  const auto asked = [](Case& c) {
+    i_lead_it(c);
+    c.facts.requests = {{.id = 7, .kind = ha::OperatorRequest::Kind::reinitialize}};
+  };
+  const auto behind_n2 = [&](Case& c) {
+    i_lead_it(c);
+    c.config() = DynamicConfig{};
+    for (auto& member : c.cluster().members)
+      if (member.name == NodeName("n2")) member.xlog_location = Lsn{100'000'000};
+  };
+  check({
+      {"the leader of a standby cluster copies the external server again when an operator asks for "
+       "it",
+       asked,
+       "reinitialize",
+       {"start-task rejoin upstream=10.9.9.9 force", "callback on_stop standby_leader"}},
+      {"a paused standby leader that does not stream needs --force for a copy",
+       [&](Case& c) {
+         asked(c);
+         c.config().pause = true;
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
+      {"a copy of an external server that has not told its position needs --force",
+       [&](Case& c) {
+         asked(c);
+         c.node().upstream_end = Lsn{};
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
+      {"a copy of an external server that lags needs --force",
+       [&](Case& c) {
+         asked(c);
+         c.node().upstream_end = Lsn{1};
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
+      {"the leader of a standby cluster is not reinitialized while it may have the last own "
+       "commits",
+       [&](Case& c) {
+         asked(c);
+         c.cluster().term.own_history = true;
+         c.node().streaming = false;
+         c.task(TaskKind::follow);
+       },
+       "task-running",
+       {"reply 503 this standby cluster may have commits that the external server lacks. To delete "
+        "them, repeat the command with --force"}},
+      {"promote-cluster cancels the leader's copy of the external server",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->task.force = true;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {"cancel-task"}},
+      {"promote-cluster does not cancel a pg_rewind if no other member may lead",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->started = t0 - 60s;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.node().process = NodeView::Process::stopped;
+         c.node().problem = "pg_rewind or a copy was interrupted";
+         for (auto& member : c.cluster().members)
+           if (member.name != c.id.node) member.tags.nofailover = true;
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {}},
+      {"promote-cluster cancels a long repair that the leader has begun by itself",
+       [&](Case& c) {
+         i_lead_it(c);
+         c.task(TaskKind::rejoin);
+         c.facts.task->started = t0 - 60s;
+         c.facts.task->task.upstream = ha::Upstream{.name = NodeName("10.9.9.9"), .remote = true};
+         c.node().process = NodeView::Process::stopped;
+         c.config() = DynamicConfig{};
+       },
+       "task-running",
+       {"cancel-task"}},
+      {"a standby leader that was copied from an old backup is not promoted beside newer data",
+       behind_n2,
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
+      {"a standby leader with an old backup gives the lock away however long that takes",
+       [&](Case& c) {
+         behind_n2(c);
+         c.memory.behind_member_since = TimePoint::max();
+       },
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
+      {"a standby leader that is behind a member is not promoted while it replays its own WAL",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().replays = c.node().replays_own_log = true;
+       },
+       "older-data",
+       {"sync-slots 2"}},
+      {"a standby leader that replays its own WAL gives the lock to the member that is named",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().replays = c.node().replays_own_log = true;
+         c.cluster().failover.candidate = NodeName("n2");
+       },
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
+      {"a longer log on a discarded timeline does not keep the standby leader from its promotion",
+       [&](Case& c) {
+         behind_n2(c);
+         c.cluster().term.followed = c.node().timeline;
+         c.cluster().term.timeline = TimelineId{4};
+         c.cluster().term.reserved = TimelineId{6};
+         for (auto& member : c.cluster().members)
+           if (member.name == NodeName("n2")) member.timeline = TimelineId{4};
+       },
+       "promote",
+       {"start-task promote timeline-min=6", "sync-slots 2"}},
+      {"an operator may give up the own commits of a standby cluster",
+       [&](Case& c) {
+         asked(c);
+         c.facts.requests[0].force = true;
+         c.cluster().term.own_history = true;
+       },
+       "reinitialize",
+       {"start-task rejoin upstream=10.9.9.9 force", "callback on_stop standby_leader"}},
+  });
+}
+
+TEST_CASE("decide: a standby leader with the tag nostream streams if it must") {
+  auto c = healthy();
+  i_lead_it(c);
+  SUBCASE("without restore_command") {}
+  SUBCASE("with it, but after a demotion") {
+    c.config().standby_cluster->restore_command = "false";
+    c.cluster().term.own_history = true;
+  }
+  c.id.tags.nostream = true;
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(start != nullptr, decision.summary);
+  CHECK(start->task.upstream.remote);
+  CHECK_FALSE(start->task.upstream.conn_url.empty());
+}
+
+TEST_CASE("decide: a demoted site says that it does not follow during a pause") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.cluster().term.own_history = true;
+  c.config().pause = true;
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("during a pause. Run `spiloctl resume") != std::string::npos, summary);
+}
