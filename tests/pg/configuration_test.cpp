@@ -153,12 +153,16 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
   SUBCASE("a person has started the server at the same moment") {
     REQUIRE_OK(a.stop());
     // The person's start comes between the agent's last look and its own start.
+    const std::string own_start = bench.directory / "own_start.pid";
     a.options.bin_name["postgres"] =
         stand_in(bench,
                  "postgres",
                  "case \"$*\" in *--version*|*' -C '*) exec $real \"$@\";; esac\n"
-                 "setsid $real \"$@\" </dev/null &\n"
-                 "until grep -q ready " +
+                 "echo $$ >" +
+                     own_start +
+                     "\n"
+                     "setsid $real \"$@\" </dev/null &\n"
+                     "until grep -q ready " +
                      a.options.data_dir +
                      "/postmaster.pid; do sleep 0.05; done\n"
                      "exec $real \"$@\"\n");
@@ -166,6 +170,10 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
     REQUIRE_OK(a.start_as_primary());
     CHECK(a.observe().accepts_writes());
     CHECK(is_well());
+    // The agent's own start fails at the lock file. It must not overlap with the stop.
+    const pid_t own = std::atoi(slurp(own_start).c_str());
+    REQUIRE(own > 0);
+    REQUIRE(a.observe_until([&](const NodeView&) { return !guard::can_act(own); }));
     CHECK(a.logged.find("ERROR") == std::string::npos);
     REQUIRE_OK(a.stop());
   }
