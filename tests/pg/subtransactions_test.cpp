@@ -132,16 +132,23 @@ TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no con
   REQUIRE_OK(b.sql("ROLLBACK PREPARED 'open'"));
   REQUIRE_OK(b.sql("CHECKPOINT"));
   // The supervisor observes the server during a task. Only an observation sees the end of the replay.
-  std::optional<Result<void>> joined;
-  ha::Task rejoin;
-  rejoin.kind = ha::TaskKind::rejoin;
-  rejoin.upstream = b.as_upstream();
-  boost::asio::co_spawn(
-      bench.io,
-      c.controller->perform(rejoin),
-      [&](const std::exception_ptr&, const Result<void>& done) { joined = done; });
-  REQUIRE(c.observe_until([&](const NodeView&) { return joined.has_value(); }));
-  REQUIRE_OK(*joined);
+  const auto rejoin = [&] {
+    std::optional<Result<void>> joined;
+    ha::Task task;
+    task.kind = ha::TaskKind::rejoin;
+    task.upstream = b.as_upstream();
+    boost::asio::co_spawn(
+        bench.io,
+        c.controller->perform(task),
+        [&](const std::exception_ptr&, const Result<void>& done) { joined = done; });
+    REQUIRE(c.observe_until([&](const NodeView&) { return joined.has_value(); }));
+    REQUIRE_OK(*joined);
+  };
+  // The first rejoin only replays the surplus WAL. The rule started-alone then stops the server.
+  rejoin();
+  REQUIRE(c.observe_until([](const NodeView& view) { return view.has_started(); }));
+  REQUIRE_OK(c.stop());
+  rejoin();
   REQUIRE(c.observe_until(Node::streams));
   CHECK(c.value("SELECT count(*) FROM t") == "0");
 }
