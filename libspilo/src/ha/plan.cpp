@@ -382,6 +382,8 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
     order.next.lsn = node->last_lsn();
   else if (term.holder == id.node)
     order.next.lsn = term.lsn;
+  if (!writable && !unfinished && node->timeline < order.next.timeline)
+    order.next.lsn_timeline = node->timeline;
   order.next.reserved = timeline_to_reserve();
   // Our session might still have an older, longer ttl until its next renewal.
   order.next.ttl = std::max(t.ttl, f.session_granted);

@@ -152,9 +152,12 @@ bool Plan::has_whole_log() const {
 bool Plan::has_unused_grant() const {
   // The position in `term` shows whether this node still has the data with which it was elected.
   const auto& term = cluster->term;
+  const bool has_timeline =
+      node->timeline >= term.timeline ||
+      (term.lsn_timeline != TimelineId{} && node->timeline == term.lsn_timeline);
   return term.holder == id.node && !restored && term.lsn != Lsn{} &&
-         term.reserved > std::max(cluster_timeline(), node->timeline) &&
-         node->timeline >= term.timeline && node->last_lsn() >= within_lag_of(term.lsn);
+         term.reserved > std::max(cluster_timeline(), node->timeline) && has_timeline &&
+         node->last_lsn() >= within_lag_of(term.lsn);
 }
 
 bool Plan::confirmed_every_commit() const {

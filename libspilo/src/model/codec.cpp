@@ -464,6 +464,7 @@ Term parse_term(std::string_view text) {
   out.system_id = SystemId(data.get_string("system_id"));
   out.timeline = timeline_of(data.find("timeline"));
   out.lsn = lsn_of(data.find("lsn"));
+  out.lsn_timeline = timeline_of(data.find("lsn_timeline"));
   out.reserved = timeline_of(data.find("reserved"));
   out.released = set_to_true(data, "released");
   out.end = lsn_of(data.find("end"));
@@ -492,6 +493,7 @@ std::string dump_term(const Term& term) {
   if (!term.system_id.empty()) out.set("system_id", term.system_id.str());
   out.set("timeline", number(term.timeline));
   if (term.lsn != Lsn{}) out.set("lsn", number(term.lsn));
+  if (term.lsn_timeline != TimelineId{}) out.set("lsn_timeline", number(term.lsn_timeline));
   if (term.reserved != TimelineId{}) out.set("reserved", number(term.reserved));
   if (term.released) out.set("released", true);
   if (term.end != Lsn{}) out.set("end", number(term.end));

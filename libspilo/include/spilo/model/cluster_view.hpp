@@ -213,6 +213,8 @@ struct Term {
     bool operator==(const Election&) const = default;
   };
   Election election;
+  // The holder's own timeline at `lsn`, if that is older than `timeline`. Otherwise 0.
+  TimelineId lsn_timeline{};
 
   // True if `node` released the lock, and no node has got it since.
   bool released_by(const NodeName& node) const noexcept {
