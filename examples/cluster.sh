@@ -75,8 +75,11 @@ wait_for() {
 }
 # gone PID: true if the process has ended. This does not use `wait`, because bash 5.2 sometimes misses the end of a child and then waits forever.
 gone() {
-  local stat
-  ! read -r stat 2>/dev/null <"/proc/$1/stat" || [[ $stat == *") Z "* ]]
+  local stat threads
+  read -r stat 2>/dev/null <"/proc/$1/stat" || return 0
+  # The first thread can be a zombie while the other threads still hold the process's ports.
+  threads=("/proc/$1/task"/*)
+  [[ $stat == *") Z "* ]] && [ ${#threads[@]} -le 1 ]
 }
 
 port_is_free() { ! { : <>"/dev/tcp/127.0.0.1/$1"; } 2>/dev/null; }
