@@ -297,7 +297,12 @@ TEST_CASE("decide: a member that a person has promoted during a pause gets the l
 TEST_CASE("decide: a member that a person has promoted gets the lock although it is starting") {
   auto c = healthy();
   c.nobody_leads();
-  c.cluster().status.paused = c.id.node;
+  SUBCASE("the last leader's server was stopped") {
+    c.cluster().status.paused = c.id.node;
+  }
+  SUBCASE("the last leader's server was made a replica") {
+    c.cluster().term.holder = c.id.node;
+  }
   c.memory.compared_since = c.memory.unlocked_since = t0 - 1h;  // no wait for its WAL position
   c.answered("n2", 900);
   c.unreachable("n3");

@@ -283,7 +283,7 @@ bool while_it_may_write(Plan& plan) {
 
 // Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
 // That member has all commits of this node. If this node led, that member would be rewound.
-bool continues_our_log(Plan& plan, const Member& peer) {
+bool continues_our_log(const Plan& plan, const Member& peer) {
   // `status` no longer shows the pause if a person has made the leader's server a replica. That leader
   // has then deleted its lock without a release in `term`: see Plan::release().
   const auto& term = plan.cluster->term;
@@ -296,12 +296,7 @@ bool continues_our_log(Plan& plan, const Member& peer) {
   // A server that is stopping or starting does not tell where its timeline began.
   const auto answer = plan.f.peers.find(peer.name);
   const bool starts = answer != plan.f.peers.end() && answer->second.starting;
-  if (peer.state == "running" && !starts) return false;
-  if (!plan.cluster->status.paused.empty()) return true;
-  // `demoted` is also true after a crash of the leader. So do not wait for a server that stays down.
-  const auto until = plan.mem.compared_since + plan.longest_lease();
-  plan.wake_at(until);
-  return plan.now < until;
+  return peer.state != "running" || starts;
 }
 
 bool acquire_lock(Plan& plan) {
@@ -353,7 +348,7 @@ bool acquire_lock(Plan& plan) {
           "use the same store, or stop that server",
           peer->node.str());
     }
-  // Only the member key counts here. While the server restarts, its agent's answer proves nothing.
+  // A promoted member counts even if its agent does not answer, so go through the member keys.
   for (const auto& member : plan.cluster->members)
     if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
       return plan.say(
