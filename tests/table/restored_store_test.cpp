@@ -98,6 +98,7 @@ TEST_CASE("decide: the next leader does not carry out a switchover from the back
   c.nobody_leads();
   c.memory.restored_at = t0 - 1min;
   c.request("n1", "n2");
+  c.memory.named_since = c.memory.restored_at;
   c.answered("n2", 900);
   c.answered("n3", 900);
   const auto decision = ha::decide(c.id, c.facts, c.memory);
@@ -301,6 +302,7 @@ TEST_CASE("decide: a store that was restored from a backup") {
          c.memory.restored_at = t0 - 1min;
          c.cluster().sync.restored = true;
          c.request("n2", "n1");
+         c.memory.named_since = c.memory.restored_at;
          c.answered("n2", 1100);
          c.answered("n3", 900);
        },
@@ -389,4 +391,18 @@ TEST_CASE("decide: no node races beside a primary that uses another copy of the 
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(decision.summary.starts_with("not racing: n3 runs as a primary, but has no key"),
                 decision.summary);
+}
+
+TEST_CASE("decide: in a restored store only a request that has appeared since then counts") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  c.memory.restored_at = t0 - c.config().timing.ttl;
+  c.cluster().failover.led_by = NodeName("n2");
+  c.cluster().failover.candidate = NodeName("n3");
+  c.memory.request_seen_at = c.memory.named_since = c.memory.restored_at;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+  c.memory.request_seen_at = c.memory.named_since = c.memory.unlocked_since = t0 - 1s;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-by-request");
 }

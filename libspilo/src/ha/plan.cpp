@@ -125,8 +125,9 @@ const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory
   const bool lost = unlocked && !from.empty() && term.holder == from && !term.released &&
                     facts.cluster->member(from) == nullptr;
   // In a restored store, a request from the time of a leader may be as old as the backup. So is the
-  // position that its candidate must have reached.
+  // position that its candidate must have reached. A request that has appeared since is new.
   const bool old = unlocked && memory.restored_at != TimePoint{} &&
+                   memory.named_since <= memory.restored_at &&
                    !(request.leader.empty() && request.led_by.empty());
   if (lost || old) return none;
   if (!request.scheduled_at) return request;
