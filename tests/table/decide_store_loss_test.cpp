@@ -158,6 +158,20 @@ TEST_CASE("decide: a member keeps its commits although a restored store has a se
   CHECK(may_be_newer(rejoin->task.losses, {own, Lsn{800}}, {own, Lsn{900}}, false));
 }
 
+TEST_CASE("decide: after a restore a cascading replica compares its data with the leader's") {
+  auto c = healthy();
+  c.id.tags.replicatefrom = NodeName("n3");
+  c.node().upstream = "10.0.0.3:5432";
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "secondary");
+  c.memory.store_went_back = true;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.memory.store_went_back);
+  const auto* rejoin = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
+  CHECK(rejoin->task.kind == ha::TaskKind::rejoin);
+  CHECK(rejoin->task.upstream.name == NodeName("n2"));
+}
+
 TEST_CASE("decide: the notes that show a restore stay until the member has the leader's history") {
   auto c = healthy();
   c.stopped();

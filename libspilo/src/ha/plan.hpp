@@ -458,8 +458,9 @@ void tell_losses(Plan& plan);
 // is.
 std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan);
 
-// Whether this node's data are from before a loss of the store, and have not followed a leader since.
-bool is_from_before_loss(const Plan& plan);
+// Whether this node's data are from before a loss or a restore of the store, and have not followed a
+// leader since. Only the leader can show whether such data belong to its history.
+bool needs_leader_to_compare(const Plan& plan);
 // Whether a restored store has forgotten this node's history, and the leader may have another one.
 bool may_differ_after_restore(const Plan& plan);
 

@@ -67,8 +67,7 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (!plan.leader_other || upstream.conn_url.empty()) return false;
   // The stream would overwrite the last WAL segment of data from before a loss of the store.
   // After a restore, the leader may also have begun another timeline with our number.
-  const bool forgotten = may_differ_after_restore(plan);
-  if ((is_from_before_loss(plan) || forgotten) && !follows(plan, leader_of(plan))) return true;
+  if (needs_leader_to_compare(plan) && !follows(plan, leader_of(plan))) return true;
   // Otherwise compare the histories in two cases only. If commits wait for standbys, this server could
   // confirm commits that it lacks. If the store has ever lost all its data, this server may have
   // commits that the leader lacks. The members of a standby cluster have no commits of their own.

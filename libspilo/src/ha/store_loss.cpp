@@ -47,6 +47,8 @@ bool shares_history(const Plan& plan) {
   if (plan.standby != nullptr) return !plan.mem.store_went_back || plan.node->streaming;
   if (plan.restored) return false;
   if (plan.lock_held) return plan.node->accepts_writes();
+  // A stream from another replica proves nothing, because that replica may have the same old data.
+  if (may_differ_after_restore(plan) && !follows(plan, leader_of(plan))) return false;
   const auto* leader = plan.leader_member();
   return leader != nullptr && leader->role == "primary" && plan.node->streaming &&
          plan.node->timeline == leader->timeline;
@@ -90,9 +92,11 @@ bool has_timeline_by_hand(Plan& plan) {
 
 }  // namespace
 
-bool is_from_before_loss(const Plan& plan) {
+bool needs_leader_to_compare(const Plan& plan) {
   const auto& origin = plan.mem.remembered.origin;
-  return !plan.cluster->losses.empty() && !origin.empty() && origin != plan.cluster->term.origin;
+  const bool from_before_loss =
+      !plan.cluster->losses.empty() && !origin.empty() && origin != plan.cluster->term.origin;
+  return from_before_loss || may_differ_after_restore(plan);
 }
 
 bool may_differ_after_restore(const Plan& plan) {
@@ -180,7 +184,7 @@ void remember_cluster(Plan& plan) {
                        (proven && reached >= plan.cluster->status.optime);
   plan.mem.remembered.origin = current ? term.origin : last.origin;
   // A restored store keeps its origin, and the notes above no longer show the restore. So give kept
-  // data another origin. The next run of this agent then protects them, see is_from_before_loss().
+  // data another origin. The next run of this agent then protects them, see needs_leader_to_compare().
   const auto& own = plan.mem.own_history;
   if (!current && plan.mem.store_went_back && plan.standby == nullptr && own &&
       !own->promoted_by_hand())

@@ -113,8 +113,7 @@ Upstream upstream_of(const Plan& plan) {
     outside.own_history = plan.cluster->term.own_history && !outside.conn_url.empty();
     return outside;
   }
-  // Only the leader can show whether data from before a loss of the store belong to its history.
-  if (is_from_before_loss(plan)) return leader_of(plan);
+  if (needs_leader_to_compare(plan)) return leader_of(plan);
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags)) return at(source);
   return leader_of(plan);
 }
