@@ -131,3 +131,20 @@ TEST_CASE("decide: the notes of data that are kept after a restore get another o
   c.memory.own_history = ha::OwnHistory{.what = "timeline 2", .compared_at = t0};
   CHECK(origin() != "first");
 }
+
+TEST_CASE("decide: a restarted agent still knows that a person has promoted its server") {
+  auto c = healthy();
+  c.nobody_leads();
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.reserved = c.node().timeline;
+  c.node().timeline = TimelineId{to_int(term.reserved) + 1};
+  c.node().streaming = false;
+  CHECK(!ha::decide(c.id, c.facts, c.memory).memory.own_history);
+  auto first_run = c.memory;
+  first_run.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  c.node().remembered = ha::decide(c.id, c.facts, first_run).memory.remembered;
+  const auto mark = ha::decide(c.id, c.facts, c.memory).memory.own_history;
+  REQUIRE(mark);
+  CHECK(mark->what == Member::by_hand);
+}

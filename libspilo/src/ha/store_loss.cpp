@@ -74,6 +74,8 @@ bool has_timeline_by_hand(Plan& plan) {
   if (plan.restored || plan.mem.store_went_back || !plan.f.node_current() ||
       !plan.is_forgotten(plan.node->timeline))
     return false;
+  // An earlier run of this agent has found this out.
+  if (plan.node->remembered.by_hand == plan.node->timeline) return true;
   // The server of a paused leader continues without the lock.
   const auto& paused = plan.cluster->status.paused;
   const auto led_at = plan.f.last_primary_led_at;
@@ -189,6 +191,11 @@ void remember_cluster(Plan& plan) {
   if (!current && plan.mem.store_went_back && plan.standby == nullptr && own &&
       !own->promoted_by_hand())
     plan.mem.remembered.origin = "before-restore";
+  const auto unrecorded = current ? TimelineId{} : last.by_hand;
+  plan.mem.remembered.by_hand =
+      own && own->what == Member::by_hand && plan.is_forgotten(plan.node->timeline)
+          ? plan.node->timeline
+          : unrecorded;
   plan.mem.remembered.led_itself = plan.f.led_itself;
   plan.mem.remembered.own_history = forgotten ? last.own_history : term.own_history;
   const auto& server = *plan.node;

@@ -41,6 +41,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.config = {number("config_era"), number("config_count")};
   out.origin = document->get_string("origin");
   out.elected = document->get_string("elected");
+  out.by_hand = TimelineId{static_cast<std::uint32_t>(number("timeline_by_hand"))};
   out.led_itself = document->get_bool("led_itself");
   out.own_history = document->get_bool("own_history");
   out.led_server = document->get_string("led_server");
@@ -80,6 +81,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   document.set("config_era", static_cast<std::int64_t>(memory.config.era));
   document.set("config_count", static_cast<std::int64_t>(memory.config.count));
   document.set("origin", memory.origin);
+  document.set("timeline_by_hand", static_cast<std::int64_t>(to_int(memory.by_hand)));
   document.set("led_itself", memory.led_itself);
   document.set("own_history", memory.own_history);
   document.set("led_server", memory.led_server);

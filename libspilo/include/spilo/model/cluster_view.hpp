@@ -244,6 +244,7 @@ struct ClusterMemory {
   bool own_history = false;                  // Term::own_history, as read last
   std::string origin;                        // Term::origin when these data were last up to date
   std::string elected;                       // Term::Election::session under `newest_grant`
+  TimelineId by_hand{};  // the timeline that a person has begun here, see Member::by_hand; 0: none
   bool operator==(const ClusterMemory&) const = default;
 };
 
