@@ -174,3 +174,16 @@ TEST_CASE("decide: a demoted site says that it does not follow during a pause") 
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.find("during a pause. Run `spiloctl resume") != std::string::npos, summary);
 }
+
+TEST_CASE("decide: after promote-cluster no node waits for a member that lacks WAL of this site") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().term.follows_outside = c.cluster().term.own_history = true;
+  c.cluster().status.optime = c.node().last_lsn();
+  c.unreachable("n2");
+  c.answered("n3", 500).timeline = TimelineId{to_int(c.node().timeline) + 2};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.memory.compared_since = c.memory.unlocked_since = t0 - 2 * c.config().timing.ttl - 50ms;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(effect_of<ha::AcquireLock>(decision) != nullptr, decision.summary);
+}

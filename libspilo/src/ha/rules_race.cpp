@@ -123,9 +123,11 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
   const bool reaches_store = reads_store || peer.timeline > plan.node->timeline;
   // A member that has restored the other site's timeline may lack commits of this site. Then it does not race: see race_behind().
   const auto& term = plan.cluster->term;
-  const bool of_other_site = term.own_history && plan.standby != nullptr &&
-                             peer.timeline > term.timeline && plan.node->timeline <= term.timeline;
-  return (listed && reaches_store && !of_other_site) ||
+  const bool of_other_site = plan.standby != nullptr && peer.timeline > term.timeline &&
+                             plan.node->timeline <= term.timeline;
+  // Nor does a member that lacks WAL of this site, even after `promote-cluster`.
+  const bool lacks_wal = peer.lsn < plan.cluster->status.optime && !peer.has_more;
+  return (listed && reaches_store && !(term.own_history && (of_other_site || lacks_wal))) ||
          plan.now < since + times::absent_rival(plan.t.ttl);
 }
 
