@@ -14,7 +14,14 @@ void PauseChecker::after_step(NodeId node,
                               const ha::Decision& decision) {
   const auto& facts = machine.facts();
   const auto& name = truth_.world.name(node);
+  // The agent saves the configuration with a reload, and reloads only a server that answers. Until then
+  // its next run learns of the pause only from the store.
+  if (!facts.cluster && unsaved_.contains(name)) paused_.erase(name);
   if (!facts.cluster) return;
+  unsaved_.erase(name);
+  if (facts.node && !facts.node->running() &&
+      facts.node->saved_config.find(R"("pause":true)") == std::string::npos)
+    unsaved_.insert(name);
   const auto& config = facts.cluster->config;
   // After a loss of the store, a node without data may create a new cluster, which is not paused. Its
   // leader writes the configuration shortly after the grant of the lock.

@@ -337,6 +337,7 @@ class PauseChecker final : public ServerWatcher {
   std::set<std::string> paused_;
   std::set<std::string> named_;
   std::map<std::string, TimePoint> store_failed_;  // each node's last failed call in this pause
+  std::set<std::string> unsaved_;  // nodes that could not save their last configuration
 };
 
 // Each request of an operator gets exactly one answer, unless the agent that received the request
