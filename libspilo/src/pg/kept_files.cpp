@@ -202,7 +202,12 @@ Async<void> KeptFiles::put_back() {
   }
   for (const auto& [name, size] : now)
     if (!before.contains(name)) ::unlink((places_.data_dir() + "/" + name).c_str());
-  done = co_await run_shell(clock_, "sync -f \"$1\"", places_.data_dir(), places_.kept_dir());
+  // The WAL and the tablespaces can be on other volumes.
+  done = co_await run_shell(clock_,
+                            R"(for place in "$1" "$1"/pg_wal "$1"/pg_tblspc/*; do )"
+                            R"(test ! -e "$place" || sync -f -- "$place" || exit; done)",
+                            places_.data_dir(),
+                            places_.kept_dir());
   if (done.has_error()) co_return done.error().in("undo pg_rewind");
   auto marked = data_.mark_rewinding(false);
   if (marked.has_error()) co_return marked.error();
