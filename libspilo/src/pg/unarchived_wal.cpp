@@ -186,6 +186,7 @@ Async<void> UnarchivedWal::keep(std::vector<std::string> files, TimePoint limit)
       "from=$1/pg_wal to=$2/pg_wal; shift 2; mkdir -p \"$to/archive_status\" && for file; do "
       "cp --reflink=auto \"$from/$file\" \"$to/$file\" && sync \"$to/$file\" && "
       "test -e \"$from/$file\" && : >\"$to/archive_status/$file.ready\" && "
+      "sync \"$to/archive_status\" \"$to\" \"$to/..\" \"$to/../..\" && "
       "mv \"$from/archive_status/$file.ready\" \"$from/archive_status/$file.done\" || exit; done");
   command.arg("sh").arg(data_dir).arg(places_.unarchived_dir());
   for (auto& file : files) command.arg(std::move(file));
