@@ -90,4 +90,54 @@ TEST_CASE("copier: a source that is lost during the copy, and the next method") 
             .find("successfully verified") != std::string::npos);
 }
 
+TEST_CASE("copier: a program's copy counts only when all its volumes were synced") {
+  Bench bench;
+  Node unused(bench, "n1");
+  Target target(bench, unused.options);
+  target.use_programs("replica");
+  const auto synced = bench.directory / "synced";
+  const auto tablespace = bench.directory / "tablespace";
+  fs::create_directory(tablespace);
+  auto unpack =
+      copy_method("unpack",
+                  stand_in(bench,
+                           "unpack",
+                           "for a in \"$@\"; do case $a in --datadir=*) d=${a#*=};; esac; done\n"
+                           "mkdir -p $d/pg_wal && echo 16384 " +
+                               tablespace + " > $d/tablespace_map\n"));
+  unpack.no_leader = true;
+  const auto sync = stand_in(bench,
+                             "sync",
+                             "echo \"$3\" >> " + synced + "\ntest \"$3\" != " + tablespace +
+                                 " || { echo the volume is lost >&2; exit 1; }\n");
+  const std::string path = std::getenv("PATH");
+  ::setenv("PATH", (fs::path(sync).parent_path().string() + ":" + path).c_str(), 1);
+  const auto copied = run(bench.io, target.copier.copy({}, {unpack}));
+  ::setenv("PATH", path.c_str(), 1);
+  REQUIRE(copied.has_error());
+  CHECK(copied.error().text().find("the volume is lost") != std::string::npos);
+  const auto copy = unused.options.data_dir + ".new";
+  CHECK(slurp(synced) == copy + "\n" + copy + "/pg_wal\n" + tablespace + "\n");
+}
+
+TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto ran = bench.directory / "ran";
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  DynamicConfig dynamic;
+  dynamic.document =
+      *json::parse(R"({"standby_cluster": {"create_replica_methods": ["restore"]},)"
+                   R"("postgresql": {"restore": {"no_leader": true, "command": ")" +
+                   stand_in(bench, "restore", "touch " + ran + "; exit 1\n") + R"("}}})");
+  node.controller->configure(dynamic);
+  ha::Task repair{.kind = ha::TaskKind::rejoin, .upstream = {.remote = true}};
+  CHECK(node.perform(repair).has_error());
+  CHECK_FALSE(fs::exists(ran));
+  repair.force = true;
+  CHECK(node.perform(repair).has_error());
+  CHECK(fs::exists(ran));
+  CHECK(node.observe().data_dir == NodeView::DataDir::initialized);
+}
+
 }  // namespace spilo::test

@@ -206,4 +206,21 @@ TEST_CASE("a complete segment whose status file a power failure has lost is arch
   CHECK_FALSE(node.waits(segment(3)));
 }
 
+TEST_CASE("a crashed primary's segments are marked for the archive before it starts as a standby") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.parameters.set("archive_mode", "on").set("archive_command", "false");
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.sql("CREATE TABLE t AS SELECT 1 AS i"));
+  const auto complete = node.value("SELECT pg_walfile_name(pg_switch_wal())");
+  REQUIRE_OK(node.sql("INSERT INTO t VALUES (2)"));
+  REQUIRE_OK(node.controller->kill_now());
+  REQUIRE(node.observe_until([](const NodeView& view) { return view.down(); }));
+  const auto status = node.options.data_dir + "/pg_wal/archive_status/" + complete + ".ready";
+  REQUIRE(fs::remove(status));  // as a power failure does
+  REQUIRE_OK(node.perform(ha::TaskKind::start));
+  CHECK(fs::exists(status));
+}
+
 }  // namespace spilo::test

@@ -73,6 +73,21 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {}},
+      {"a last leader without synchronous standbys does not wait if it starts alone",
+       [&](Case& c) {
+         lost(c, "3", 0);
+         ended(c, 1000);
+         c.cluster().term.holder = c.cluster().sync.leader = c.id.node;
+         c.cluster().sync.voters.clear();
+         c.config().failsafe_mode = false;
+         c.cluster().failsafe.reset();
+         c.unreachable("n3");
+         c.memory.started_at = t0 - 1s;
+         c.memory.last_leader = NodeName();
+         c.memory.last_term = Term{};
+       },
+       "acquire-lock",
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
       {"the synchronous standby takes the lock although an asynchronous replica has more WAL",
        [&](Case& c) {
          lost(c, "1", 0);
