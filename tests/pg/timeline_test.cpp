@@ -153,16 +153,14 @@ TEST_CASE("a node that restores from the archive finds the new timeline after sk
   const auto archived = [&](int number) {
     return std::filesystem::exists(archive + "/0000000" + std::to_string(number) + ".history");
   };
-  // PostgreSQL's archiver looks for files once a minute, and whenever a segment is complete. So
-  // complete a segment each time.
+  // Without the agent's signal, the archiver of this idle server would take one file a minute.
   CHECK(b.observe_until(
       [&](const NodeView&) {
         for (int number = 2; number < 5; ++number)
           if (archived(number) && number != 3) CHECK(archived(number + 1));
-        b.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')");
         return archived(2) && archived(3) && archived(4) && archived(5);
       },
-      120s));
+      55s));
   // The agent does not let the archive_command replace that file.
   const auto offered = b.options.data_dir + "/pg_wal/archive_status/00000003.history.ready";
   CHECK_FALSE(std::filesystem::exists(offered));
@@ -176,6 +174,7 @@ TEST_CASE("a node that restores from the archive finds the new timeline after sk
     CHECK(lines[0].switch_lsn > Lsn{});
     CHECK_FALSE(lines[0].reason.empty());
   }
+  REQUIRE_OK(b.sql("SELECT pg_switch_wal()"));
   // The upstream of `c` is down, so `c` gets the new timeline from the archive.
   REQUIRE_OK(c.perform(ha::TaskKind::start, a));
   CHECK(c.observe_until([&](const NodeView& view) {

@@ -123,6 +123,10 @@ ServerProcess wal_receiver_of(pid_t postmaster) {
   return process_of(postmaster, "walreceiver");
 }
 
+ServerProcess archiver_of(pid_t postmaster) {
+  return process_of(postmaster, "archiver");
+}
+
 bool has_streaming_receiver(pid_t postmaster) {
   return process_of(postmaster, "walreceiver streaming").pid != 0;
 }

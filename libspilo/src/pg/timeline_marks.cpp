@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <csignal>
 #include <set>
 
 #include "data_directory.hpp"
@@ -327,6 +328,8 @@ Async<void> TimelineMarks::archive(IsArchived is_archived) {
       const auto created = write_unsynced(ready, "");  // PostgreSQL does not sync this file either
       if (created.has_error()) co_return not_offered(created.error());
     }
+    // Without a signal, the archiver looks for files only once a minute and after each segment.
+    if (exists(ready)) postmaster_.signal(archiver_of(served_by).pid, SIGUSR1);
     const auto limit = clock_.now() + archive_patience;
     Duration pause = 100ms;
     while (exists(ready)) {
