@@ -147,6 +147,9 @@ TEST_CASE("a node that restores from the archive finds the new timeline after sk
   SUBCASE("another agent") {
     b.agent();
   }
+  SUBCASE("a mark counts as archived, because this server has fetched it as a standby") {
+    std::ofstream(b.options.data_dir + "/pg_wal/archive_status/00000003.history.done").flush();
+  }
   SUBCASE("the archive has something else under one of the names") {
     std::ofstream(archive + "/00000003.history") << "1\t0/1\tnobody saw it\n";
   }

@@ -317,6 +317,14 @@ Async<void> TimelineMarks::archive(IsArchived is_archived) {
     const auto ready = status + ".ready";
     const auto done = status + ".done";
     const bool mark = is_mark(file);
+    // A standby notes each history file that it fetches as archived, but the previous primary may not
+    // have archived it. Offer such a mark again, unless it would be the archive's highest number.
+    if (mark && exists(done)) {
+      bool missing = !co_await is_archived(TimelineId{file.timeline});
+      if (missing) missing = co_await is_archived(TimelineId{file.timeline + 1});
+      if (postmaster_.pid() != served_by) co_return Result<void>{};
+      if (missing) ::unlink(done.c_str());
+    }
     const bool offered = !mark || exists(done);
     const bool archived = !offered && co_await is_archived(TimelineId{file.timeline});
     if (postmaster_.pid() != served_by) co_return Result<void>{};
