@@ -102,6 +102,17 @@ TEST_CASE("decide: a switchover that had begun before the pause goes on") {
        },
        "race-by-request",
        {"acquire-lock term=3"}},
+      {"in pause a request stays void although the cut-off leader writes its member key again",
+       [&](Case& c) {
+         begun(c);
+         c.cluster().failover.scheduled_at.reset();
+         c.nobody_leads();
+         c.cluster().status.paused = NodeName("n2");
+         c.unreachable("n2");
+         c.answered("n3", 900);
+       },
+       "race-excluded",
+       {}},
       {"in pause the candidate of a switchover that has begun is promoted",
        [&](Case& c) {
          begun(c);

@@ -122,8 +122,11 @@ const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory
   // session. In a pause this also applies to a failover request: the leader is not fenced, so its
   // server may still run as a primary.
   const auto& from = is_paused(facts) && request.leader.empty() ? request.led_by : request.leader;
+  // A paused leader that comes back writes its member key before it has the lock again. So in a pause
+  // that key does not revive the request while `status` names that leader.
+  const bool unfenced = is_paused(facts) && facts.cluster->status.paused == from;
   const bool lost = unlocked && !from.empty() && term.holder == from && !term.released &&
-                    facts.cluster->member(from) == nullptr;
+                    (unfenced || facts.cluster->member(from) == nullptr);
   // In a restored store, a request from the time of a leader may be as old as the backup. So is the
   // position that its candidate must have reached. A request that has appeared since is new.
   const bool old = unlocked && memory.restored_at != TimePoint{} &&
