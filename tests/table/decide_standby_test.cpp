@@ -101,6 +101,15 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "follow",
        {"start-task follow upstream=10.9.9.9"}},
+      {"the leader of a standby cluster tries its slot again although its last rejoin has failed",
+       [](Case& c) {
+         i_lead_it(c);
+         compared(c, 5min);
+         c.facts.last_task->failure = Error(errc::unavailable, "still restores from the archive");
+         c.node().names_no_slot = true;
+       },
+       "follow",
+       {"start-task follow upstream=10.9.9.9"}},
       {"the leader of a standby cluster does not try its slot at the external server again after "
        "four minutes",
        [](Case& c) {

@@ -180,8 +180,10 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
 // standby, which might receive no WAL itself. So look for a primary from time to time.
 bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto& last = plan.f.last_task;
-  const bool may_lack_slot = !upstream.slot.empty() && plan.config.use_slots && last &&
-                             last->task.kind == TaskKind::rejoin && !last->failure;
+  const bool rejoined = last && last->task.kind == TaskKind::rejoin && !last->failure;
+  // A later rejoin can fail, and PostgreSQL can then connect again by itself.
+  const bool may_lack_slot =
+      !upstream.slot.empty() && plan.config.use_slots && (rejoined || plan.node->names_no_slot);
   const bool to_standby = plan.node->upstream_is_standby;
   if (!upstream.remote || !(may_lack_slot || to_standby) || !plan.node->streaming || plan.paused)
     return false;

@@ -343,6 +343,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     seen_system_id = SystemId(std::string(rows.text(0, Column::system_id)));
     seen_conninfo = rows.text(0, Column::conninfo);
     seen_slot = rows.text(0, Column::slot);
+    view.names_no_slot = seen_slot.empty();
     view.upstream = host_and_port(seen_conninfo);
     view.upstream_is_standby = accepts_standby(seen_conninfo);
     view.streams_as = application_name_in(seen_conninfo);

@@ -85,6 +85,7 @@ struct NodeView {
   std::string streams_as;
   // Replica: its settings have no application_name, or not this member's slot although `use_slots` is on.
   bool lacks_name_or_slot = false;
+  bool names_no_slot = false;  // replica: its primary_slot_name is empty
   std::string restore_command;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
