@@ -336,6 +336,11 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   } else if (standby) {
     wanted = followed_now();
   }
+  // The store of a standby cluster records no newest timeline, and the archive may have a discarded
+  // one. A server that streams gets newer timelines from its upstream.
+  if (standby && dynamic.standby_cluster && task.newest_timeline == TimelineId{} && seen &&
+      seen->streaming)
+    task.newest_timeline = seen->timeline;
   std::vector<SlotCopy> slots;
   if (standby && !task.copy_slots.empty()) {
     auto states = co_await slot_files.read(task.upstream, task.copy_slots);
