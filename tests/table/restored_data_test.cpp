@@ -314,3 +314,24 @@ TEST_CASE("decide: a member that a person has promoted gets the lock although it
   CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
                 decision.summary);
 }
+
+TEST_CASE("decide: a server that recovers a backup is neither promoted nor restarted") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node().from_backup = c.node().recovers_backup = true;
+  c.request("", "n1");
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-recovering");
+  SUBCASE("its recovery has paused at the target") {
+    c.node().replay_paused = true;
+    CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  }
+  SUBCASE("an operator requests a restart") {
+    c.facts.requests.push_back({.id = 7, .kind = ha::OperatorRequest::Kind::restart});
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* reply = effect_of<ha::Reply>(decision);
+    REQUIRE(reply != nullptr);
+    CHECK(reply->text.starts_with("PostgreSQL recovers a backup"));
+  }
+}

@@ -95,6 +95,11 @@ std::optional<Refusal> refusal(const Plan& plan, const OperatorRequest& request)
       return Refusal{503, "restart conditions are not satisfied"};
     if (plan.mem.handover) return Refusal{503, "switchover already in progress"};
     const auto& node = *plan.node;
+    // A restart removes recovery.signal, and the restore_command and target in postgresql.auto.conf.
+    if (!node.down() && node.recovers_backup && !plan.leader_other)
+      return Refusal{503,
+                     "PostgreSQL recovers a backup. Wait for the end of this recovery, or restart "
+                     "PostgreSQL with pg_ctl"};
     if (!node.down()) return {};
     if (!plan.paused) return Refusal{503, "PostgreSQL is not running, there is nothing to restart"};
     // While the cluster is paused, start a stopped server only if it is a replica of the leader. An

@@ -84,6 +84,16 @@ bool race_unguarded(Plan& plan) {
   return plan.say("not racing: the guard is not ready: {}", plan.f.guard_problem);
 }
 
+// A promotion can write the configuration files. That removes the restore_command of a recovery that a
+// person has started, and PostgreSQL would end the recovery without the remaining WAL.
+bool race_recovering(Plan& plan) {
+  const auto& node = *plan.node;
+  if (!plan.unlocked || plan.standby != nullptr || node.role != NodeView::Role::replica ||
+      !node.alive() || !node.recovers_backup || node.replay_paused)
+    return false;
+  return plan.say("not racing: PostgreSQL still recovers a backup, as recovery.signal asks");
+}
+
 // Without the key `config`, a new node does not know `standby_cluster`. Nor does a node that was down
 // during the demotion of its site. Such a node would be promoted beside the primary of the other site.
 bool race_unconfigured(Plan& plan) {
@@ -531,6 +541,9 @@ constexpr std::array race_table = {
               race_named},
     RuleEntry{
         "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
+    RuleEntry{"race-recovering",
+              "A node does not take the lock while its server recovers a backup.",
+              race_recovering},
     RuleEntry{"race-unconfigured",
               "In a standby cluster without the key `config`, a node takes the lock only if it "
               "knows `standby_cluster`.",

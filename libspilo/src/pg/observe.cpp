@@ -242,6 +242,7 @@ void PgController::Impl::look_at_control_file(NodeView& view) {
     view.timeline = std::max(view.timeline, control->min_recovery_timeline);
   }
   view.from_backup = !data.mixed_files() && exists(options.data_dir + "/recovery.signal");
+  view.recovers_backup = view.from_backup && !exists(options.data_dir + "/standby.signal");
   if (data.mixed_files())
     view.problem =
         "pg_rewind or a copy was interrupted: this directory must not be started, only rejoined";

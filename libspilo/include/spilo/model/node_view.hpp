@@ -126,6 +126,8 @@ struct NodeView {
   // The data directory has recovery.signal: its data were restored from a backup, and the recovery
   // that ends with a new timeline has not run yet.
   bool from_backup = false;
+  // As from_backup, but without standby.signal. A running server ends this recovery by itself.
+  bool recovers_backup = false;
   // True for a primary that no agent has led with since its start: a person or a service has started
   // or promoted it. So it has no lease, and another node may lead. False if this is not certain.
   bool never_led = false;
