@@ -406,3 +406,19 @@ TEST_CASE("decide: in a restored store only a request that has appeared since th
   c.memory.request_seen_at = c.memory.named_since = c.memory.unlocked_since = t0 - 1s;
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-by-request");
 }
+
+TEST_CASE("decide: the leader of a backup remembers that a member has read a newer store") {
+  auto c = healthy();
+  was_down(c);
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = c.id.node, .voters = {NodeName("n2")}, .version = {9, 9}};
+  auto& newer = c.answered("n2", 2000);
+  newer.timeline = TimelineId{3};
+  newer.sync_read = {9, 20};
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.unreachable("n2");
+  c.cluster().read_started = c.facts.now += 1ms;
+  const auto memory = ha::decide(c.id, c.facts, c.memory).memory;
+  CHECK(memory.restored_at == c.facts.now);
+  CHECK(memory.restored_leader == c.cluster().leader->version);
+}

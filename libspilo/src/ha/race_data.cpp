@@ -43,7 +43,8 @@ bool doubts_sync(Plan& plan) {
   // Only a read that began after the member's answer shows that the store has gone back.
   if (plan.cluster->read_started <= plan.mem.newer_sync_at)
     return plan.say("reading the store again: another member has read newer data from it");
-  plan.mem.newer_sync = plan.mem.restored_leader = plan.mem.restored_config = dcs::Version{};
+  plan.mem.newer_sync = plan.mem.restored_config = dcs::Version{};
+  plan.mem.restored_leader = plan.cluster->leader ? plan.cluster->leader->version : dcs::Version{};
   plan.mem.ttl_before_restore = Duration{};
   plan.mem.restored_at = plan.now;
   return plan.say(

@@ -43,6 +43,10 @@ bool lock_of_before(Plan& plan) {
   // This server was a primary before. Ask the other members whether another node has led since.
   const auto others = other_members(plan);
   const auto probes = probe(plan, others, since);
+  // Keep what a member on a newer timeline knows of a restore: its agent may stop again.
+  for (const auto* peer : probes.answers)
+    if (timeline_of_data(plan, *peer) > plan.node->timeline) note_newer_sync(plan, *peer);
+  if (doubts_sync(plan)) return true;
   for (const auto* peer : probes.answers) {
     // The server of this member was down when the agent answered. Once the server runs, the answer
     // shows how new its data are.
