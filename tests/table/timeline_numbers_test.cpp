@@ -156,6 +156,13 @@ TEST_CASE("decide: an agent that has just started skips timeline numbers if a me
     return to_int(effect_of<ha::AcquireLock>(decision)->next.reserved);
   };
   CHECK(reserved() >= 2 + 16);
-  c.answered("n2", 900);
+  c.memory.shared_history = true;  // it was started under the key of a lost leader
+  CHECK(reserved() >= 2 + 16);
+  SUBCASE("that member answers") {
+    c.answered("n2", 900);
+  }
+  SUBCASE("this server has streamed") {
+    c.facts.wal_came_after = t0 - 1min;
+  }
   CHECK(reserved() == 3);
 }
