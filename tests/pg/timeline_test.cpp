@@ -255,6 +255,30 @@ TEST_CASE("a foreign timeline in the archive does not keep a standby from starti
   CHECK(a.observe_until(Node::streams));
 }
 
+TEST_CASE("a history file in the archive does not replace the standby's own") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  REQUIRE_OK(b.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.perform(ha::TaskKind::clone, b));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(b.stop());
+  const auto own = slurp(b.options.data_dir + "/pg_wal/00000002.history");
+  REQUIRE_FALSE(own.empty());
+  std::ofstream(archive + "/00000002.history") << "1\tF/F0000000\ta discarded timeline\n";
+  b.options.parameters.set("restore_command", "cp " + archive + "/%f %p");
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::start, a));
+  CHECK(b.observe_until(Node::streams));
+  CHECK_FALSE(b.last.restore_command.empty());
+  CHECK(slurp(b.options.data_dir + "/pg_wal/00000002.history") == own);
+}
+
 TEST_CASE("a standby does not follow a foreign timeline before a gap in the archive") {
   Bench bench;
   Node a(bench, "n1");

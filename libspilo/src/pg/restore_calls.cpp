@@ -25,7 +25,8 @@ std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
   return checked_restore_command(
       std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
-      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
+      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] && [ ! -s pg_wal/%f ] || exit 1;; esac; " +
+      restore_command);
 }
 
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {

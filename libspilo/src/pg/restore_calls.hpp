@@ -26,6 +26,8 @@ bool is_checked(std::string_view restore_command);
 // history files of newer timelines. Whenever a standby loses its stream, PostgreSQL looks for a newer
 // timeline in the archive, and follows it. But another cluster may have begun that timeline. The standby
 // gets the history of its own cluster's next timeline from the server that it streams from.
+// The command also skips a history file that the standby has. PostgreSQL would replace that file, and the
+// archive may have a discarded timeline or a mark with the same number.
 std::string restore_command_for_standby(const std::string& restore_command);
 
 // Ends the program that restore_command runs now, if it has run for longer than `limit`. While the
