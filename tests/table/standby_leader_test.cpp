@@ -187,3 +187,31 @@ TEST_CASE("decide: after promote-cluster no node waits for a member that lacks W
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(effect_of<ha::AcquireLock>(decision) != nullptr, decision.summary);
 }
+
+TEST_CASE("decide: a server that needs the archive is restarted if it was started without it") {
+  auto c = healthy();
+  SUBCASE("the leader of a standby cluster without host") {
+    i_lead_it(c);
+    c.config().standby_cluster->host.clear();
+    c.config().standby_cluster->restore_command = "fetch %f %p";
+  }
+  SUBCASE("a replica with the tag nostream") {
+    c.id.tags.nostream = true;
+  }
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule != "restore-again");
+  c.node().lacks_archive = true;
+  const auto restarts = [&c] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    CHECK(decision.rule == "restore-again");
+    const auto* start = effect_of<ha::StartTask>(decision);
+    return start != nullptr && start->task.kind == TaskKind::restart;
+  };
+  CHECK(restarts());
+  c.facts.last_task = ha::FinishedTask{.task = {.kind = TaskKind::restart}, .finished = t0 - 4min};
+  CHECK_FALSE(restarts());
+  c.facts.last_task.reset();
+  c.config().pause = true;
+  CHECK_FALSE(restarts());
+}

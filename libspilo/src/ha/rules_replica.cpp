@@ -419,6 +419,31 @@ bool copy_slots(Plan& plan) {
   return plan.say("Copying logical slots [{}] from the primary", names);
 }
 
+// Restarts a server that gets WAL only from the archive, but was started without it. A standby leader
+// is also restarted if newer timelines were hidden from it: they are the other site's.
+bool restore_again(Plan& plan) {
+  const auto& node = *plan.node;
+  if (!node.lacks_archive || !upstream_of(plan).conn_url.empty()) return false;
+  const bool nostream = plan.leader_other && plan.id.tags.nostream && node.restore_command.empty();
+  if (!plan.leads_standby && !nostream) return false;
+  // The next start may fail in the same way, and each restart ends the readers' sessions.
+  const auto& last = plan.f.last_task;
+  const auto pause =
+      last && last->task.kind == TaskKind::restart ? follow_pause : archive_patience / 2;
+  const auto again = last ? last->finished + pause : TimePoint{};
+  if (plan.paused || plan.now < again || plan.may_lead_next()) {
+    plan.wake_at(again);
+    return plan.say(
+        "this server gets no new WAL: it was started without the archive, or without its newer "
+        "timelines. The agent restarts PostgreSQL {}",
+        plan.paused ? "after `spiloctl resume`" : "within five minutes");
+  }
+  plan.start(Task{.kind = TaskKind::restart,
+                  .timeout = plan.config.primary_start_timeout,
+                  .reason = "it was started without a part of the archive"});
+  return plan.say("restarting PostgreSQL, so that it restores from the archive again");
+}
+
 bool standby_leader(Plan& plan) {
   if (!plan.leads_standby) return false;
   return plan.say("no action. I am ({}), the standby leader with the lock", plan.id.node.str());
@@ -495,6 +520,10 @@ constexpr std::array replica_table = {
     RuleEntry{
         "rejoin", "A replica that does not stream is checked, rewound or copied anew.", rejoin},
     RuleEntry{"copy-slots", "A replica gets copies of the permanent logical slots.", copy_slots},
+    RuleEntry{"restore-again",
+              "A server that gets WAL only from an archive is restarted if it was started without "
+              "that archive.",
+              restore_again},
     RuleEntry{"standby-leader",
               "The leader of a standby cluster follows the external server.",
               standby_leader},

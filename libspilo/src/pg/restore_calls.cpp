@@ -1,5 +1,7 @@
 #include "restore_calls.hpp"
 
+#include <fmt/format.h>
+
 #include "postmaster.hpp"
 #include "spilo/pg/command.hpp"
 
@@ -27,6 +29,17 @@ std::string restore_command_for_standby(const std::string& restore_command) {
       std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
       " 2>/dev/null); [ %f \\< \"${next:-G}\" ] && [ ! -s pg_wal/%f ] || exit 1;; esac; " +
       restore_command);
+}
+
+std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden) {
+  // The name of a WAL file begins with the number of its timeline.
+  return fmt::format("[ %f \\< {:08X} ] || exit 1; {}",
+                     to_int(first_hidden),
+                     checked_restore_command(restore_command));
+}
+
+bool is_limited(std::string_view restore_command) {
+  return restore_command.starts_with("[ %f \\< ");
 }
 
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {

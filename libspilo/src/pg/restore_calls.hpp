@@ -30,6 +30,10 @@ bool is_checked(std::string_view restore_command);
 // archive may have a discarded timeline or a mark with the same number.
 std::string restore_command_for_standby(const std::string& restore_command);
 
+// Returns a checked command that finds no file of the timeline `first_hidden` or of a later one.
+std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden);
+bool is_limited(std::string_view restore_command);
+
 // Ends the program that restore_command runs now, if it has run for longer than `limit`. While the
 // archive does not answer, a standby can neither stream nor be promoted. Returns true if it has ended
 // a program.

@@ -218,10 +218,8 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
         "cluster uses the same archive, or whether the store was restored from an older backup. "
         "PostgreSQL restores only older timelines until its next start",
         to_int(foreign));
-    // The name of a WAL file begins with the number of its timeline.
-    more.push_back(fmt::format("--restore_command=[ %f \\< {:08X} ] || exit 1; {}",
-                               to_int(foreign),
-                               checked_restore_command(configuration.restore_command())));
+    more.push_back("--restore_command=" +
+                   limited_restore_command(configuration.restore_command(), foreign));
   }
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more));

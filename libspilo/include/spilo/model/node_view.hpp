@@ -87,6 +87,9 @@ struct NodeView {
   bool lacks_name_or_slot = false;
   bool names_no_slot = false;  // replica: its primary_slot_name is empty
   std::string restore_command;
+  // Replica: a restore_command is configured, but the server was started without it, or without the
+  // newer timelines in the archive. Only a restart changes this.
+  bool lacks_archive = false;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
   bool pending_restart = false;
