@@ -215,3 +215,12 @@ TEST_CASE("decide: a server that needs the archive is restarted if it was starte
   c.config().pause = true;
   CHECK_FALSE(restarts());
 }
+
+TEST_CASE("decide: a standby leader says that standby_cluster names one of its own members") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.config().standby_cluster->host = "10.0.0.2";
+  c.node().upstream = "10.0.0.2:5432";
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("standby_cluster names n2") != std::string::npos, summary);
+}

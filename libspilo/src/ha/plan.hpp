@@ -488,6 +488,9 @@ bool follows(const Plan& plan, const Upstream& upstream);
 bool waits_in_vain(const Plan& plan);
 // Whether this server has replayed WAL of its timeline that the leader's history lacks. False in a standby cluster.
 bool has_passed_timeline_end(const Plan& plan);
+// Returns the member of this cluster whose address the configuration gives as the external server;
+// null: none.
+const Member* member_as_outside(const Plan& plan);
 Upstream remote_of(const StandbyCluster& standby);
 Upstream leader_of(const Plan& plan);  // another node; empty if there is none, or it has no address
 const Member* member_with_data(const Plan& plan);  // another member that has reported data, or null

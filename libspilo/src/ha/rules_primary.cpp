@@ -195,16 +195,6 @@ void note_going_on(Plan& plan, bool beside) {
     plan.take_lock(plan.cluster->leader->version, {}, beside);
 }
 
-// Returns the member of this cluster whose address the configuration gives as the external server;
-// null: none.
-const Member* member_as_outside(const Plan& plan) {
-  for (const auto& member : plan.cluster->members)
-    if (const auto at = codec::parse_conn_url(member.conn_url);
-        at && codec::to_text(*at) == plan.outside->endpoint())
-      return &member;
-  return nullptr;
-}
-
 // Asks the external server whether it leads, too. Until it leads, this primary must not record that it
 // goes on beside it: the other site can be promoted later, while all nodes of this site are down. For
 // the same reason this record is deleted once the server is a standby. So while there is a record, or

@@ -446,6 +446,11 @@ bool restore_again(Plan& plan) {
 
 bool standby_leader(Plan& plan) {
   if (!plan.leads_standby) return false;
+  if (const auto* member = member_as_outside(plan))
+    return plan.say(
+        "this site gets no WAL by streaming: standby_cluster names {}, a member of this cluster. "
+        "Name the other site with `spiloctl edit-config`",
+        member->name.str());
   return plan.say("no action. I am ({}), the standby leader with the lock", plan.id.node.str());
 }
 

@@ -88,6 +88,14 @@ bool creates_cluster(const Task& task) noexcept {
   return task.kind == TaskKind::bootstrap || (task.kind == TaskKind::clone && task.upstream.remote);
 }
 
+const Member* member_as_outside(const Plan& plan) {
+  for (const auto& member : plan.cluster->members)
+    if (const auto at = codec::parse_conn_url(member.conn_url);
+        at && codec::to_text(*at) == plan.outside->endpoint())
+      return &member;
+  return nullptr;
+}
+
 Upstream remote_of(const StandbyCluster& standby) {
   return Upstream{.name = NodeName(standby.host),
                   .conn_url = standby.conninfo(),
