@@ -405,6 +405,12 @@ TEST_CASE("decide: in a restored store only a request that has appeared since th
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
   c.memory.request_seen_at = c.memory.named_since = c.memory.unlocked_since = t0 - 1s;
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-by-request");
+  // The position in the backup does not show that the candidate has the newest data.
+  c.cluster().failover.candidate = c.id.node;
+  c.answered("n2", 5000);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.memory.own_history = ha::OwnHistory{.what = "kept commits", .compared_at = t0 - 5s};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
 TEST_CASE("decide: the leader of a backup remembers that a member has read a newer store") {
