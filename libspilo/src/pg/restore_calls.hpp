@@ -17,6 +17,8 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // - A program of the command was killed. PostgreSQL would end instead.
 // - The file is an incomplete segment, and the standby's own segment has more WAL. PostgreSQL would replace
 //   the standby's segment, and the commits at its end would be lost.
+// - The standby has a mark with this name: see TimelineMarks. PostgreSQL then reads that mark. Otherwise a
+//   promotion would ask the archive twice for each skipped timeline number.
 std::string checked_restore_command(const std::string& restore_command);
 
 // Whether `restore_command` makes these checks.
