@@ -335,3 +335,25 @@ TEST_CASE("decide: a server that recovers a backup is neither promoted nor resta
     CHECK(reply->text.starts_with("PostgreSQL recovers a backup"));
   }
 }
+
+TEST_CASE("decide: a backup that a person has recovered does not count as the newest data") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 1000);
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.reserved = TimelineId{2};
+  c.cluster().term.ttl = c.config().timing.ttl;
+  c.cluster().status.optime = Lsn{1000};
+  c.memory.shared_history = false;
+  c.memory.remembered = c.node().remembered = {};
+  c.node().streaming = false;
+  c.node().timeline = TimelineId{3};
+  c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}},
+                      {.timeline = TimelineId{2}, .switch_lsn = Lsn{950}}};
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  CHECK(c.memory.own_history);
+  c.memory.unlocked_since = t0 - 1min;
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("are from a backup, and lack WAL") != std::string::npos, summary);
+}

@@ -438,6 +438,9 @@ void remember_cluster(Plan& plan);
 // Whether this node's data have never followed a leader of this cluster since they came into the data
 // directory. They may be from a backup, and lack any number of commits.
 bool may_be_backup(const Plan& plan);
+// Whether the recovery of a backup has begun this server's timeline before the last leader's last
+// recorded WAL position. These data lack commits, although their timeline has a higher number.
+bool is_outdated_backup(const Plan& plan);
 // Whether the answer shows how new the member's data are. True also for a backup that was not
 // recovered yet. Such a member waits for a leader, so the other members need not wait for it.
 bool told_its_data(const PeerStatus& peer);

@@ -261,6 +261,12 @@ bool race_behind(Plan& plan) {
         "server since. If no other member comes back, let this node lead: `spiloctl failover "
         "--candidate {}`",
         plan.id.node.str());
+  if (is_outdated_backup(plan))
+    return plan.say(
+        "not racing: the data of this node are from a backup, and lack WAL of the last leader. If "
+        "no "
+        "member with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
+        plan.id.node.str());
   if (plan.timeline_too_old())
     return plan.say(
         "not racing: our timeline {} is older than the cluster's {}. If no member with newer data "

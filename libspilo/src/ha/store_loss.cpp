@@ -74,6 +74,11 @@ bool has_timeline_by_hand(Plan& plan) {
   if (plan.restored || plan.mem.store_went_back || !plan.f.node_current() ||
       !plan.is_forgotten(plan.node->timeline))
     return false;
+  // A person may have run the recovery while no node led. During a pause, or with a request, the
+  // operator chooses these data.
+  if (!plan.paused && !plan.lock_mine && plan.request.candidate != plan.id.node &&
+      is_outdated_backup(plan))
+    return true;
   // An earlier run of this agent has found this out.
   if (plan.node->remembered.by_hand == plan.node->timeline) return true;
   // The server of a paused leader continues without the lock.
@@ -209,6 +214,17 @@ void remember_cluster(Plan& plan) {
   std::erase_if(seen, [&](const auto& one) {
     return !plan.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);
   });
+}
+
+bool is_outdated_backup(const Plan& plan) {
+  if (plan.standby != nullptr || plan.mem.store_went_back || plan.mem.bootstrapped_here ||
+      !may_be_backup(plan) || !plan.is_forgotten(plan.node->timeline))
+    return false;
+  const auto last = std::max(plan.cluster->newest_timeline(), TimelineId{1});
+  Lsn left_at;
+  for (const auto& line : plan.node->history)
+    if (line.timeline <= last) left_at = line.switch_lsn;
+  return left_at != Lsn{} && left_at < plan.cluster->status.optime;
 }
 
 bool may_be_backup(const Plan& plan) {
