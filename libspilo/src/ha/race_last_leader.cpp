@@ -29,11 +29,18 @@ const Member* key_of_last_leader(const Plan& plan) {
   return moved ? nullptr : &known->second;
 }
 
+// Whether this agent has just seen the last leader release the lock. An older release does not show that
+// the leader's server is still stopped: a person or a service may have started it without its agent.
+bool has_just_released(const Plan& plan) {
+  return plan.cluster->term.released_by(last_leader(plan)) && !plan.mem.last_leader.empty() &&
+         plan.now < plan.mem.unlocked_since + times::candidate(plan.t.loop_wait);
+}
+
 // Returns the question whether the last leader's PostgreSQL is still a primary. That server might
 // have outlived its agent and its guard, and still accept writes. An empty address means the server
 // that our replica follows.
-// Returns nothing if no address is known, or if the question is of no use: an agent that released
-// the lock had stopped its server, and an external server always remains a primary.
+// Returns nothing if no address is known, or if the question is of no use: an agent that has just
+// released the lock has stopped its server, and an external server always remains a primary.
 std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto& last = last_leader(plan);
@@ -57,7 +64,7 @@ std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   if (!released && last == plan.id.node && term.holder == last && !term.conn_url.empty() &&
       term.version != plan.mem.last_term.version)
     return AskLastPrimary{.conn_url = term.conn_url, .member = last, .followed = followed};
-  if (released || last == plan.id.node)
+  if (has_just_released(plan) || last == plan.id.node)
     return followed ? std::optional(AskLastPrimary{}) : std::nullopt;
   AskLastPrimary question{.member = last};
   const auto* key = key_of_last_leader(plan);
@@ -93,7 +100,10 @@ TimePoint answer_expires(const Plan& plan) {
 bool last_primary_asked(const Plan& plan) {
   const auto at = plan.f.last_primary_asked_at;
   const bool fresh = plan.busy(InFlight::ask_last_primary) || plan.now < answer_expires(plan);
-  return at >= plan.mem.unlocked_since && fresh;
+  // The last question found no server, but our replica streams. That server may have been started since.
+  const bool outdated = plan.cluster->term.released && plan.node->streaming &&
+                        !plan.f.last_primary_instead.empty() && at < plan.node->observed_at;
+  return at >= plan.mem.unlocked_since && fresh && !outdated;
 }
 
 // Whether the last leader's server answers as a standby, although its promotion may have begun.
@@ -111,7 +121,7 @@ bool may_become_primary(Plan& plan) {
   const bool unrecorded = term.holder == last && term.reserved > TimelineId{1} &&
                           term.reserved > plan.cluster->newest_timeline() &&
                           plan.cluster->member(last) == nullptr;
-  return stands_by && last != plan.id.node && (promoted || unrecorded) &&
+  return stands_by && last != plan.id.node && !term.released_by(last) && (promoted || unrecorded) &&
          agents_denial(plan) == nullptr;
 }
 
