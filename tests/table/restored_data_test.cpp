@@ -339,7 +339,7 @@ TEST_CASE("decide: a server that recovers a backup is neither promoted nor resta
 TEST_CASE("decide: a backup that a person has recovered does not count as the newest data") {
   auto c = healthy();
   c.nobody_leads();
-  c.unreachable("n2");
+  c.answered("n2", 1000);
   c.answered("n3", 1000);
   c.cluster().term.holder = NodeName("n2");
   c.cluster().term.reserved = TimelineId{2};
