@@ -16,7 +16,7 @@ std::string checked_restore_command(const std::string& restore_command) {
          "n=${5%%,} && [ -z \"$(tail -c +$n %p 2>/dev/null | head -c $((8192 - (n - 1) %% 8192)) | "
          "cmp - /dev/zero 2>/dev/null)\" ] && exit 1; "
          "exit $status' EXIT; "
-         "case %f in *.history) grep -qs 'taken: spilo' pg_wal/%f && exit 1;; esac; " +
+         "case %f in *.history) [ -s pg_wal/%f ] && exit 1;; esac; " +
          restore_command;
 }
 
@@ -28,8 +28,7 @@ std::string restore_command_for_standby(const std::string& restore_command) {
   // If next_timeline_file is missing, all files are found: G comes after all hexadecimal digits.
   return checked_restore_command(
       std::string("case %f in *.history) next=$(cat ") + next_timeline_file +
-      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] && [ ! -s pg_wal/%f ] || exit 1;; esac; " +
-      restore_command);
+      " 2>/dev/null); [ %f \\< \"${next:-G}\" ] || exit 1;; esac; " + restore_command);
 }
 
 std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden) {

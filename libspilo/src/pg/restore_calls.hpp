@@ -17,8 +17,8 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // - A program of the command was killed. PostgreSQL would end instead.
 // - The file is an incomplete segment, and the standby's own segment has more WAL. PostgreSQL would replace
 //   the standby's segment, and the commits at its end would be lost.
-// - The standby has a mark with this name: see TimelineMarks. PostgreSQL then reads that mark. Otherwise a
-//   promotion would ask the archive twice for each skipped timeline number.
+// - The standby has a history file with this name. PostgreSQL would replace it, although the archive may
+//   have a discarded timeline with the same number. A promotion would also ask twice for each mark.
 std::string checked_restore_command(const std::string& restore_command);
 
 // Whether `restore_command` makes these checks.
@@ -28,8 +28,6 @@ bool is_checked(std::string_view restore_command);
 // history files of newer timelines. Whenever a standby loses its stream, PostgreSQL looks for a newer
 // timeline in the archive, and follows it. But another cluster may have begun that timeline. The standby
 // gets the history of its own cluster's next timeline from the server that it streams from.
-// The command also skips a history file that the standby has. PostgreSQL would replace that file, and the
-// archive may have a discarded timeline or a mark with the same number.
 std::string restore_command_for_standby(const std::string& restore_command);
 
 // Returns a checked command that finds no file of the timeline `first_hidden` or of a later one.
