@@ -162,7 +162,7 @@ TEST_CASE("decide: an agent that has just started skips timeline numbers if a me
     c.answered("n2", 900);
   }
   SUBCASE("this server has streamed") {
-    c.facts.wal_came_after = t0 - 1min;
+    c.facts.has_streamed = true;
   }
   CHECK(reserved() == 3);
 }

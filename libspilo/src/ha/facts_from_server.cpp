@@ -193,6 +193,7 @@ void AddEvent::operator()(PostgresObserved& event) {
   note_since(
       m_.not_streaming_since, left_behind || (should_stream && !streams && !replays), f_.now);
   if (streams) m_.attempt_failures = 0;
+  if (view.streaming) f_.has_streamed = true;
   if (view.streaming && f_.node && f_.node->streaming && f_.node->received < view.received)
     f_.wal_came_after = f_.node->observed_at;
   const bool restarted = f_.node && view.postmaster_pid != 0 && f_.node->postmaster_pid != 0 &&

@@ -145,8 +145,6 @@ struct Plan {
     return (config.check_timeline || synchronous || restored || lost) && standby == nullptr &&
            !id.plant.no_timeline_check;
   }
-  // Whether this server has received WAL by streaming since the agent's start. If so, it knows the last leader.
-  bool has_streamed() const { return f.wal_came_after != TimePoint{}; }
   bool on_old_timeline() const;
   bool timeline_too_old() const;  // this node must not lead with its timeline
   // Whether this server is a primary that has shut down, and whose log has every commit that it

@@ -508,7 +508,9 @@ bool acquire_lock(Plan& plan) {
         plan.id.node.str());
   // The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
   const auto others_start = plan.mem.started_at + plan.longest_lease();
-  if (relies_on_store_alone(plan, probes) && !plan.has_streamed() && plan.now < others_start &&
+  // A standby that has received WAL since the agent's start knows the last leader.
+  const bool got_wal = plan.f.wal_came_after != TimePoint{};
+  if (relies_on_store_alone(plan, probes) && !got_wal && plan.now < others_start &&
       !plan.id.plant.no_start_wait) {
     plan.wake_at(others_start);
     return plan.say(

@@ -253,6 +253,7 @@ struct LastPrimaryFacts {
   TimePoint last_primary_undenied_at{};
   std::string last_primary_instead;  // see LastPrimaryAnswered::instead
   TimePoint wal_came_after{};        // our replica has received WAL by streaming after this time
+  bool has_streamed = false;  // our replica was connected to an upstream, even if no WAL came
 
   bool operator==(const LastPrimaryFacts&) const = default;
 };
