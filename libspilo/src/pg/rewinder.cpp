@@ -6,6 +6,7 @@
 #include <chrono>
 #include <cstdio>
 #include <string_view>
+#include <tuple>
 #include <utility>
 
 #include "answer_due.hpp"
@@ -50,6 +51,10 @@ void mark_archived(const std::string& data_dir) {
     const auto path = status + name.substr(0, name.size() - ready.size());
     std::rename((path + ".ready").c_str(), (path + ".done").c_str());
   }
+  // The source archives its marks one at a time, so the later ones have no status file yet.
+  for (const auto& name : names_in(data_dir + "/pg_wal"))
+    if (name.size() == 16 && name.ends_with(".history"))
+      std::ignore = write_unsynced(status + name + ".done", "");
 }
 
 // Reads "0/3000060 on timeline 1" after `mark` in the output of pg_rewind.
