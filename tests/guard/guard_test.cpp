@@ -515,3 +515,15 @@ TEST_CASE("a guard can start before the data directory exists") {
   CHECK(wait_until([&] { return guard.deadline() == TimePoint(); }, patience));
   CHECK(ok(guard.stand_down()));
 }
+
+TEST_CASE_FIXTURE(Fixture,
+                  "postgres_exporter is no server, even if it works in the data directory") {
+  const auto program = dir / "postgres_exporter";
+  std::filesystem::copy_file("/bin/sleep", program);
+  Process exporter({"/usr/bin/env", "-C", server.data_dir(), program, "600"}, dir / "exporter.log");
+  const auto exe = "/proc/" + std::to_string(exporter.pid()) + "/exe";
+  REQUIRE(wait_until([&] { return std::filesystem::equivalent(exe, program); }, patience));
+  CHECK(guard::end_server(server.data_dir().c_str()).complete());
+  CHECK_FALSE(server.exists());
+  CHECK_FALSE(exporter.wait(0ms));
+}
