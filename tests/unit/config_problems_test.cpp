@@ -217,6 +217,7 @@ TEST_CASE("config: settings without an effect are warnings") {
       {replaced("  listen: 127",
                 "  create_replica_methods: [wal_g]\n  wal_g: {threads: 4}\n  listen: 127"),
        ""},
+      {replaced("  listen: 127", "  from_archive: {command: restore}\n  listen: 127"), ""},
       {replaced("name: n1", "name: n1\nbootstrap: {method: pitr, pitr: {no_params: true}}"),
        "node.yml:4: warning: bootstrap.pitr.command: is not set, but bootstrap.method names this "
        "method: a new cluster is made by initdb, and is empty\n"},

@@ -208,6 +208,16 @@ std::vector<std::string> methods_of(const json::Value& section) {
   return out;
 }
 
+// Like methods_of(), but includes each section with a command. The cluster's configuration may name it,
+// for example in standby_cluster.
+std::vector<std::string> replica_methods_of(const json::Value& section) {
+  auto out = methods_of(section);
+  if (const auto* keys = section.as_object())
+    for (const auto& [name, value] : *keys)
+      if (value.find("command") != nullptr) out.push_back(name);
+  return out;
+}
+
 // Warns if PostgreSQL's socket is in the data directory: pg_rewind reads each file there, and fails
 // at a socket.
 void check_sockets(const json::Value& document, Reporter& report) {
@@ -263,7 +273,7 @@ void check_schema(const json::Value& document,
   Walker walker(report);
   walker.section(document, "", keys_of(""), own_stores);
   if (const auto* section = document.find("postgresql"))
-    walker.section(*section, "postgresql.", keys_of("postgresql"), methods_of(*section));
+    walker.section(*section, "postgresql.", keys_of("postgresql"), replica_methods_of(*section));
   if (const auto* section = document.find("bootstrap"))
     walker.section(*section, "bootstrap.", keys_of("bootstrap"), methods_of(*section));
   check_parameters(document, report);
