@@ -616,3 +616,17 @@ TEST_CASE(
       << R"(/usr/bin/postgres "-D" "data" "--config-file=postgresql.conf" "--cluster_name=demo")";
   CHECK_FALSE(node.observe().never_led);  // Patroni has started it
 }
+
+TEST_CASE("a recovery does not begin while its target is in the file that the agent overwrites") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  const auto conf = a.options.data_dir + "/postgresql.conf";
+  std::ofstream(a.options.data_dir + "/recovery.signal").flush();
+  std::ofstream(conf, std::ios::app) << "  recovery_target_name='before the mistake'\r\n";
+  const auto refused = a.start_as_primary();
+  REQUIRE(refused.has_error());
+  CHECK(refused.error().text().find("postgresql.auto.conf") != std::string::npos);
+  CHECK(slurp(conf).find("before the mistake") != std::string::npos);
+}

@@ -75,6 +75,9 @@ class Configuration {
   void forget_following() { following_.reset(); }
   std::string last_conninfo() const;    // primary_conninfo in the file that an agent wrote last
   std::string restore_command() const;  // as it is configured
+  // Whether a person has written a recovery target into the agent's postgresql.conf. Another
+  // postgresql.conf keeps its settings, because the agent renames and includes it.
+  bool would_lose_target() const;
   bool restores() const { return !restore_command().empty(); }
   // The values that the next start must raise: PostgreSQL refuses to start a replica with lower
   // values than its primary had, and a primary without room for its prepared transactions.

@@ -129,6 +129,12 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   if (socket.path().empty())
     co_return Error(errc::command_failed,
                     fmt::format("make a directory in TMPDIR or /tmp: {}", std::strerror(errno)));
+  if (method.keep_existing_recovery_conf && configuration.would_lose_target())
+    co_return Error(
+        errc::invalid_argument,
+        fmt::format("the recovery target is in {}, which the agent overwrites. Move the "
+                    "recovery settings to postgresql.auto.conf",
+                    configuration.path()));
   forget_cluster_memory(options.data_dir);
   configuration.keep_recovery_conf(method.keep_existing_recovery_conf);
   std::optional<Following> none;
