@@ -671,7 +671,8 @@ TEST_CASE("decide: a replica waits without a limit for the recovery of a leader 
   c.nobody_leads();
   c.unreachable("n2");
   auto& leader = c.facts.peers[NodeName("n2")];
-  leader.answered = leader.starting = true;
+  leader.answered = leader.named = leader.starting = true;
+  c.cluster().members[1].pause = false;
   c.answered("n3", 900);
   c.memory.compared_since = c.memory.unlocked_since = t0 - 1min - 50ms;
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
