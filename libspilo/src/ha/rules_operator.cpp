@@ -298,6 +298,8 @@ bool restart(Plan& plan) {
   };
   if (late) return missed(fmt::format("its time was {:.0f}s ago", in_seconds(-left)));
   if (plan.node->down()) return missed("PostgreSQL is not running");
+  if (plan.node->recovers_backup && !plan.leader_other)
+    return missed("PostgreSQL recovers a backup");
   if (!restart_matches(plan, due)) return missed("its conditions are not satisfied");
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = start_patience(plan, due),
