@@ -247,6 +247,7 @@ TEST_CASE("a foreign timeline in the archive does not keep a standby from starti
   CHECK(to_int(b.last.timeline) == 1);
   CHECK(b.value("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1");
   CHECK(history_files(b).empty());
+  CHECK(b.last.lacks_archive);
   // The next timeline of this cluster gets another number than the foreign one.
   REQUIRE_OK(a.stop());
   REQUIRE_OK(b.perform(ha::TaskKind::promote));

@@ -502,9 +502,10 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     // A new WAL receiver calls itself streaming before the upstream has accepted or refused it.
     const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
     if (!task_running && accepted) copy.remove_replaced(view.system_id);
-    view.lacks_archive = view.role == NodeView::Role::replica && view.running() &&
-                         view.problem.empty() && configuration.restores() &&
-                         (view.restore_command.empty() || is_limited(view.restore_command));
+    view.lacks_archive =
+        view.role == NodeView::Role::replica && view.running() && view.problem.empty() &&
+        configuration.restores() &&
+        (view.restore_command.empty() || first_hidden_by(view.restore_command) != TimelineId{});
     const bool unchecked = !task_running && accepted && !view.restore_command.empty() &&
                            !configuration.restores() && !is_checked(view.restore_command);
     if (unchecked && !std::exchange(told_unchecked_restore, true))

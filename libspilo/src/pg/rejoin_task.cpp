@@ -5,6 +5,7 @@
 
 #include "impl.hpp"
 #include "log_end.hpp"
+#include "restore_calls.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -101,6 +102,9 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     co_await is_archived(live->timeline);
     if (!archive_hangs) co_return true;
   }
+  // The same applies if its start has hidden the number of the timeline on which it is now.
+  const auto hidden = live != nullptr ? first_hidden_by(live->restore_command) : TimelineId{};
+  if (needs_archive && hidden != TimelineId{} && live->timeline >= hidden) co_return true;
   // Connect again if the upstream had no slot for this server until now, if the account for
   // replication has changed, or if another host of the external server is a primary now.
   const auto now = followed_now();

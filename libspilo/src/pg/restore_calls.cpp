@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <charconv>
+
 #include "postmaster.hpp"
 #include "spilo/pg/command.hpp"
 
@@ -38,8 +40,15 @@ std::string limited_restore_command(const std::string& restore_command, Timeline
                      checked_restore_command(restore_command));
 }
 
-bool is_limited(std::string_view restore_command) {
-  return restore_command.starts_with("[ %f \\< ");
+TimelineId first_hidden_by(std::string_view restore_command) {
+  constexpr std::string_view begin = "[ %f \\< ";
+  std::uint32_t number = 0;
+  if (restore_command.starts_with(begin))
+    std::from_chars(restore_command.data() + begin.size(),
+                    restore_command.data() + restore_command.size(),
+                    number,
+                    16);
+  return TimelineId{number};
 }
 
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {

@@ -6,6 +6,7 @@
 #include <string>
 
 #include "spilo/core/time.hpp"
+#include "spilo/model/node_view.hpp"
 
 namespace spilo::pg {
 
@@ -32,7 +33,8 @@ std::string restore_command_for_standby(const std::string& restore_command);
 
 // Returns a checked command that finds no file of the timeline `first_hidden` or of a later one.
 std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden);
-bool is_limited(std::string_view restore_command);
+// Returns `first_hidden` of such a command. Zero: it is another command.
+TimelineId first_hidden_by(std::string_view restore_command);
 
 // Ends the program that restore_command runs now, if it has run for longer than `limit`. While the
 // archive does not answer, a standby can neither stream nor be promoted. Returns true if it has ended
