@@ -7,6 +7,7 @@
 #include <charconv>
 #include <csignal>
 #include <set>
+#include <tuple>
 
 #include "data_directory.hpp"
 #include "files.hpp"
@@ -319,7 +320,8 @@ Async<void> TimelineMarks::archive(IsArchived is_archived) {
     const bool mark = is_mark(file);
     // A standby notes each history file that it fetches as archived, but the previous primary may not
     // have archived it. Offer such a mark again, unless it would be the archive's highest number.
-    if (mark && exists(done)) {
+    // The status file of a mark that the archive has refused is not empty.
+    if (const auto noted = read_file(done); mark && noted.has_value() && noted->empty()) {
       bool missing = !co_await is_archived(TimelineId{file.timeline});
       if (missing) missing = co_await is_archived(TimelineId{file.timeline + 1});
       if (postmaster_.pid() != served_by) co_return Result<void>{};
@@ -342,6 +344,7 @@ Async<void> TimelineMarks::archive(IsArchived is_archived) {
     Duration pause = 100ms;
     while (exists(ready)) {
       if (mark && clock_.now() >= limit && ::rename(ready.c_str(), done.c_str()) == 0) {
+        std::ignore = write_unsynced(done, "refused\n");
         log_.warning(
             "archiving {} did not succeed within {} s and is not tried again. If the archive lacks "
             "this file, set recovery_target_timeline to the number of a later timeline when you "
