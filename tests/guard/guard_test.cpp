@@ -518,7 +518,11 @@ TEST_CASE("a guard can start before the data directory exists") {
 
 TEST_CASE_FIXTURE(Fixture,
                   "postgres_exporter is no server, even if it works in the data directory") {
-  const auto program = dir / "postgres_exporter";
+  std::string program = dir / "postgres_exporter";
+  SUBCASE("its own name") {}
+  SUBCASE("its name in Debian") {
+    program = dir / "prometheus-postgres-exporter";
+  }
   std::filesystem::copy_file("/bin/sleep", program);
   Process exporter({"/usr/bin/env", "-C", server.data_dir(), program, "600"}, dir / "exporter.log");
   const auto exe = "/proc/" + std::to_string(exporter.pid()) + "/exe";

@@ -77,21 +77,21 @@ int read_small(const char* path, char* buffer, std::size_t size) noexcept {
 
 // True if the program's file name contains "postgres" or "postmaster", or if the kernel's name of
 // the process begins with one of them. The file name can have a distributor's prefix, or
-// "(deleted)" at its end after an upgrade of the package. postgres_exporter is a monitoring program.
+// "(deleted)" at its end after an upgrade of the package. An "exporter" is a monitoring program.
 bool runs_postgres(int pid) noexcept {
-  char title[64];
-  if (read_small(ProcPath(pid, "comm").text, title, sizeof title) <= 0) title[0] = '\0';
-  if (std::strncmp(title, "postgres_export", 15) == 0) return false;
   char target[4096];
   const auto n = ::readlink(ProcPath(pid, "exe").text, target, sizeof target - 1);
   if (n > 0) {
     target[n] = '\0';
     const char* slash = std::strrchr(target, '/');
     const char* name = slash != nullptr ? slash + 1 : target;
+    if (std::strstr(name, "exporter") != nullptr) return false;
     if (std::strstr(name, "postgres") != nullptr || std::strstr(name, "postmaster") != nullptr)
       return true;
   }
-  return std::strncmp(title, "postgres", 8) == 0 || std::strncmp(title, "postmaster", 10) == 0;
+  char name[64];
+  return read_small(ProcPath(pid, "comm").text, name, sizeof name) > 0 &&
+         (std::strncmp(name, "postgres", 8) == 0 || std::strncmp(name, "postmaster", 10) == 0);
 }
 
 int pidfd_open(int pid) noexcept {
