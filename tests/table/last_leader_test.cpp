@@ -544,3 +544,27 @@ TEST_CASE("decide: a leader that was renamed in a pause is recognised by its dat
   renamed.home = "data@clone-8.1";
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-paused");
 }
+
+TEST_CASE("decide: an old release does not show that the last leader's server is still stopped") {
+  auto c = healthy();
+  c.nobody_leads();
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.released = true;
+  term.end = c.cluster().status.optime = c.node().last_lsn();
+  term.end_timeline = c.node().timeline;
+  c.node().streaming = false;
+  c.facts.last_primary_asked_at = TimePoint{};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  const auto decide = [&c] { return ha::decide(c.id, c.facts, c.memory); };
+  CHECK(effect_of<ha::AcquireLock>(decide()) != nullptr);
+  c.memory.unlocked_since = t0 - 1min - 50ms;
+  CHECK(effect_of<ha::AcquireLock>(decide()) == nullptr);
+  CHECK(effect_of<ha::AskLastPrimary>(decide()) != nullptr);
+  // That server has answered as a primary. Its agent has ended it since, and starts it as a replica.
+  c.facts.last_primary_led_at = t0 - 5s;
+  c.facts.last_primary_asked_at = c.facts.last_primary_denied_at = t0 - 50ms;
+  c.facts.peers[NodeName("n2")].answered = c.facts.peers[NodeName("n2")].starting = true;
+  CHECK_MESSAGE(decide().summary.starts_with("not racing yet: n2"), decide().summary);
+}

@@ -143,7 +143,7 @@ bool Plan::has_whole_log() const {
   const auto& term = cluster->term;
   return term.released && term.end != Lsn{} && !restored && node->role == NodeView::Role::replica &&
          node->timeline == term.end_timeline && node->last_lsn() >= term.end &&
-         !on_other_branch() &&
+         !on_other_branch() && !wrote_after_release() &&
          // If the position in `status` is higher than the one in `term`, a later leader has written
          // `status`. That leader runs Patroni, which does not write `term`.
          cluster->status.optime <= term.end;

@@ -236,7 +236,8 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
   // A leader that released the lock because its server can't start does not count.
   const auto& term = plan.cluster->term;
-  const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
+  const bool starts_with_more = peer.starting &&
+                                (!term.released_by(peer.node) || plan.wrote_after_release()) &&
                                 (plan.node->last_lsn() < plan.cluster->status.optime ||
                                  peer.node == last_leader(*plan.cluster, plan.mem));
   // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
