@@ -93,7 +93,7 @@ bool race_by_request(Plan& plan) {
     // leader may have released the lock because it was shut down, and not because of the request.
     // Then the request does not give this node the lock, and later rules decide.
     if (plan.node->last_lsn() < handed_over_at(plan)) return false;
-    // In a restored store that position is as old as the backup, so it proves nothing. The later rules
+    // In a restored store, handed_over_at() is as old as the backup, so it proves nothing. The later rules
     // compare this node with the other members. An operator can still choose a member with kept data.
     const auto& own = plan.mem.own_history;
     const bool had_leader = !request.leader.empty() || !request.led_by.empty();

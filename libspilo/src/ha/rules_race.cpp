@@ -252,9 +252,10 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
   if (late)
     return plan.say(
-        "not racing: {} has led during the pause, and its PostgreSQL is still starting. To go on "
-        "without its last commits: `spiloctl failover --candidate {}`",
+        "not racing: {} has led during the pause, and may have more commits: {}. To go on "
+        "without these commits: `spiloctl failover --candidate {}`",
         peer.node.str(),
+        peer.has_more ? "it still replays its own WAL" : peer.problem,
         plan.id.node.str());
   return plan.say("not racing yet: {} {}, and may have more than this node",
                   peer.node.str(),

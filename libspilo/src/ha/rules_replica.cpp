@@ -434,8 +434,9 @@ bool restore_again(Plan& plan) {
   if (plan.paused || plan.now < again || plan.may_lead_next()) {
     plan.wake_at(again);
     return plan.say(
-        "this server gets no new WAL: it was started without the archive, or without its newer "
-        "timelines. The agent restarts PostgreSQL {}",
+        "this server gets no new WAL: its restore_command is off, or hides newer timelines. The "
+        "agent "
+        "restarts PostgreSQL {}",
         plan.paused ? "after `spiloctl resume`" : "within five minutes");
   }
   plan.start(Task{.kind = TaskKind::restart,

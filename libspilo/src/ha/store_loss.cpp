@@ -68,7 +68,7 @@ bool has_left_leader(Plan& plan) {
 }
 
 // Whether a person has begun this server's timeline: by a promotion of this server or of its upstream,
-// or by the recovery of a backup. No grant of the lock has begun that timeline, and another node leads.
+// or by the recovery of a backup. No grant of the lock has begun that timeline.
 // Such a timeline must not keep other members from leading.
 bool has_timeline_by_hand(Plan& plan) {
   if (plan.restored || plan.mem.store_went_back || !plan.f.node_current() ||

@@ -19,7 +19,8 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // - The file is an incomplete segment, and the standby's own segment has more WAL. PostgreSQL would replace
 //   the standby's segment, and the commits at its end would be lost.
 // - The standby has a history file with this name. PostgreSQL would replace it, although the archive may
-//   have a discarded timeline with the same number. A promotion would also ask twice for each mark.
+//   have a discarded timeline with the same number. This check also saves a promotion two calls to
+//   the archive for each skipped timeline number.
 std::string checked_restore_command(const std::string& restore_command);
 
 // Whether `restore_command` makes these checks.

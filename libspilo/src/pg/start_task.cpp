@@ -206,7 +206,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
   const bool will_stream = task.upstream.remote && !task.upstream.conn_url.empty();
   const bool only_archive =
       dynamic.standby_cluster && !will_stream && (!wanted || wanted->conninfo.empty());
-  // The same applies to a replica with the tag nostream, and no rule would restart that replica later.
+  // The same applies to a replica with the tag nostream.
   if (archive_hangs && !only_archive && !options.nostream) {
     log.warning(
         "the WAL archive does not answer: starting PostgreSQL without restore_command until its "
