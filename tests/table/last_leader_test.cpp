@@ -563,7 +563,7 @@ TEST_CASE("decide: an old release does not show that the last leader's server is
   CHECK(effect_of<ha::AcquireLock>(decide()) == nullptr);
   CHECK(effect_of<ha::AskLastPrimary>(decide()) != nullptr);
   // That server has answered as a primary. Its agent has ended it since, and starts it as a replica.
-  c.facts.last_primary_led_at = t0 - 5s;
+  c.facts.last_primary_affirmed_at = t0 - 5s;
   c.facts.last_primary_asked_at = c.facts.last_primary_denied_at = t0 - 50ms;
   c.facts.peers[NodeName("n2")].answered = c.facts.peers[NodeName("n2")].starting = true;
   CHECK_MESSAGE(decide().summary.starts_with("not racing yet: n2"), decide().summary);

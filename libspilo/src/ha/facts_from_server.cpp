@@ -253,6 +253,8 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     f_.last_primary_denied_at = f_.last_primary_asked_at;
   else
     f_.last_primary_undenied_at = f_.last_primary_asked_at;
+  if (event.leads == true && event.refusal.empty())
+    f_.last_primary_affirmed_at = f_.last_primary_asked_at;
   f_.last_primary_instead = std::move(event.instead);
   if (!leads)
     led_at = TimePoint{};

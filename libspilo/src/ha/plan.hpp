@@ -156,8 +156,8 @@ struct Plan {
   // Whether the last leader's server has answered as a primary after the release of the lock. A person has
   // then started it again, so the release does not tell where its log ends.
   bool wrote_after_release() const {
-    return unlocked && cluster->term.released && f.last_primary_refusal.empty() &&
-           f.last_primary_led_at != TimePoint{} && f.last_primary_led_at >= mem.unlocked_since;
+    const auto at = f.last_primary_affirmed_at;
+    return unlocked && cluster->term.released && at != TimePoint{} && at >= mem.unlocked_since;
   }
   // Whether this server's timeline has the number of the cluster's timeline, but began at another
   // position. A person can begin such a timeline while the agent is stopped. WAL positions of the

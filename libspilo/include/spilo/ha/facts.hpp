@@ -251,9 +251,10 @@ struct LastPrimaryFacts {
   TimePoint last_primary_denied_at{};
   // When we sent the last question that had any other result.
   TimePoint last_primary_undenied_at{};
-  std::string last_primary_instead;  // see LastPrimaryAnswered::instead
-  TimePoint wal_came_after{};        // our replica has received WAL by streaming after this time
-  bool has_streamed = false;  // our replica was connected to an upstream, even if no WAL came
+  TimePoint last_primary_affirmed_at{};  // like last_primary_led_at, but kept when that server ends
+  std::string last_primary_instead;      // see LastPrimaryAnswered::instead
+  TimePoint wal_came_after{};  // our replica has received WAL by streaming after this time
+  bool has_streamed = false;   // our replica was connected to an upstream, even if no WAL came
 
   bool operator==(const LastPrimaryFacts&) const = default;
 };
