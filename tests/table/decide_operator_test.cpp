@@ -113,6 +113,17 @@ TEST_CASE("decide: a switchover that had begun before the pause goes on") {
        },
        "race-excluded",
        {}},
+      {"after the pause such a request does not give its candidate the lock either",
+       [](Case& c) {
+         c.request("n2", "n1");
+         c.nobody_leads();
+         c.cluster().status.paused = NodeName("n2");
+         c.cluster().members[1].pause = false;
+         c.answered("n2", 5000).named = true;
+         c.answered("n3", 900);
+       },
+       "acquire-lock",
+       {}},
       {"in pause the candidate of a switchover that has begun is promoted",
        [&](Case& c) {
          begun(c);

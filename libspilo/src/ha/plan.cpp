@@ -121,10 +121,12 @@ const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory
   // candidate was prepared. The leader has failed if its member key has vanished together with its
   // session. In a pause this also applies to a failover request: the leader is not fenced, so its
   // server may still run as a primary.
-  const auto& from = is_paused(facts) && request.leader.empty() ? request.led_by : request.leader;
-  // A paused leader that comes back writes its member key before it has the lock again. So in a pause
-  // that key does not revive the request while `status` names that leader.
-  const bool unfenced = is_paused(facts) && facts.cluster->status.paused == from;
+  const auto& paused = facts.cluster->status.paused;
+  const bool in_pause = is_paused(facts) || !paused.empty();
+  const auto& from = in_pause && request.leader.empty() ? request.led_by : request.leader;
+  // A paused leader that comes back writes its member key before it has the lock again. That key does
+  // not revive the request, even after the pause: `status` lacks that leader's last commits.
+  const bool unfenced = paused == from;
   const bool lost = unlocked && !from.empty() && term.holder == from && !term.released &&
                     (unfenced || facts.cluster->member(from) == nullptr);
   // In a restored store, a request from the time of a leader may be as old as the backup. So is the
