@@ -566,5 +566,12 @@ TEST_CASE("decide: an old release does not show that the last leader's server is
   c.facts.last_primary_affirmed_at = t0 - 5s;
   c.facts.last_primary_asked_at = c.facts.last_primary_denied_at = t0 - 50ms;
   c.facts.peers[NodeName("n2")].answered = c.facts.peers[NodeName("n2")].starting = true;
-  CHECK_MESSAGE(decide().summary.starts_with("not racing yet: n2"), decide().summary);
+  c.memory.compared_since = t0 - 1min;
+  CHECK_MESSAGE(decide().summary.find("has not told the end") != std::string::npos,
+                decide().summary);
+  // This agent has not seen that server as a primary, so only its position shows the new commits.
+  c.facts.last_primary_affirmed_at = TimePoint{};
+  CHECK(effect_of<ha::AcquireLock>(decide()) != nullptr);
+  c.answered("n2", 5000);
+  CHECK_MESSAGE(decide().summary.find("has written WAL") != std::string::npos, decide().summary);
 }

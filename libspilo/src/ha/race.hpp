@@ -5,6 +5,10 @@
 
 namespace spilo::ha {
 
+// Whether this agent has just seen the last leader release the lock. An older release does not show that
+// the leader's server is still stopped: a person or a service may have started it without its agent.
+bool has_just_released(const Plan& plan);
+
 // The length of a round of questions to the other members. It is longer than the time limit of a
 // question, so that each question ends in its own round.
 Duration round_of(const Plan& plan);

@@ -29,13 +29,6 @@ const Member* key_of_last_leader(const Plan& plan) {
   return moved ? nullptr : &known->second;
 }
 
-// Whether this agent has just seen the last leader release the lock. An older release does not show that
-// the leader's server is still stopped: a person or a service may have started it without its agent.
-bool has_just_released(const Plan& plan) {
-  return plan.cluster->term.released_by(last_leader(plan)) && !plan.mem.last_leader.empty() &&
-         plan.now < plan.mem.unlocked_since + times::candidate(plan.t.loop_wait);
-}
-
 // Returns the question whether the last leader's PostgreSQL is still a primary. That server might
 // have outlived its agent and its guard, and still accept writes. An empty address means the server
 // that our replica follows.

@@ -27,6 +27,12 @@ bool failsafe_is_kept(const Plan& plan) {
   return ours || plan.failsafe_is_stored();
 }
 
+bool has_just_released(const Plan& plan) {
+  return plan.cluster->term.released_by(last_leader(*plan.cluster, plan.mem)) &&
+         !plan.mem.last_leader.empty() &&
+         plan.now < plan.mem.unlocked_since + times::candidate(plan.t.loop_wait);
+}
+
 bool stands_back(Plan& plan) {
   const auto back = plan.mem.promote_failed_at + plan.t.ttl;
   if (plan.mem.promote_failed_at == TimePoint{} || plan.now >= back) return false;
@@ -145,6 +151,8 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
 // last leader's whole log, no member has more data. Then only members with a higher
 // failover_priority matter.
 bool needs_no_answer(const Plan& plan) {
+  // After an older release, the last leader's answer is needed: see may_have_written_since().
+  if (!has_just_released(plan) && !plan.cluster->term.released_by(plan.id.node)) return false;
   return plan.has_whole_log() && std::ranges::none_of(plan.f.known_members, [&](const auto& other) {
            const auto& [name, member] = other;
            return name != plan.id.node && !plan.cluster->term.released_by(name) &&
@@ -236,8 +244,7 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
   // A leader that released the lock because its server can't start does not count.
   const auto& term = plan.cluster->term;
-  const bool starts_with_more = peer.starting &&
-                                (!term.released_by(peer.node) || plan.wrote_after_release()) &&
+  const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
                                 (plan.node->last_lsn() < plan.cluster->status.optime ||
                                  peer.node == last_leader(*plan.cluster, plan.mem));
   // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
@@ -261,6 +268,30 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
                   peer.node.str(),
                   peer.has_more ? "still replays its own WAL"
                                 : "has not told its WAL position since its start");
+}
+
+// Returns true if this node must wait for `peer`, the last leader. A person may have started that
+// leader's server after the release. Its later commits are then in neither `term` nor `status`.
+bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
+  const auto& term = plan.cluster->term;
+  if (plan.standby != nullptr || !term.released_by(peer.node) || term.end == Lsn{} ||
+      plan.node->timeline > term.end_timeline)
+    return false;
+  const bool has_written = peer.reachable && peer.timeline == term.end_timeline &&
+                           peer.lsn > term.end && is_ahead(plan, peer);
+  // That server may never start. So wait without a limit only if it has answered as a primary.
+  const bool patient =
+      plan.wrote_after_release() || plan.now < plan.mem.compared_since + times::own_log;
+  const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
+  if (!has_written && !untold) return false;
+  ask_again(plan, peer.node, times::observe_changes);
+  return plan.say(
+      "not racing: {}, the last leader, {}. To go on without that member's last commits: "
+      "`spiloctl failover --candidate {}`",
+      peer.node.str(),
+      has_written ? "has written WAL since it released the lock"
+                  : "has not told the end of its WAL yet",
+      plan.id.node.str());
 }
 
 // A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same WAL
@@ -389,6 +420,7 @@ bool acquire_lock(Plan& plan) {
       compared_since = plan.now;
       return plan.say("not racing: Primary ({}) is still alive", peer->node.str());
     }
+    if (may_have_written_since(plan, *peer)) return true;
     // A restored store does not tell which promises the last leader relies on. An agent also gives
     // its promise while its PostgreSQL is down.
     if (plan.restored && peer->promised) {
