@@ -211,6 +211,8 @@ TEST_CASE("decide: a server that needs the archive is restarted if it was starte
   CHECK(restarts());
   c.facts.last_task = ha::FinishedTask{.task = {.kind = TaskKind::restart}, .finished = t0 - 4min};
   CHECK_FALSE(restarts());
+  c.facts.last_task = ha::FinishedTask{.task = {.kind = TaskKind::follow}, .finished = t0 - 1s};
+  CHECK(restarts() == !c.id.tags.nostream);  // a new standby leader may be promoted soon
   c.facts.last_task.reset();
   c.config().pause = true;
   CHECK_FALSE(restarts());

@@ -430,7 +430,9 @@ bool restore_again(Plan& plan) {
   const auto& last = plan.f.last_task;
   const auto pause =
       last && last->task.kind == TaskKind::restart ? follow_pause : archive_patience / 2;
-  const auto again = last ? last->finished + pause : TimePoint{};
+  // A new standby leader restarts at once: `promote-cluster` would not restore the hidden WAL.
+  const bool new_leader = plan.leads_standby && last && last->task.kind == TaskKind::follow;
+  const auto again = last && !new_leader ? last->finished + pause : TimePoint{};
   if (plan.paused || plan.now < again || plan.may_lead_next()) {
     plan.wake_at(again);
     return plan.say(

@@ -192,6 +192,7 @@ struct PgController::Impl {
   bool told_unchecked_restore = false;  // warned of a restore_command from another file
   // Marks a former primary's segments before `end` for the archive, if their status files are lost.
   boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
+  boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
   Async<void> start_standby(ha::Task task, std::optional<Following> wanted);
   // Starts the server on its present data, as a replica that follows no other server.
   Async<void> start_alone(ha::Task task);

@@ -219,6 +219,19 @@ Async<void> PgController::Impl::rejoin_unchanged(ha::Task task) {
   co_return co_await start(std::move(task));
 }
 
+// For a standby whose external server does not answer: only the archive can have newer WAL now. Returns
+// true if the standby was started without the archive, and the archive answers again. A server that keeps
+// its own history must not use the archive.
+boost::asio::awaitable<bool> PgController::Impl::needs_restart_for_archive(ha::Task task) {
+  if (!task.upstream.remote || task.upstream.own_history || task.force || archive_refused ||
+      !follows(task.upstream) || !seen || !seen->lacks_archive || !seen->restore_command.empty() ||
+      seen->streaming || seen->replay_paused)
+    co_return false;
+  co_await is_archived(seen->timeline);
+  const bool called_off = co_await cancelled();
+  co_return !archive_hangs && !called_off;
+}
+
 Async<void> PgController::Impl::rejoin(ha::Task task) {
   // A standby cluster without `host` has no server to compare with. So only `reinit --force` replaces
   // the data of its leader, by a program in create_replica_methods.
@@ -244,6 +257,11 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       // Do not return errc::timed_out: callers take it to mean that a server is slow to start.
       if (answers.has_error()) {
         co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
+        const bool restarts = co_await needs_restart_for_archive(task);
+        if (restarts) {
+          log.info("restarting PostgreSQL, so that it restores from the archive again");
+          co_return co_await restart(std::move(task));
+        }
         co_return Error(errc::unavailable, "rejoin: " + answers.error().detail());
       }
       seen = co_await observe_now(answer_due());
