@@ -428,3 +428,24 @@ TEST_CASE("decide: the leader of a backup remembers that a member has read a new
   CHECK(memory.restored_at == c.facts.now);
   CHECK(memory.restored_leader == c.cluster().leader->version);
 }
+
+TEST_CASE("decide: a named standby that has just started asks whether the store was restored") {
+  auto c = healthy();
+  c.config().synchronous_mode = true;
+  c.cluster().sync.leader = NodeName("n2");
+  c.cluster().sync.voters = {NodeName("n1"), NodeName("n3")};
+  c.cluster().sync.version = {20, 20};
+  c.nobody_leads();
+  c.node().streaming = false;
+  c.unreachable("n2");
+  c.request("", "n1");
+  c.cluster().failover.led_by = NodeName("n2");
+  const auto takes_lock = [&c] {
+    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK_FALSE(takes_lock());
+  c.answered("n3", 5000).sync_read = {20, 20};
+  CHECK(takes_lock());
+  c.answered("n3", 5000).sync_read = {20, 30};
+  CHECK_FALSE(takes_lock());
+}

@@ -40,6 +40,20 @@ bool newer_copy_left(Plan& plan) {
                   probes.waiting_for.str());
 }
 
+// A standby that failed at the time of the store's backup can't recognise a restore. Another member
+// reports the restore in `sync` only once the lock is free, and that write may come too late. So a
+// candidate that has not streamed since its agent's start asks the members itself.
+bool asks_about_restore(Plan& plan) {
+  if (!plan.synchronous || plan.f.has_streamed) return false;
+  const auto probes = probe(plan, other_members(plan), round_began(plan));
+  for (const auto* peer : probes.answers)
+    if (!peer->reachable || peer->lsn > plan.node->last_lsn()) note_newer_sync(plan, *peer);
+  if (doubts_sync(plan)) return true;
+  return !probes.waiting_for.empty() &&
+         plan.say("named to lead; asking {} whether the store was restored from a backup",
+                  probes.waiting_for.str());
+}
+
 // Returns the position that the log of the requested candidate must have reached:
 // - Switchover: the end of the last leader's log. That leader stored it when it released the lock.
 // - Failover without a leader: none, because the operator accepts any loss.
@@ -99,6 +113,7 @@ bool race_by_request(Plan& plan) {
     const bool had_leader = !request.leader.empty() || !request.led_by.empty();
     const bool keeps_data = own && !own->promoted_by_hand();
     if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
+    if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
     if (plan.timeline_too_old())
       return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
                       to_int(plan.node->timeline),
