@@ -575,3 +575,19 @@ TEST_CASE("decide: an old release does not show that the last leader's server is
   c.answered("n2", 5000);
   CHECK_MESSAGE(decide().summary.find("has written WAL") != std::string::npos, decide().summary);
 }
+
+TEST_CASE("decide: WAL after the release of the lock does not make a replica complete") {
+  auto c = healthy();
+  c.config().synchronous_mode = true;
+  c.cluster().sync.leader = NodeName("n2");
+  c.cluster().sync.voters = {NodeName("n3")};
+  c.nobody_leads();
+  auto& term = c.cluster().term;
+  term.released = true;
+  term.end = c.node().last_lsn();
+  term.end_timeline = c.node().timeline;
+  c.node().streaming = false;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+  c.node().received = c.node().replayed = Lsn{1200};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-synchronous");
+}

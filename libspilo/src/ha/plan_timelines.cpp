@@ -141,9 +141,13 @@ bool Plan::on_other_branch() const {
 
 bool Plan::has_whole_log() const {
   const auto& term = cluster->term;
+  // If a replica has WAL after `term.end`, the leader's server has run again without its agent. That
+  // server may have acknowledged more commits than the replica has.
+  const bool ends_there =
+      term.holder == id.node ? node->last_lsn() >= term.end : node->last_lsn() == term.end;
   return term.released && term.end != Lsn{} && !restored && node->role == NodeView::Role::replica &&
-         node->timeline == term.end_timeline && node->last_lsn() >= term.end &&
-         !on_other_branch() && !wrote_after_release() &&
+         node->timeline == term.end_timeline && ends_there && !on_other_branch() &&
+         !wrote_after_release() &&
          // If the position in `status` is higher than the one in `term`, a later leader has written
          // `status`. That leader runs Patroni, which does not write `term`.
          cluster->status.optime <= term.end;
