@@ -357,3 +357,22 @@ TEST_CASE("decide: a backup that a person has recovered does not count as the ne
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.find("are from a backup, and lack WAL") != std::string::npos, summary);
 }
+
+TEST_CASE("decide: a backup that a person has recovered is not adopted as the last leader") {
+  auto c = healthy();
+  c.i_lead();
+  c.nobody_leads();
+  c.cluster().term.ttl = c.config().timing.ttl;
+  c.cluster().term.conn_url = c.id.conn_url;
+  c.memory = ha::Memory{};
+  c.memory.started_at = c.memory.unlocked_since = t0 - 100ms;
+  c.facts.lock_granted = dcs::Version{};
+  const auto takes_lock = [&c] {
+    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK(takes_lock());
+  c.node().timeline = TimelineId{3};
+  c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}},
+                      {.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
+  CHECK_FALSE(takes_lock());
+}

@@ -246,8 +246,13 @@ bool adopt_primary(Plan& plan) {
     // A server at another address may be a clone of a leader that is cut off.
     const bool has_led = !is_new_server(plan) ||
                          (plan.cluster->status.paused == plan.id.node && has_granted_address(plan));
+    // The recovery of a backup begins a new timeline. A position on that timeline does not show that
+    // this server has the last leader's WAL. During a pause the operator has chosen these data.
+    const bool recovered =
+        may_be_backup(plan) && plan.cluster->status.paused != plan.id.node &&
+        plan.node->timeline > std::max(plan.cluster->newest_timeline(), TimelineId{1});
     if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
-        has_led) {
+        has_led && !recovered) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here; no other node has held it");
     }
