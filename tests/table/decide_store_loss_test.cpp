@@ -156,6 +156,11 @@ TEST_CASE("decide: a member keeps its commits although a restored store has a se
   const auto* rejoin = effect_of<ha::StartTask>(decision);
   REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
   CHECK(may_be_newer(rejoin->task.losses, {own, Lsn{800}}, {own, Lsn{900}}, false));
+  // If it has seen this leader's election before the restore, it is rewound as after any failover.
+  c.memory.remembered.elected = c.cluster().term.election.session = "s2";
+  const auto known = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE_MESSAGE(effect_of<ha::StartTask>(known) != nullptr, known.summary);
+  CHECK(effect_of<ha::StartTask>(known)->task.losses.empty());
 }
 
 TEST_CASE("decide: after a restore a cascading replica compares its data with the leader's") {

@@ -308,17 +308,24 @@ bool parted_before_loss(const Plan& plan) {
 std::vector<LogPosition> losses_before_leader(const Plan& plan) {
   auto losses = plan.cluster->losses;
   const auto& term = plan.cluster->term;
-  if (plan.mem.store_went_back && term.lsn != Lsn{}) unite(losses, {{term.timeline, term.lsn}});
+  // This node saw the leader's election before the restore. So it is rewound as after any failover,
+  // unless it already keeps data from an earlier restore. The notes of a `nostream` replica always
+  // name the present election.
+  const bool knows_leader = !may_differ_after_restore(plan) && plan.standby == nullptr &&
+                            !plan.id.tags.nostream && !plan.mem.own_history &&
+                            plan.mem.remembered.origin == term.origin;
+  if (!plan.mem.store_went_back || knows_leader) return losses;
+  if (term.lsn != Lsn{}) unite(losses, {{term.timeline, term.lsn}});
   // Each later grant writes a newer timeline into `term`. So take the end of our timeline from `history`.
-  if (plan.mem.store_went_back && plan.cluster->history && plan.standby == nullptr)
+  if (plan.cluster->history && plan.standby == nullptr)
     for (const auto& line : *plan.cluster->history)
       if (line.timeline == plan.node->timeline) unite(losses, {{line.timeline, line.switch_lsn}});
   // A leader that was not promoted after the restore continues its old timeline, and its grant has no
   // new position. The store has forgotten our later timeline, wherever that has begun.
   constexpr Lsn anywhere{std::numeric_limits<std::int64_t>::max()};
   const auto* leader = plan.leader_member();
-  if (plan.mem.store_went_back && leader != nullptr && leader->role == "primary" &&
-      leader->timeline != TimelineId{} && leader->timeline < plan.node->timeline)
+  if (leader != nullptr && leader->role == "primary" && leader->timeline != TimelineId{} &&
+      leader->timeline < plan.node->timeline)
     unite(losses, {{leader->timeline, anywhere}});
   return losses;
 }
