@@ -125,8 +125,15 @@ boost::asio::awaitable<TimelineId> PgController::Impl::foreign_timeline(ha::Task
   if (task.newest_timeline != TimelineId{} && !co_await is_archived(after(task.newest_timeline)))
     co_return TimelineId{};
   // The upstream may have begun a timeline that the agent has not seen in the store.
-  if (!task.upstream.conn_url.empty()) {
-    const auto state = co_await others.ask(task.upstream, answer_due(), false);
+  std::vector<ha::Upstream> sources{task.upstream};
+  // The leader of a standby cluster may not have reached the external server's timeline yet.
+  if (const auto& outside = dynamic.standby_cluster;
+      outside && !outside->host.empty() && !task.upstream.remote && !task.upstream.conn_url.empty())
+    sources.push_back(
+        {.name = NodeName(outside->host), .conn_url = outside->conninfo(), .remote = true});
+  for (const auto& source : sources) {
+    if (source.conn_url.empty()) continue;
+    const auto state = co_await others.ask(source, answer_due(), false);
     if (state.has_value() && state->timeline > task.newest_timeline) {
       task.newest_timeline = state->timeline;
       if (!co_await is_archived(after(task.newest_timeline))) co_return TimelineId{};

@@ -1,0 +1,51 @@
+// Tests members of a standby cluster that restore WAL from the other site's archive.
+#include "pg/parts.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+namespace {
+
+// A primary of the other site, with a table and a WAL archive.
+struct OtherSite {
+  explicit OtherSite(Bench& bench) : archive(bench.directory / "archive"), primary(bench, "a1") {
+    std::filesystem::create_directory(archive);
+    primary.options.parameters.set("archive_mode", "on")
+        .set("archive_command", fmt::format("cp %p {0}/part && mv {0}/part {0}/%f", archive));
+    primary.agent();
+    REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+    REQUIRE_OK(primary.sql("CREATE TABLE t (i int)"));
+  }
+  std::string archive;
+  Node primary;
+};
+
+void configure_site(Node& node, json::Value standby_cluster) {
+  auto document = json::Value::object();
+  if (!standby_cluster.is_null()) document.set("standby_cluster", std::move(standby_cluster));
+  node.controller->configure(*parse_dynamic_config(document));
+}
+
+}  // namespace
+
+TEST_CASE("a replica of a standby cluster does not hide the external server's timeline") {
+  Bench bench;
+  OtherSite other(bench);
+  Node successor(bench, "a2");
+  Node leader(bench, "b1");
+  Node replica(bench, "b2");
+  for (auto* node : {&successor, &leader, &replica})
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(replica.stop());
+  REQUIRE_OK(other.primary.stop());
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  const std::filesystem::path history = successor.options.data_dir + "/pg_wal/00000002.history";
+  std::filesystem::copy(history, other.archive);
+  configure_site(replica,
+                 json::Value::object()
+                     .set("host", "127.0.0.1")
+                     .set("port", successor.options.port)
+                     .set("restore_command", "cp " + other.archive + "/%f %p"));
+  REQUIRE_OK(replica.perform(ha::TaskKind::start, leader));
+  CHECK_FALSE(replica.observe().lacks_archive);
+}
