@@ -49,3 +49,33 @@ TEST_CASE("a replica of a standby cluster does not hide the external server's ti
   REQUIRE_OK(replica.perform(ha::TaskKind::start, leader));
   CHECK_FALSE(replica.observe().lacks_archive);
 }
+
+TEST_CASE("the promotion of a standby leader restores the rest of the other site's archive") {
+  Bench bench;
+  OtherSite other(bench);
+  Node leader(bench, "b1");
+  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(leader.stop());
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.stop());
+  // The link to the archive works only after `standby_cluster` has been removed.
+  const auto link = bench.directory / "link";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE_OK(leader.perform(ha::TaskKind::reload));
+  const auto restores = [&] {
+    return slurp(leader.options.data_dir + "/postgresql.conf").find(link) != std::string::npos;
+  };
+  SUBCASE("it is promoted") {
+    std::filesystem::create_directory_symlink(other.archive, link);
+    REQUIRE_OK(leader.perform(ha::TaskKind::promote));
+    CHECK(leader.value("SELECT count(*) FROM t") == "1");
+  }
+  SUBCASE("it follows a member instead") {
+    CHECK(restores());
+    REQUIRE_OK(other.primary.start_as_primary());
+    REQUIRE_OK(leader.perform(ha::TaskKind::follow, other.primary));
+  }
+  CHECK_FALSE(restores());
+}

@@ -69,12 +69,23 @@ Configuration::Configuration(const PgOptions& options,
 
 void Configuration::apply(std::string_view role) {
   settings_ = effective_settings(options_, dynamic_, programs_.major(), role);
+  if (dynamic_.standby_cluster || role == "primary") {
+    const bool leads = role == "standby_leader";
+    site_restore_command_ = leads ? dynamic_.standby_cluster->restore_command : "";
+  } else if (!site_restore_command_.empty()) {
+    std::erase_if(settings_.recovery, [](auto& one) { return one.first == "restore_command"; });
+    settings_.recovery.emplace_back("restore_command", site_restore_command_);
+  }
   refused_parameters_.clear();
   place_sync_names();
   for (const auto& warning : settings_.warnings)
     if (std::ranges::find(told_warnings_, warning) == told_warnings_.end())
       log_.warning("{}", warning);
   told_warnings_ = settings_.warnings;
+}
+
+bool Configuration::drop_site_restore_command() {
+  return !dynamic_.standby_cluster && !std::exchange(site_restore_command_, {}).empty();
 }
 
 std::string Configuration::path() const {

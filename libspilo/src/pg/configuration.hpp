@@ -35,8 +35,12 @@ class Configuration {
                 Logger log);
 
   // ---- configuration.cpp ----
-  // Computes PostgreSQL's settings for this role.
+  // Computes PostgreSQL's settings for this role. A standby leader keeps the restore_command of
+  // `standby_cluster` after that section is removed. Its promotion then restores the rest of the other
+  // site's archive.
   void apply(std::string_view role);
+  // Call this once the server is a primary, or follows a member. True: call apply() again.
+  bool drop_site_restore_command();
   const Settings& settings() const noexcept { return settings_; }
   // Sets the standbys that commits wait for in synchronous mode.
   void use_sync_names(SyncNames names);
@@ -146,6 +150,7 @@ class Configuration {
   std::string config_dir_;
   Settings settings_;
   std::vector<std::string> told_warnings_;  // about `settings_`: each is logged once
+  std::string site_restore_command_;        // see apply()
   SyncNames sync_names_;
   bool sync_names_known_ = false;
   bool planned_ = false;

@@ -219,7 +219,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   }
   if (programs.major() >= 18 && !dynamic.logical_slots.empty())
     co_await slots.restart_idle_time(dynamic.logical_slots);
-  if (configuration.settings().depends_on_role) {
+  if (configuration.drop_site_restore_command() || configuration.settings().depends_on_role) {
     const auto reloaded = co_await reload(false);
     if (reloaded.has_error()) log.warning("after the promotion: {}", reloaded.error().text());
   }
