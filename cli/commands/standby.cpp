@@ -106,6 +106,16 @@ Exit await_goal(Cluster& cluster,
         word.rule != "standby-leader")
       continue;
     app.say(fmt::format("{} cluster is successfully {}", app.stamp(), goal.done));
+    // Without an external server, the agent can neither compare the histories nor run pg_rewind.
+    const auto& config = now->view.config;
+    if (goal.standby && config && config->standby_cluster && config->standby_cluster->host.empty())
+      app.say(fmt::format(
+          "Without --host this site keeps all its commits, even with --discard. If the other site "
+          "already has a primary, replace the data here: set "
+          "standby_cluster.create_replica_methods, "
+          "and run `spiloctl reinit --force {} {}`. Until then this site gets no WAL from there.",
+          cluster.name(),
+          leader.name.str()));
     if (follows) app.say(fmt::format("It took {:.3f} s.", in_seconds(app.clock().now() - start)));
     show_members(app, *now);
     return Exit::done;
