@@ -288,6 +288,10 @@ Async<void> PgController::set_sync_names(SyncNames names, TimePoint deadline) {
 void PgController::configure(const DynamicConfig& config) {
   if (impl_->dynamic == config && !impl_->configuration.is_planned()) return;
   impl_->configuration.note_planned(false);
+  // Configuration::apply() notes whether this server leads the standby cluster. The leader may have
+  // changed since the last call, so repeat the call before `standby_cluster` is removed.
+  if (impl_->dynamic.standby_cluster && !config.standby_cluster && impl_->programs.major() != 0)
+    impl_->apply_settings();
   impl_->dynamic = config;
   if (!config.synchronous_mode) {
     impl_->sync_commits.note_drop();
