@@ -226,3 +226,19 @@ TEST_CASE("decide: a standby leader says that standby_cluster names one of its o
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.find("standby_cluster names n2") != std::string::npos, summary);
 }
+
+TEST_CASE("decide: a standby leader is promoted only at the end of the other site's archive") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.config().standby_cluster.reset();
+  c.cluster().term.follows_outside = true;
+  c.cluster().term.reserved = TimelineId{4};
+  c.node().streaming = false;
+  c.node().restore_command = "restore %f %p";
+  c.node().makes_progress = true;
+  const auto waiting = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(waiting.summary.starts_with("not promoting yet"), waiting.summary);
+  c.node().makes_progress = false;
+  const auto done = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(done.summary.starts_with("promoted self"), done.summary);
+}

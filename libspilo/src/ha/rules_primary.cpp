@@ -457,6 +457,16 @@ bool promote(Plan& plan) {
   if (!plan.f.guard_ready)
     return plan.say("not promoting yet, the guard is not ready: {}", plan.f.guard_problem);
   if (!plan.may_open_for_writes()) return plan.say("not promoting before the lease is renewed");
+  // PostgreSQL does not change to a newer timeline during a promotion, and the other site's archive may
+  // have one. An archive that hangs ends this wait, too.
+  const auto& node = *plan.node;
+  if (plan.cluster->term.follows_outside && node.makes_progress && !node.streaming &&
+      !node.restore_command.empty()) {
+    plan.wake_at(node.observed_at + 200ms);
+    if (plan.now >= node.observed_at + 200ms) plan.emit_once(InFlight::observe, ObservePostgres{});
+    return plan.say("not promoting yet: this server still restores WAL from the archive, now at {}",
+                    spilo::to_text(node.replayed));
+  }
   const auto reserved = plan.cluster->term.reserved;
   // Each grant of the lock reserves the number of one new timeline. If an earlier promotion has
   // used that number, request a new grant before this promotion. Otherwise the next leader might

@@ -18,6 +18,7 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   if (!busy || view.replayed != own_log_at_) own_log_moved_ = now;
   own_log_at_ = view.replayed;
   view.replays = busy && !(restores && now >= own_log_moved_ + 5s);
+  view.makes_progress = busy && now < own_log_moved_ + 30s;
   // Received WAL can end with an incomplete record, which can't be replayed yet. If the replay
   // stops much earlier than that, the standby can't replay the rest at all. Then only the replayed
   // WAL counts in an election.

@@ -90,6 +90,9 @@ struct NodeView {
   // Replica: a restore_command is configured, but the server was started without it, or without the
   // newer timelines in the archive. Only a restart changes this.
   bool lacks_archive = false;
+  // Replica: it does not wait for more WAL, and its replay has moved within the last 30 s. Unlike
+  // `replays`, this stays true during several slow calls of restore_command.
+  bool makes_progress = false;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
   bool pending_restart = false;
