@@ -537,3 +537,28 @@ TEST_CASE("decide: a leader's later grants keep the record of its election") {
   REQUIRE(grant != nullptr);
   CHECK(grant->next.election == c.cluster().term.election);
 }
+
+TEST_CASE("machine: an agent that was cut off during the next grant recognises the restore") {
+  auto c = healthy();
+  auto& term = c.cluster().term;
+  term.election = {term.number, "a"};
+  c.cluster().sync.version = {5, 20};
+  c.node().remembered = {.newest_grant = term.number, .sync = {5, 20}, .elected = "a"};
+  c.node().streaming = false;
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+  // As on Consul, no version goes back.
+  ++term.number;
+  term.election = {term.number, "b", {5, 20}};
+  c.cluster().sync.version = {5, 80};
+  bool restored = false;
+  SUBCASE("the grant follows what this node has read") {}
+  SUBCASE("the election has found an older sync") {
+    term.election.sync = {5, 19};
+    restored = true;
+  }
+  c.cluster().read_started = t0 + 1min;
+  machine.step(t0 + 1min, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(machine.memory().store_went_back == restored);
+}

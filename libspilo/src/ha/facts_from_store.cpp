@@ -415,6 +415,15 @@ bool AddEvent::note_restored(const ClusterView& view) {
     m_.restored_at = TimePoint{};
   }
   if (!f_.cluster) return false;
+  // This agent was cut off or suspended, and has missed an election. The versions of the keys may no
+  // longer show a restore, so compare as after a start: see compare_with_last_run().
+  const bool missed = view.term.election != f_.cluster->term.election &&
+                      view.read_started >= f_.cluster->read_started + timing(id_, f_).ttl;
+  const bool own_primary = view.config && !view.config->standby_cluster;
+  if (missed && own_primary && m_.remembered.newest_grant != 0 &&
+      !led_after_loss(view, m_.remembered.losses) &&
+      elected_after_restore(view.term.election, m_.remembered))
+    m_.store_went_back = true;
   // Each new grant has a higher number than all earlier ones, even in an emptied store. So if the
   // store shows another grant than before, and its number is not new, the grant comes from a backup.
   const auto number = view.term.number;
