@@ -158,6 +158,7 @@ TEST_CASE("decide: a member keeps its commits although a restored store has a se
   CHECK(may_be_newer(rejoin->task.losses, {own, Lsn{800}}, {own, Lsn{900}}, false));
   // If it has seen this leader's election before the restore, it is rewound as after any failover.
   c.memory.remembered.elected = c.cluster().term.election.session = "s2";
+  c.cluster().members[1].timeline = c.facts.known_members[NodeName("n2")].timeline = TimelineId{3};
   const auto known = ha::decide(c.id, c.facts, c.memory);
   REQUIRE_MESSAGE(effect_of<ha::StartTask>(known) != nullptr, known.summary);
   CHECK(effect_of<ha::StartTask>(known)->task.losses.empty());

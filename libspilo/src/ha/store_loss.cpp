@@ -308,10 +308,12 @@ bool parted_before_loss(const Plan& plan) {
 std::vector<LogPosition> losses_before_leader(const Plan& plan) {
   auto losses = plan.cluster->losses;
   const auto& term = plan.cluster->term;
-  // This node saw the leader's election before the restore. So it is rewound as after any failover,
-  // unless it already keeps data from an earlier restore. The notes of a `nostream` replica always
-  // name the present election.
+  // This node saw the leader's election before the restore, and is still on an older timeline. So it
+  // is rewound as after any failover, unless it already keeps data from an earlier restore. The notes
+  // of a `nostream` replica always name the present election.
+  const auto* leader = plan.leader_member();
   const bool knows_leader = !may_differ_after_restore(plan) && plan.standby == nullptr &&
+                            leader != nullptr && leader->timeline > plan.node->timeline &&
                             !plan.id.tags.nostream && !plan.mem.own_history &&
                             plan.mem.remembered.origin == term.origin;
   if (!plan.mem.store_went_back || knows_leader) return losses;
@@ -323,7 +325,6 @@ std::vector<LogPosition> losses_before_leader(const Plan& plan) {
   // A leader that was not promoted after the restore continues its old timeline, and its grant has no
   // new position. The store has forgotten our later timeline, wherever that has begun.
   constexpr Lsn anywhere{std::numeric_limits<std::int64_t>::max()};
-  const auto* leader = plan.leader_member();
   if (leader != nullptr && leader->role == "primary" && leader->timeline != TimelineId{} &&
       leader->timeline < plan.node->timeline)
     unite(losses, {{leader->timeline, anywhere}});
