@@ -375,4 +375,10 @@ TEST_CASE("decide: a backup that a person has recovered is not adopted as the la
   c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}},
                       {.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}}};
   CHECK_FALSE(takes_lock());
+  // After a restore into the existing directory, the notes from the backup are valid.
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  c.cluster().term.reserved = TimelineId{2};
+  CHECK(takes_lock());
+  c.node().history.back().switch_lsn = Lsn{900};
+  CHECK_FALSE(takes_lock());
 }

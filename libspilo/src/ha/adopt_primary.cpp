@@ -249,7 +249,8 @@ bool adopt_primary(Plan& plan) {
     // The recovery of a backup begins a new timeline. A position on that timeline does not show that
     // this server has the last leader's WAL. During a pause the operator has chosen these data.
     const bool recovered =
-        may_be_backup(plan) && plan.cluster->status.paused != plan.id.node &&
+        (may_be_backup(plan) || is_outdated_backup(plan)) &&
+        plan.cluster->status.paused != plan.id.node &&
         plan.node->timeline > std::max(plan.cluster->newest_timeline(), TimelineId{1});
     if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
         has_led && !recovered) {

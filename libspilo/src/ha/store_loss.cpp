@@ -217,8 +217,11 @@ void remember_cluster(Plan& plan) {
 }
 
 bool is_outdated_backup(const Plan& plan) {
+  // After a restore into the existing directory, the notes from the backup are valid again. But the last
+  // leader's own data never leave its timeline before its last heartbeat.
+  const bool led_last = plan.cluster->term.holder == plan.id.node && !plan.restored;
   if (plan.standby != nullptr || plan.mem.store_went_back || plan.mem.bootstrapped_here ||
-      !may_be_backup(plan) || !plan.is_forgotten(plan.node->timeline))
+      !(may_be_backup(plan) || led_last) || !plan.is_forgotten(plan.node->timeline))
     return false;
   const auto last = std::max(plan.cluster->newest_timeline(), TimelineId{1});
   Lsn left_at;
