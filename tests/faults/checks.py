@@ -38,6 +38,19 @@ class Loss:
     last: float
     rows: int
     survivor: float | None  # a surviving row that was sent after a lost one was acknowledged
+    successor: str          # the next primary that acknowledged a row; empty: none
+
+
+@dataclass(frozen=True)
+class Consent:
+    """An operator's order that permits the loss of the rows from `begin` to `end`."""
+    begin: float
+    end: float
+    successor: str = ''  # only if this node is the next primary; empty: any node
+
+    def covers(self, loss: Loss) -> bool:
+        return (self.begin <= loss.first and loss.last <= self.end and
+                self.successor in ('', loss.successor))
 
 
 def terms(acks: Iterable[Ack]) -> dict[tuple[str, int], list[Ack]]:
@@ -73,13 +86,16 @@ def overlaps(acks: Iterable[Ack]) -> list[Overlap]:
 def losses(acks: Iterable[Ack], present: set[int]) -> list[Loss]:
     """A primary's log survives up to some position, so the rows that it lost are its last ones."""
     out = []
-    for (node, timeline), mine in sorted(terms(acks).items()):
+    primaries = terms(acks)
+    for (node, timeline), mine in sorted(primaries.items()):
         lost = [ack for ack in mine if ack.row not in present]
         if lost:
             first = min(ack.end for ack in lost)
             survivors = [ack.begin for ack in mine if ack.row in present and ack.begin > first]
+            later = [(number, name) for name, number in primaries if number > timeline]
             out.append(Loss(node, timeline, min(ack.begin for ack in lost),
-                            max(ack.end for ack in lost), len(lost), min(survivors, default=None)))
+                            max(ack.end for ack in lost), len(lost), min(survivors, default=None),
+                            min(later, default=(0, ''))[1]))
     return out
 
 

@@ -57,6 +57,14 @@ class Losses(unittest.TestCase):
         rows = acks('n1', 1, 0, 5, 0)
         self.assertEqual(checks.losses(rows, {ack.row for ack in rows}), [])
 
+    def test_failover_permits_a_loss_only_if_its_candidate_leads_next(self) -> None:
+        rows = acks('n1', 1, 0, 5, 0) + acks('n3', 2, 6, 7, 100) + acks('n2', 3, 8, 9, 200)
+        [loss] = checks.losses(rows, {ack.row for ack in rows if ack.row != 49})
+        self.assertTrue(checks.Consent(0, 6, 'n3').covers(loss))
+        self.assertFalse(checks.Consent(0, 6, 'n2').covers(loss))
+        self.assertTrue(checks.Consent(0, 6).covers(loss))
+        self.assertFalse(checks.Consent(0, 4).covers(loss))
+
 
 class Outages(unittest.TestCase):
     def test_between_two_primaries(self) -> None:

@@ -34,6 +34,7 @@ class Played:
 class Notes:
     played: list[Played] = field(default_factory=list)
     skipped: int = 0
+    promoted: list[Event] = field(default_factory=list)  # manual failovers that have succeeded
     awakenings: list[tuple[str, float]] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
 
@@ -366,9 +367,10 @@ class Player:
             self.ctl('switchover', '--candidate', node.name, '--force')
             yield
 
-    def failover(self, _: Event, node: Node) -> Iterator[None]:
+    def failover(self, event: Event, node: Node) -> Iterator[None]:
         with self.claim('operator'):
-            self.ctl('failover', '--candidate', node.name, '--force')
+            if self.ctl('failover', '--candidate', node.name, '--force')[0] == 0:
+                self.notes.promoted.append(event)
             yield
 
     def restart(self, _: Event, node: Node) -> Iterator[None]:

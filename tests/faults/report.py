@@ -14,8 +14,8 @@ INTRODUCTION = """## Random faults
 their own, several at a time, and checks what clients were told. Each column is the last long run
 that passed with that store and mode. A write outage is a time of at least 1 s in which no node
 acknowledged a row; the time to heal begins when the last fault is over. In a synchronous mode a run
-may lose rows only if its operator names a leader with `failover --candidate`, or switches the mode
-off. Several runs share one machine, so their times are no measure of speed."""
+may lose rows only by an operator's order: `failover --candidate` has promoted a member, or the mode
+was switched off. Several runs share one machine, so their times are no measure of speed."""
 
 
 @dataclass
@@ -26,6 +26,7 @@ class Figures:
     left_out: int = 0
     acknowledged: int = 0
     lost: int = 0
+    given_up: int = 0  # the part of `lost` that an operator's order has cost in a synchronous mode
     operator: int = 0  # how often the cluster needed an operator
     overlaps: int = 0
     healing: list[float] = field(default_factory=list)
@@ -38,6 +39,7 @@ def rows(figures: Figures, seed: int, minutes: float) -> dict[str, str]:
     out = {
         'seed': str(seed), 'minutes': f'{minutes:.0f}', 'rounds': str(figures.rounds),
         'rows acknowledged': str(figures.acknowledged), 'rows lost': str(figures.lost),
+        "of these, by an operator's order in a synchronous mode": str(figures.given_up),
         'two primaries side by side': f'{figures.overlaps} times',
         'other failures': str(len(figures.failures) - figures.overlaps),
         'healed by an operator, as the nodes asked': f'{figures.operator} times',

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import advice
 import checks
 import schedule
-from checks import Loss
+from checks import Consent, Loss
 from clients import TABLE, Clients, DatabaseError, query
 from cluster import Cluster, Node
 from faults import Notes, Player
@@ -28,7 +28,7 @@ class Rounds:
         self.say = cluster.journal.say
         self.known_lost: set[int] = set()
         self.awakenings: list[tuple[str, float]] = []
-        self.unsafe: list[tuple[float, float]] = []
+        self.consents: list[Consent] = []
 
     def draw(self, number: int) -> list[Event]:
         return schedule.draw(self.seed, number, self.kinds, self.cluster.settings.ttl,
@@ -113,7 +113,7 @@ class Rounds:
         except TimeoutError as error:
             return [str(error)]
         self.awakenings += notes.awakenings
-        self.unsafe += unsafe_times(notes, self.cluster.settings.mode)
+        self.consents += consents(notes)
         awake = checks.without_awakening(acks, self.awakenings)
         recent = [ack for ack in awake if ack.end >= began - self.SLACK]
         overlaps = checks.overlaps(recent)
@@ -130,6 +130,7 @@ class Rounds:
                 failures.append(f'{text}: {why}')
             else:
                 self.say(f'{text}, as guarantees.md allows for these faults')
+                self.figures.given_up += loss.rows if self.is_synchronous() else 0
         self.figures.acknowledged = len(acks)
         self.figures.lost = len(self.known_lost)
         self.figures.overlaps += len(overlaps)
@@ -139,11 +140,14 @@ class Rounds:
         self.figures.outages += outages
         return failures
 
+    def is_synchronous(self) -> bool:
+        return self.cluster.settings.mode != 'async'
+
     def unexplained(self, loss: Loss, notes: Notes) -> str:
         """Why these rows must not be missing; empty when they may."""
         if loss.survivor is not None:
             return f'a younger row, sent at {loss.survivor:.2f}, is there'
-        if not any(begin <= loss.first and loss.last <= end for begin, end in self.unsafe):
+        if self.is_synchronous() and not any(one.covers(loss) for one in self.consents):
             return 'commits waited for a standby'
         hard = [one.begin for one in notes.played if not schedule.KINDS[one.event.kind].orderly]
         if not hard:
@@ -193,14 +197,14 @@ def left_behind(node: Node) -> list[str]:
     return out + [f'{path} is left behind' for path in files]
 
 
-def unsafe_times(notes: Notes, mode: str) -> list[tuple[float, float]]:
-    """When an acknowledged row may be lost with its primary."""
-    if mode == 'async':
-        return [(0, float('inf'))]
+def consents(notes: Notes) -> list[Consent]:
+    """The orders after which a synchronous mode may lose acknowledged rows."""
     out = []
     for one in notes.played:
         if one.event.kind == 'failover':  # the operator may name a candidate that lacks rows
-            out.append((0.0, one.end + Rounds.SLACK))
+            # A promoted candidate can be lost before it has acknowledged a row.
+            successor = '' if one.event in notes.promoted else one.node
+            out.append(Consent(0.0, one.end + Rounds.SLACK, successor))
         elif one.event.kind == 'change-mode' and one.event.how == 'off':
-            out.append((one.begin, one.end + Rounds.SLACK))
+            out.append(Consent(one.begin, one.end + Rounds.SLACK))
     return out
