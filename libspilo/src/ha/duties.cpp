@@ -594,6 +594,15 @@ TimePoint calm_again(const Plan& plan) {
   return since == TimePoint{} ? since : since + 1s;
 }
 
+// Whether this primary must report a renewal of its lease. The other members can tell a revoked
+// session from an expired one only by this report: see note_lease(). An idle cluster writes nothing to
+// the store, so the reports end a ttl after the last change of the member key.
+bool has_renewed(const Plan& plan) {
+  return plan.lock_held && plan.writable && !plan.id.plant.no_lease_report &&
+         plan.f.session_valid_until > plan.mem.published_lease &&
+         plan.now < plan.mem.published_changed_at + plan.t.ttl;
+}
+
 void publish(Plan& plan) {
   if (plan.f.session.empty() || plan.node == nullptr || plan.busy(InFlight::publish)) return;
   if (plan.namesake) return;
@@ -604,9 +613,10 @@ void publish(Plan& plan) {
                         plan.cluster->read_started > plan.mem.published_at &&
                         (key == nullptr || key->imported()) && !before.left;
   const bool rebound = vanished || plan.mem.published_session != plan.f.session;
-  if (!rebound && me == before) return;
+  const bool urgent = rebound || has_renewed(plan);
+  if (!urgent && me == before) return;
   // A new position waits for the next heartbeat. A new state is written immediately.
-  const bool significant = rebound || without_positions(before) != without_positions(me);
+  const bool significant = urgent || without_positions(before) != without_positions(me);
   // If the store has refused this write, wait before repeating it: the store would refuse it again
   // until some time has passed or there is another session.
   const bool failed_lately =
@@ -620,6 +630,8 @@ void publish(Plan& plan) {
     plan.wake_at(due);
     return;
   }
+  if (me != before) plan.mem.published_changed_at = plan.now;
+  plan.mem.published_lease = plan.f.session_valid_until;
   before = me;  // if the write fails, published_session is empty, and the write is repeated
   if (plan.lock_held) me.lease_left = plan.f.session_valid_until - plan.now;
   me.read_failed = plan.lock_mine && plan.f.read_failed_at != TimePoint{};

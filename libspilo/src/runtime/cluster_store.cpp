@@ -38,6 +38,7 @@ void parse_members(const dcs::Snapshot& snapshot, ClusterView& out) {
     if (entry.key.size() == prefix.size()) continue;
     auto member = codec::parse_member(NodeName(entry.key.substr(prefix.size())), entry.value);
     member.session = entry.owner;
+    member.key_version = entry.version;
     auto& list = member.left ? out.left : out.members;
     list.push_back(std::move(member));
   }

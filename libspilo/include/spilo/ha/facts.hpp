@@ -77,6 +77,7 @@ struct Identity {
     bool no_mount_check = false;  // ignores the saved configuration of data that appear late
     bool no_volume_check = false;  // reports a volume that is not mounted as an empty directory
     bool no_hand_check = false;    // takes the lock although a person has promoted another member
+    bool no_lease_report = false;  // does not tell the other members of a renewal of its lease
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the
@@ -522,6 +523,8 @@ struct PublishedMemory {
   ClusterStatus status_written;
   dcs::Version status_version;  // of the key `status` after that write; zero: a later one failed
   TimePoint status_at{};
+  TimePoint published_changed_at{};  // when `published` last changed
+  TimePoint published_lease{};       // the end of our lease when we last sent the member key
 
   bool operator==(const PublishedMemory&) const = default;
 };

@@ -89,6 +89,7 @@ struct Member {
   // True if its agent can't use the data directory, for example before its volume is mounted. The
   // member may still have data. libspilo only.
   bool data_unusable = false;
+  dcs::Version key_version;  // tells two writes of the same value apart
   bool operator==(const Member&) const = default;
 };
 
