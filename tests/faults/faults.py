@@ -302,12 +302,18 @@ class Player:
             yield
             self.cluster.store.restore()
 
-    def delete_leader_key(self, _: Event, __: Node) -> Iterator[None]:
+    def edit_store(self, edit: Callable[[], None]) -> Iterator[None]:
         if not self.cluster.store.can_delete_leader:
             raise Busy('nothing but libspilo writes to this store')
         with self.claim('store'):
-            self.cluster.store.delete_leader()
+            edit()
             yield
+
+    def delete_leader_key(self, _: Event, __: Node) -> Iterator[None]:
+        return self.edit_store(self.cluster.store.delete_leader)
+
+    def end_session(self, _: Event, __: Node) -> Iterator[None]:
+        return self.edit_store(self.cluster.store.end_leaders_session)
 
     # ---- data directories
 

@@ -41,6 +41,7 @@ KINDS: dict[str, Kind] = {
     'restore-store': Kind(2, 'the store is put back to a copy from the time of this fault'),
     'lose-store': Kind(2, 'the store dies and comes back empty'),
     'delete-leader-key': Kind(3, 'an operator deletes the leader key by hand', at_once=True),
+    'end-session': Kind(3, "an operator ends the leader's session by hand", at_once=True),
     'move-data': Kind(3, 'a data directory is moved away while spilod restarts, and comes back',
                       tuple(f'{end}, back {back}' for end in ('spilod killed', 'spilod ended')
                             for back in ('before its start', 'after its start')),

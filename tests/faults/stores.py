@@ -8,6 +8,8 @@ import signal
 import socket
 import sqlite3
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +45,10 @@ class Store:
 
     def delete_leader(self) -> None:
         """Deletes the leader key, as an operator does who wants to hurry."""
+        raise NotImplementedError
+
+    def end_leaders_session(self) -> None:
+        """Removes the leader key and the leader's member key at the same moment."""
         raise NotImplementedError
 
     def own(self, path: Path) -> None:
@@ -91,20 +97,22 @@ class Store:
         self.start()
 
 
-def request(port: int, method: str, path: str, body: str = '') -> int:
-    """The status of an answer; 0 without one."""
+def request(port: int, method: str, path: str, body: str = '') -> tuple[int, bytes]:
+    """The status and the body of an answer; the status is 0 without one."""
     connection = http.client.HTTPConnection(STORE, port, timeout=5)
     try:
         connection.request(method, path, body)
-        return connection.getresponse().status
+        answer = connection.getresponse()
+        return answer.status, answer.read()
     except (OSError, http.client.HTTPException):
-        return 0
+        return 0, b''
     finally:
         connection.close()
 
 
 class Etcd(Store):
     section = {'etcd3': {'hosts': [f'{STORE}:2379']}}
+    leader = json.dumps({'key': base64.b64encode(LEADER_KEY.encode()).decode()})
 
     def configure(self) -> None:
         clients, peers = f'http://{STORE}:2379', f'http://{STORE}:2380'
@@ -114,11 +122,15 @@ class Etcd(Store):
                         '--initial-cluster', f'e1={peers}']
 
     def ready(self) -> bool:
-        return request(2379, 'GET', '/health') == 200
+        return request(2379, 'GET', '/health')[0] == 200
 
     def delete_leader(self) -> None:
-        key = base64.b64encode(LEADER_KEY.encode()).decode()
-        request(2379, 'POST', '/v3/kv/deleterange', json.dumps({'key': key}))
+        request(2379, 'POST', '/v3/kv/deleterange', self.leader)
+
+    def end_leaders_session(self) -> None:
+        status, found = request(2379, 'POST', '/v3/kv/range', self.leader)
+        for key in json.loads(found).get('kvs', []) if status == 200 else []:
+            request(2379, 'POST', '/v3/lease/revoke', json.dumps({'ID': key['lease']}))
 
 
 class Consul(Store):
@@ -139,10 +151,15 @@ class Consul(Store):
         self.command = [program, 'agent', f'-config-file={file}']
 
     def ready(self) -> bool:
-        return request(8500, 'GET', '/v1/kv/?keys&consistent') in (200, 404)
+        return request(8500, 'GET', '/v1/kv/?keys&consistent')[0] in (200, 404)
 
     def delete_leader(self) -> None:
         request(8500, 'DELETE', f'/v1/kv{LEADER_KEY}')
+
+    def end_leaders_session(self) -> None:
+        status, found = request(8500, 'GET', f'/v1/kv{LEADER_KEY}')
+        for key in json.loads(found) if status == 200 else []:
+            request(8500, 'PUT', f'/v1/session/destroy/{key["Session"]}')
 
 
 class Zookeeper(Store):
@@ -172,13 +189,24 @@ class Zookeeper(Store):
             return False
 
     def delete_leader(self) -> None:
+        with self.client() as client:
+            client.delete(LEADER_KEY)
+
+    def end_leaders_session(self) -> None:
+        """Only its owner can end a session of ZooKeeper, so this deletes the session's keys."""
+        with self.client() as client, client.transaction() as both:
+            both.delete(f'/service/{SCOPE}/members/{client.get(LEADER_KEY)[0].decode()}')
+            both.delete(LEADER_KEY)
+
+    @contextmanager
+    def client(self) -> Iterator[Any]:
         # Import the client here, because only runs on ZooKeeper need it.
         from kazoo.client import KazooClient  # type: ignore[import]
         from kazoo.exceptions import NoNodeError  # type: ignore[import]
         client = KazooClient(hosts=f'{STORE}:2181')
         client.start(timeout=10)
         try:
-            client.delete(LEADER_KEY)
+            yield client
         except NoNodeError:
             pass
         finally:
