@@ -557,6 +557,18 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        },
        "race-by-request",
        {}},
+      {"an unlisted candidate waits for a silent leader that held the lock at the request",
+       [](Case& c) {
+         c.nobody_leads();
+         c.cluster().failsafe->erase(NodeName("n1"));
+         c.request("", "n1");
+         c.cluster().failover.led_by = NodeName("n2");
+         c.memory.named_since = c.memory.unlocked_since = t0 - c.config().timing.ttl;
+         c.unreachable("n2");
+         c.answered("n3", 900);
+       },
+       "race-elsewhere",
+       {}},
       {"an unlisted candidate of an operator waits one ttl for a silent member (1021963)",
        [](Case& c) {
          c.nobody_leads();

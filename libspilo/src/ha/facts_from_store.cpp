@@ -252,6 +252,7 @@ void AddEvent::operator()(ClusterRead& event) {
   }
   m_.request_version = view.failover.version;
   const bool repeated = f_.cluster && f_.cluster->failover.leader == view.failover.leader &&
+                        f_.cluster->failover.led_by == view.failover.led_by &&
                         f_.cluster->failover.candidate == view.failover.candidate;
   if (!repeated || m_.named_since == TimePoint{}) m_.named_since = f_.now;
   // Drop promises that no longer apply: they have expired, or another node has held the lock

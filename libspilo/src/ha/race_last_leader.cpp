@@ -401,8 +401,9 @@ const Member* silent_one(const std::vector<Member>& asked, const Probes& probes)
 
 bool overrides_failsafe(const Plan& plan) {
   const auto& request = plan.request;
-  return failsafe_counts(plan) && request.leader.empty() && !request.candidate.empty() &&
-         !plan.cluster->failsafe->contains(request.candidate);
+  // A request from the time when a leader held the lock does not say that its server is stopped.
+  return failsafe_counts(plan) && request.leader.empty() && request.led_by.empty() &&
+         !request.candidate.empty() && !plan.cluster->failsafe->contains(request.candidate);
 }
 
 namespace {
