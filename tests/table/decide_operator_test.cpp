@@ -159,6 +159,15 @@ TEST_CASE("decide: after the death of its leader a switchover request names no c
        },
        "acquire-lock",
        {}},
+      {"a leader that returns after its lock has expired does not revive its switchover",
+       [](Case& c) {
+         c.nobody_leads();
+         c.request("n2", "n1");
+         c.answered("n2", 5000);
+         c.answered("n3", 900);
+       },
+       "acquire-lock",
+       {}},
       {"a candidate without the lock deletes a lost leader's request because Patroni's nodes would "
        "wait for it",
        [&](Case& c) {

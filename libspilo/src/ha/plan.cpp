@@ -118,17 +118,17 @@ const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory
   const auto& term = facts.cluster->term;
   const bool unlocked = !facts.cluster->leader;
   // If the leader fails before it hands over, its switchover request no longer applies, because no
-  // candidate was prepared. The leader has failed if its member key has vanished together with its
-  // session. In a pause this also applies to a failover request: the leader is not fenced, so its
-  // server may still run as a primary.
+  // candidate was prepared. The leader has failed if its lock has vanished without a release. In a
+  // pause this also applies to a failover request: the leader is not fenced, so its server may still
+  // run as a primary.
   const auto& paused = facts.cluster->status.paused;
   const bool in_pause = is_paused(facts) || !paused.empty();
   const auto& from = in_pause && request.leader.empty() ? request.led_by : request.leader;
-  // A paused leader that comes back writes its member key before it has the lock again. That key does
-  // not revive the request, even after the pause: `status` lacks that leader's last commits.
-  const bool unfenced = paused == from;
+  // A primary that comes back does not revive the request: `status` lacks its last commits. A standby
+  // leader records no release in a pause, so only its member key shows that it has not failed.
+  const bool was_primary = !term.follows_outside || paused == from;
   const bool lost = unlocked && !from.empty() && term.holder == from && !term.released &&
-                    (unfenced || facts.cluster->member(from) == nullptr);
+                    (was_primary || facts.cluster->member(from) == nullptr);
   // In a restored store, a request from the time of a leader may be as old as the backup. So is the
   // position that its candidate must have reached. A request that has appeared since is new.
   const bool old = unlocked && memory.restored_at != TimePoint{} &&
