@@ -287,6 +287,17 @@ TEST_CASE("decide: switchover") {
        },
        "race-behind",
        {}},
+      {"a member named for a failover while a node led lacks too much of a leader on promises",
+       [](Case& c) {
+         c.nobody_leads();
+         c.request("", "n1");
+         c.cluster().failover.led_by = NodeName("n2");
+         c.memory.optime_heard = Lsn{5'000'000};
+         c.unreachable("n2");
+         c.answered("n3", 5'000'000);
+       },
+       "race-behind",
+       {}},
       {"a member named for its own data leads although a later leader has written more",
        [](Case& c) {
          c.nobody_leads();

@@ -72,7 +72,8 @@ Lsn handed_over_at(const Plan& plan) {
   const bool seen_then =
       !plan.mem.last_leader.empty() && plan.mem.request_seen_at <= plan.mem.unlocked_since;
   const bool led_then = !plan.request.led_by.empty() || seen_then;
-  return led_then ? plan.within_lag_of(std::max(end, term.end)) : Lsn{};
+  // A leader that leads on failsafe promises can't write `status`, and tells its position itself.
+  return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
 }  // namespace
