@@ -408,6 +408,16 @@ TEST_CASE("decide: quorum commit") {
   });
 }
 
+TEST_CASE("decide: a standby's old name leaves failsafe although it differs only in case") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  (*c.cluster().failsafe)[NodeName("N2")] = "http://10.0.0.2:8008/patroni";
+  c.unreachable("N2");
+  CHECK(std::ranges::any_of(texts(ha::decide(c.id, c.facts, c.memory)), [](const auto& text) {
+    return text.starts_with("write failsafe=") && text.find("N2") == std::string::npos;
+  }));
+}
+
 TEST_CASE("decide: a standby that commits wait for stays in failsafe while it is away") {
   auto c = healthy();
   leads(c, "on", "2", 0, "n2");

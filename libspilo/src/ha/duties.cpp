@@ -2,6 +2,7 @@
 // its member key and keeps the leader's keys up to date.
 #include "plan.hpp"
 #include "spilo/model/keys.hpp"
+#include "spilo/model/sync_names.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -310,10 +311,14 @@ void keep_failsafe(Plan& plan) {
     // of the store.
     const auto& sync = plan.cluster->sync;
     const bool synchronous = plan.synchronous && sync.leader == plan.id.node;
+    // `sync` ignores case. So it also matches the old name of a standby that was renamed from n2 to N2.
+    const auto is_absent_standby = [&, present = members](const NodeName& name) {
+      return synchronous && sync.names(name) && entry_of(present, name) == present.end();
+    };
     if (plan.cluster->failsafe)
       for (const auto& [name, api_url] : *plan.cluster->failsafe)
         if (!members.contains(name) &&
-            ((synchronous && sync.names(name)) || lacks_only_store(plan, name, api_url)))
+            (is_absent_standby(name) || lacks_only_store(plan, name, api_url)))
           members.emplace(name, api_url);
   } else if (!plan.cluster->failsafe && !in_doubt) {
     return;
