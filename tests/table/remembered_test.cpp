@@ -148,3 +148,11 @@ TEST_CASE("decide: a restarted agent still knows that a person has promoted its 
   REQUIRE(mark);
   CHECK(mark->what == Member::by_hand);
 }
+
+TEST_CASE("decide: a node notes how new the store is when a member joins") {
+  auto c = healthy();
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.cluster().status_version = {8, 50};
+  c.facts.known_members[NodeName("n4")].role = "replica";
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.status.count == 50);
+}

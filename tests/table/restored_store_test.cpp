@@ -449,3 +449,27 @@ TEST_CASE("decide: a named standby that has just started asks whether the store 
   c.answered("n3", 5000).sync_read = {20, 30};
   CHECK_FALSE(takes_lock());
 }
+
+TEST_CASE("decide: the leader in a backup waits for a member that the backup lacks") {
+  auto c = healthy();
+  was_down(c);
+  c.node().flushed = Lsn{1000};
+  store_restored(c);
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  c.node().remembered.members = {NodeName("n4")};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary == "the restored store names this node, but n4 may have newer data");
+}
+
+TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.restored_at = t0 - 1min;
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  c.memory.remembered.failsafe[NodeName("n4")] = "http://10.0.0.4:8008/patroni";
+  c.answered("n4", 1100).in_recovery = false;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary.starts_with("not racing: n4 runs as a primary"));
+}

@@ -89,6 +89,10 @@ bool lock_of_before(Plan& plan) {
   if (plan.restored && untold != probes.answers.end())
     return plan.say("the restored store names this node, but {} may have newer data",
                     (*untold)->node.str());
+  // The backup has no key of a member that was down at that time, or has joined since.
+  if (const auto missing = plan.restored ? members_to_hear(plan, since) : std::string();
+      !missing.empty())
+    return plan.say("the restored store names this node, but {} may have newer data", missing);
   // `status` lacks the commits since the last heartbeat, so only the members can show that the data
   // are older. In synchronous mode, release the lock if a standby does not report in time.
   const auto starts = std::ranges::find_if(probes.answers, [&](const PeerStatus* peer) {

@@ -385,6 +385,16 @@ bool acquire_lock(Plan& plan) {
       (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
     for (auto& member : listed_in_failsafe(plan))
       if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
+  // A restored `failsafe` lacks the members that have joined since the backup. One of them may lead.
+  if (plan.restored)
+    for (const auto& [name, api_url] : plan.mem.remembered.failsafe) {
+      if (name == plan.id.node || plan.f.known_members.contains(name) ||
+          std::ranges::count(keyless, name, &Member::name) > 0)
+        continue;
+      auto& member = keyless.emplace_back();
+      member.name = name;
+      member.api_url = api_url;
+    }
   const auto of_keyless = probe_now(plan, keyless);
   for (const auto* asked : {&probes, &of_keyless})
     for (const auto* peer : asked->answers) {

@@ -29,9 +29,11 @@ void unite(std::vector<LogPosition>& all, const std::vector<LogPosition>& more) 
 // Notes how new the store is, for the next run of this agent. When this standby fails, `term` and
 // `sync` may still be the same as in a much older backup of the store. But the leader has written
 // `status` since, at each heartbeat after a commit.
-void note_status(Plan& plan, const ClusterMemory& last) {
+void note_status(Plan& plan, const ClusterMemory& last, bool forgotten) {
   auto& next = plan.mem.remembered;
-  const bool written_anyway = next.newest_grant != last.newest_grant || next.sync != last.sync;
+  // Without synchronous mode, only `status` shows that a backup is older than a new member.
+  const bool written_anyway = next.newest_grant != last.newest_grant || next.sync != last.sync ||
+                              (!forgotten && next.members != last.members);
   const bool voter_due = plan.synchronous && plan.cluster->sync.names(plan.id.node) &&
                          plan.now >= plan.mem.status_noted_at + status_noted_every;
   // A leader has written `status` together with the release of its lock.
@@ -208,9 +210,11 @@ void remember_cluster(Plan& plan) {
                      plan.now < safe_until(plan.id, plan.f, plan.mem);
   plan.mem.remembered.led_server = leads ? server.start_time : last.led_server;
   plan.mem.remembered.failsafe = plan.cluster->failsafe.value_or(last.failsafe);
-  note_status(plan, last);
+  if (plan.restored)
+    plan.mem.remembered.failsafe.insert(last.failsafe.begin(), last.failsafe.end());
   for (const auto& [name, at] : seen)
     if (plan.now < at + forgotten_after) plan.mem.remembered.members.insert(name);
+  note_status(plan, last, forgotten);
   std::erase_if(seen, [&](const auto& one) {
     return !plan.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);
   });
