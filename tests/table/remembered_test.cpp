@@ -156,3 +156,13 @@ TEST_CASE("decide: a node notes how new the store is when a member joins") {
   c.facts.known_members[NodeName("n4")].role = "replica";
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.status.count == 50);
 }
+
+TEST_CASE("decide: a node forgets no member because of the keys in a restored store") {
+  auto c = healthy();
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.memory.restored_at = t0;
+  c.facts.known_members[NodeName("n2")].role = "uninitialized";
+  c.facts.known_members.erase(NodeName("n3"));
+  c.facts.now += 2min;
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.members.size() == 2);
+}

@@ -142,11 +142,12 @@ void remember_cluster(Plan& plan) {
         OwnHistory{.what = "its data are from before the loss of the store, and were not compared"};
   for (const auto& name : kept.members) seen.try_emplace(name, plan.now);
   // While there is no leader, forget no member: the store may have lost the keys of all members.
-  if (!plan.cluster->leader)
+  // The keys in a restored store show neither that a node leads nor that a member has no data.
+  if (!plan.cluster->leader || plan.restored)
     for (auto& [name, at] : seen) at = plan.now;
   for (const auto& [name, member] : plan.f.known_members) {
     if (has_data(member)) seen[name] = plan.now;
-    if (!has_data(member) && !member.data_unusable) seen.erase(name);
+    if (!has_data(member) && !member.data_unusable && !plan.restored) seen.erase(name);
   }
   seen.erase(plan.id.node);
   auto losses = plan.cluster->losses;
@@ -278,7 +279,10 @@ std::string members_to_hear(Plan& plan, TimePoint since) {
   const auto probes = probe(plan, present, since);
   for (const auto* member : present) {
     const bool heard = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-      return peer->node == member->name && told_its_data(*peer);
+      // A key without data may be from a backup of the store, so the member's agent must confirm it.
+      const bool empty = !has_data(*member) && peer->answered && !peer->read_failed &&
+                         peer->timeline == TimelineId{};
+      return peer->node == member->name && (empty || told_its_data(*peer));
     });
     if (!heard) add_name(member->name);
   }
