@@ -166,3 +166,30 @@ TEST_CASE("decide: a node forgets no member because of the keys in a restored st
   c.facts.now += 2min;
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.members.size() == 2);
 }
+
+TEST_CASE("machine: the first grant in an emptied store has no `sync` to go back to") {
+  auto c = healthy();
+  const ha::LockAcquired grant{.leader = LeaderKey{c.id.node, {60, 60}, SessionId("s1")},
+                               .term = c.cluster().term,
+                               .sync = SyncState{.leader = c.id.node, .version = {60, 60}}};
+  c.nobody_leads();
+  c.wiped();
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  machine.step(t0, {}, grant);
+  CHECK_FALSE(machine.memory().sync_before);
+}
+
+TEST_CASE("decide: each grant adds to `losses` until a leader has written its position") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().losses = {LogPosition{TimelineId{2}, Lsn{5000}}};
+  c.cluster().status = ClusterStatus{};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* lock = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(lock != nullptr, decision.summary);
+  REQUIRE(lock->losses);
+  CHECK(lock->losses->size() == 2);
+}

@@ -32,7 +32,10 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.failsafe_offered.clear();  // these writes required the previous grant
   take_over_positions(restored);
   m_.sync_before.reset();
-  if (event.sync && f_.cluster && !restored) m_.sync_before = f_.cluster->sync;
+  // An emptied store has no `sync` to go back to. Without this key, any member could be elected.
+  const bool emptied =
+      f_.cluster && f_.cluster->term.version == dcs::Version{} && f_.cluster->sync.leader.empty();
+  if (event.sync && f_.cluster && !restored && !emptied) m_.sync_before = f_.cluster->sync;
   if (event.sync) m_.sync_written = event.sync->version;
   if (f_.cluster && event.sync) f_.cluster->sync = std::move(*event.sync);
   if (f_.cluster) {

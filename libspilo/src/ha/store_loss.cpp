@@ -365,7 +365,11 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) 
   // may have commits that the external server lacks.
   const bool copied = plan.standby != nullptr && plan.mem.bootstrapped_here;
   const bool may_lack_data = plan.standby == nullptr || remembers || copied;
-  if (plan.store_is_blank() && !plan.lock_mine && may_lack_data && !led_until_then) {
+  // The first holder of the lock after the loss may have failed before it wrote its position.
+  const bool none_has_led = plan.standby == nullptr && !plan.cluster->losses.empty() &&
+                            plan.cluster->status.optime == Lsn{};
+  if ((plan.store_is_blank() || none_has_led) && !plan.lock_mine && may_lack_data &&
+      !led_until_then) {
     // If this node does not remember the cluster, its data may be from a backup. A recovery may have
     // begun any of its timelines, because it follows those of earlier attempts in the archive. So
     // other members may have newer data on each earlier timeline.
