@@ -56,3 +56,18 @@ TEST_CASE("plant no-read-check: a leader that cannot read keeps its lock without
   CHECK(replaces_lost_primary(false));
   CHECK_FALSE(replaces_lost_primary(true));
 }
+
+TEST_CASE("cluster: a primary that loses its session and cannot read continues on promises") {
+  HealthyCluster cluster(options(24));
+  cluster.world().run_for(10s);
+  const auto first = *cluster.leader();
+  // The agents do not believe the reads of a restored etcd for a ttl.
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    cluster.dcs().link(cluster.node(host)).loses_reads = true;
+  cluster.dcs().expire_sessions(cluster.node(first));
+  const auto has_stopped = [&] { return !cluster.server(first).writable(); };
+  CHECK_FALSE(cluster.world().run_until(has_stopped, 15s));
+  cluster.heal();
+  CHECK_FALSE(cluster.world().run_until(has_stopped, 30s));
+  CHECK(cluster.leader() == first);
+}

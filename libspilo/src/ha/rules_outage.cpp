@@ -27,6 +27,14 @@ bool is_listed(const Plan& plan) {
          std::ranges::all_of(plan.mem.failsafe_offered, listed);
 }
 
+// Whether the store has just ended the session of our lock. A store that was emptied or restored may
+// not grant the lock again before `reclaim_until`. The round of questions begins at once, and
+// continues when the next session is open.
+bool has_lost_session(const Plan& plan) {
+  return !plan.lock_held && plan.now < plan.mem.reclaim_until &&
+         (plan.f.session.empty() || plan.mem.failsafe_asked_at != TimePoint{});
+}
+
 // Whether this node can ask for promises that replace its lease: it leads, it is listed in
 // `failsafe`, and its only problem is the store.
 bool may_ask(Plan& plan) {
@@ -40,7 +48,7 @@ bool may_ask(Plan& plan) {
   const bool granted_to_us = plan.mem.last_term.number == plan.cluster->term.number ||
                              plan.cluster->leader->session == plan.f.session;
   if (!granted_to_us) return false;
-  if (store_speaks(plan)) {
+  if (store_speaks(plan) && !has_lost_session(plan)) {
     // While the store answers, ask the other members for promises only if a renewal of the lease is
     // overdue.
     const auto overdue = plan.f.session_valid_until - plan.f.watchdog_margin -
