@@ -477,7 +477,13 @@ TEST_CASE("the history of a promoted standby names no timeline that the standby 
   REQUIRE(b.observe_until([&](const NodeView&) {
     return slurp(b.options.log_file).find("new target timeline is 2") != std::string::npos;
   }));
-  REQUIRE_OK(b.perform(promote_to(3)));
+  auto task = promote_to(3);
+  SUBCASE("after a failover") {}
+  SUBCASE("after the loss of the other site") {
+    task.upstream = a.as_upstream();
+    task.upstream.remote = true;
+  }
+  REQUIRE_OK(b.perform(task));
   const auto view = b.observe();
   CHECK(to_int(view.timeline) == 3);
   REQUIRE(view.history.size() == 1);

@@ -75,7 +75,8 @@ struct WalSpan {  // WAL of one timeline
   Lsn end{};
 };
 
-// The WAL of `own` after `parted`.
+// The WAL of `own` after `parted`. Only the position counts: the other server's history can name a
+// timeline that this other server has never reached.
 std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
   std::vector<WalSpan> spans;
   Lsn begin{};
@@ -83,7 +84,7 @@ std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
   for (const auto& line : own.history) {
     const WalSpan span{line.timeline, std::max(begin, parted.at), line.end};
     begin = line.end;
-    if (line.timeline >= parted.timeline && span.begin < span.end) spans.push_back(span);
+    if (span.begin < span.end) spans.push_back(span);
   }
   return spans;
 }

@@ -133,8 +133,14 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     const auto raised = co_await raise_parameters(deadline);
     if (raised.has_error()) co_return raised.error().in("promote");
   }
-  // After receive_rest() the observed position is outdated.
-  if (task.upstream.conn_url.empty() && task.timeline_min != TimelineId{}) {
+  // The server may have got more of the other site's WAL since the last observation.
+  bool current = !task.upstream.remote;
+  if (!current) {
+    const auto view = co_await observe_now(answer_due());
+    current = view.has_value() && view->problem.empty();
+    if (current) seen = *view;
+  }
+  if (current && task.timeline_min != TimelineId{}) {
     const auto forgotten = co_await forget_unreached(task.timeline_min, deadline);
     if (forgotten.has_error()) co_return forgotten.error().in("promote");
   }
