@@ -79,3 +79,30 @@ TEST_CASE("the promotion of a standby leader restores the rest of the other site
   }
   CHECK_FALSE(restores());
 }
+
+TEST_CASE("the promotion of an idle standby leader restores a newer timeline from the archive") {
+  Bench bench;
+  OtherSite other(bench);
+  Node successor(bench, "a2");
+  Node leader(bench, "b1");
+  for (auto* node : {&successor, &leader})
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
+  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
+  REQUIRE_OK(other.primary.stop());
+  REQUIRE_OK(leader.stop());
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  const auto link = bench.directory / "link";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.remote = true;
+  task.timeline_min = TimelineId{3};
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+  CHECK(to_int(leader.observe().timeline) == 4);
+}

@@ -55,6 +55,39 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
   }
 }
 
+// Lets this standby restore the newer timelines in the other site's archive, which a promotion would
+// ignore. PostgreSQL looks for them only every few seconds, and never while it waits for a silent
+// upstream. Returns once the standby has been idle for a second.
+Async<void> PgController::Impl::restore_newer_timelines() {
+  if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
+  const bool has_newer = co_await is_archived(TimelineId{to_int(seen->timeline) + 1});
+  if (!has_newer) co_return Result<void>{};
+  ha::Task alone;
+  alone.kind = ha::TaskKind::follow;
+  const auto left = co_await follow(alone);
+  if (left.has_error()) co_return left.error();
+  say("restoring a newer timeline from the archive");
+  const auto startup = startup_process_of(postmaster.pid()).pid;
+  wake_startup_process(startup);
+  Lsn replayed{};
+  auto moved_at = clock.now();
+  auto busy_at = moved_at;
+  for (;;) {
+    const auto view = co_await observe_now(answer_due(5s));
+    if (view.has_error()) co_return view.error();
+    const auto now = clock.now();
+    if (view->replayed > replayed) {
+      replayed = view->replayed;
+      moved_at = busy_at = now;
+    }
+    // The only child of a startup process is restore_command.
+    if (view->makes_progress || (startup > 0 && !children_of(startup).empty())) busy_at = now;
+    if (now >= busy_at + 1s) co_return Result<void>{};
+    if (now >= moved_at + 30s) co_return Error(errc::timed_out, "the replay stands still");
+    if (!co_await sleep_until(clock, now + 100ms)) co_return Error(errc::cancelled);
+  }
+}
+
 // If this standby has paused its replay because the last primary had, for example, a higher
 // max_connections, PostgreSQL would end instead of being promoted. So it is restarted first, with
 // the values of that primary.
@@ -109,13 +142,22 @@ Async<void> PgController::Impl::restart_standby(std::optional<Following> wanted,
 }
 
 Async<void> PgController::Impl::promote(ha::Task task) {
+  bool may_lack_wal = task.upstream.remote;
   if (!task.upstream.conn_url.empty()) {
     const auto received = co_await receive_rest(task);
+    if (received.has_value()) may_lack_wal = false;
     if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
     if (received.has_error())
       log.warning("{} may have commits that this server lacks: {}",
                   task.upstream.name.str(),
                   received.error().text());
+  }
+  if (may_lack_wal) {
+    const auto restored = co_await restore_newer_timelines();
+    if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
+    if (restored.has_error())
+      log.warning("the archive may have commits that this server lacks: {}",
+                  restored.error().text());
   }
   if (!options.pre_promote.empty()) {
     // The script gets up to 10 minutes, because it might have to fence another machine.
@@ -141,6 +183,9 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     if (current) seen = *view;
   }
   if (current && task.timeline_min != TimelineId{}) {
+    // The server may be on a newer timeline now. The other site might use the next number.
+    if (task.upstream.remote)
+      task.timeline_min = std::max(task.timeline_min, TimelineId{to_int(seen->timeline) + 2});
     const auto forgotten = co_await forget_unreached(task.timeline_min, deadline);
     if (forgotten.has_error()) co_return forgotten.error().in("promote");
   }
