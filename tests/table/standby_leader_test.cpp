@@ -116,6 +116,16 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"sync-slots 2"}},
+      {"a standby leader that is behind a member first restores the rest of the archive",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().streaming = false;
+         c.node().restore_command = "restore %f %p";
+         c.node().makes_progress = true;
+         c.node().observed_at = c.facts.now;
+       },
+       "promote",
+       {"sync-slots 2"}},
       {"a standby leader that replays its own WAL gives the lock to the member that is named",
        [&](Case& c) {
          behind_n2(c);

@@ -71,6 +71,12 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
          (end.timeline == led.timeline && to_int(end.lsn) + part_of_record < to_int(led.lsn));
 }
 
+bool restores_other_site(const Plan& plan) {
+  const auto& node = *plan.node;
+  return plan.cluster->term.follows_outside && node.makes_progress && !node.streaming &&
+         !node.restore_command.empty();
+}
+
 std::string older_than_led(const Plan& plan) {
   const auto& node = *plan.node;
   // The key `failsafe` also lists members that are away for longer, but exists only in failsafe mode.
@@ -140,6 +146,8 @@ bool older_data(Plan& plan) {
           "not promoting yet: this server still replays its own WAL, and {0} may have more. "
           "If the replay is held up: `spiloctl failover --candidate {0}`",
           member->name.str());
+    // That member would be promoted without the rest of the archive. The rule `promote` waits.
+    if (named.empty() && restores_other_site(plan)) return false;
     // That member may be unable to lead. So it gets only a limited time after the lock is free.
     if (given_up_at == TimePoint{}) given_up_at = TimePoint::max();
     if (given_up_at > plan.now - plan.t.retry_timeout) {

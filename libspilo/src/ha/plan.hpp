@@ -428,6 +428,8 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
 // Returns why the present data can't be those with which this node last led. Empty: they might be
 // the same.
 std::string older_than_led(const Plan& plan);
+// Whether this server still gets the other site's WAL from an archive.
+bool restores_other_site(const Plan& plan);
 // Releases the lock because this node has led with newer data than it has now. If its server still
 // runs in a directory that was moved away, the guard ends that server first.
 bool give_lock_up(Plan& plan, const std::string& why);

@@ -460,8 +460,7 @@ bool promote(Plan& plan) {
   // PostgreSQL does not change to a newer timeline during a promotion, and the other site's archive may
   // have one. An archive that hangs ends this wait, too.
   const auto& node = *plan.node;
-  if (plan.cluster->term.follows_outside && node.makes_progress && !node.streaming &&
-      !node.restore_command.empty()) {
+  if (restores_other_site(plan)) {
     plan.wake_at(node.observed_at + 200ms);
     if (plan.now >= node.observed_at + 200ms) plan.emit_once(InFlight::observe, ObservePostgres{});
     return plan.say("not promoting yet: this server still restores WAL from the archive, now at {}",
