@@ -258,3 +258,14 @@ TEST_CASE("settings: how long another server may take for a checkpoint") {
   CHECK(longest_checkpoint("", false) == 10min);
   CHECK(longest_checkpoint("nonsense", true) == 48h);
 }
+
+TEST_CASE("settings: a delayed replica keeps its delay in a standby cluster") {
+  auto options = some_options();
+  options.recovery_conf = *json::parse(R"({"recovery_min_apply_delay":"1h"})");
+  DynamicConfig dynamic;
+  dynamic.standby_cluster.emplace().recovery_min_apply_delay = "5min";
+  CHECK(effective_settings(options, dynamic, 15, "replica").recovery ==
+        std::vector<Assignment>{{"recovery_min_apply_delay", "1h"}});
+  CHECK(effective_settings(options, dynamic, 15, "standby_leader").recovery ==
+        std::vector<Assignment>{{"recovery_min_apply_delay", "5min"}});
+}

@@ -173,9 +173,7 @@ void set_recovery(Settings& settings,
     if (!standby->restore_command.empty()) chosen["restore_command"] = standby->restore_command;
     if (!standby->archive_cleanup_command.empty())
       chosen["archive_cleanup_command"] = standby->archive_cleanup_command;
-    // Only the standby leader delays its replay. If the members that follow it also did, the delays
-    // would add up.
-    chosen.erase("recovery_min_apply_delay");
+    // The delay in `standby_cluster` applies only to the standby leader, as in Patroni.
     if (role == "standby_leader" && !standby->recovery_min_apply_delay.empty())
       chosen["recovery_min_apply_delay"] = standby->recovery_min_apply_delay;
   }
