@@ -69,6 +69,14 @@ TEST_CASE("giving way to an external server") {
   REQUIRE_OK(outside.perform(ha::TaskKind::promote));
   CHECK(*ask() == pg::GiveWay::follow);
 
+  // An orderly stop adds no commit.
+  REQUIRE_OK(ours.start_as_primary());
+  ha::Task stop;
+  stop.kind = ha::TaskKind::stop;
+  stop.checkpoint_first = true;
+  REQUIRE_OK(ours.perform(stop));
+  CHECK(refusal() == "none");
+
   // Both sites accept writes now. Our primary has a commit that the external server lacks.
   REQUIRE_OK(ours.start_as_primary());
   REQUIRE_OK(ours.sql("INSERT INTO t VALUES (2)"));

@@ -252,7 +252,9 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     // If the disk hangs, a checkpoint does not show it: it may first have to write many other files.
     // But then the WAL of this small transaction is not written either, and observations show that
     // (NodeView::waits_for_disk). PostgreSQL answers without waiting for the disk.
-    if (writes) (void)co_await session.ask("SELECT txid_current()", clock.now() + 1s);
+    // The transaction is rolled back: a demotion would count it as a commit that the other site lacks.
+    if (writes)
+      (void)co_await session.ask("SELECT txid_current(); BEGIN; ROLLBACK", clock.now() + 1s);
     // The agent does not update `synchronous_standby_names` during this checkpoint. If a standby
     // fails meanwhile, commits wait for it, so the time is limited.
     const bool commits = dynamic.synchronous_mode && writes;
