@@ -91,6 +91,15 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
       {"a replica does not move the slot of a member that streams from it",
        [](Case& c) { tag(c, "n3", R"({"replicatefrom":"n1"})"); },
        "n2>900 n3"},
+      {"a replica moves the slot of a synchronous standby whose tag replicatefrom names it",
+       [](Case& c) {
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().sync.voters = {NodeName("n3")};
+         member(c, "n3").xlog_location = Lsn{950};
+         tag(c, "n3", R"({"replicatefrom":"n1"})");
+       },
+       "n2>900 n3>950"},
       {"a replica keeps no slot for a member with the tag nostream",
        [](Case& c) { tag(c, "n3", R"({"nostream":true})"); },
        "n2>900"},

@@ -94,7 +94,11 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
     if (gives_way(plan, member)) {
       wanted.add(codec::slot_name(name), false, plan.node->redo);
     } else {
-      wanted.add(codec::slot_name(name), here, reader);
+      // A synchronous standby streams from the leader despite its tag replicatefrom, perhaps for
+      // ever: see next_upstream(). Its slot on this replica must still advance.
+      const bool with_leader =
+          plan.synchronous && plan.leader_other && plan.cluster->sync.names(name);
+      wanted.add(codec::slot_name(name), here && !with_leader, reader);
     }
   }
   if (!may_lead) return wanted.take();
