@@ -22,6 +22,18 @@ const std::vector<RejoinRow> rows = {
     {"the new primary lacks the shutdown checkpoint",
      [](RejoinFacts& f) { f.upstream_history[0].end = Lsn{0x1000}; },
      RejoinStep::rewind},
+    {"no leader has recorded the upstream's timeline",
+     [](RejoinFacts& f) {
+       f.upstream_history[0].end = Lsn{0x800};
+       f.granted_timeline = TimelineId{1};
+     },
+     RejoinStep::refuse},
+    {"a leader has recorded the upstream's timeline",
+     [](RejoinFacts& f) {
+       f.upstream_history[0].end = Lsn{0x800};
+       f.granted_timeline = TimelineId{2};
+     },
+     RejoinStep::rewind},
     {"the new primary left earlier",
      [](RejoinFacts& f) { f.upstream_history[0].end = Lsn{0x800}; },
      RejoinStep::rewind},

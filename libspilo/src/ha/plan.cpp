@@ -531,6 +531,8 @@ void Plan::start(Task task) {
     const bool counts =
         task.from_before_loss || (!task.upstream.remote && (standby == nullptr || forgotten));
     if (counts) task.losses = losses_before_leader(*this);
+    if (leader_other && cluster->leader->holder == cluster->term.holder && !task.upstream.remote)
+      task.granted_timeline = granted_timeline();
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
           // `promote-cluster` cancels a repair from the external server. Another member must then lead.

@@ -449,6 +449,14 @@ RejoinDecision decide_rejoin(const RejoinFacts& facts) {
   auto decision = decide_by_histories(facts);
   const bool removes = decision.step == RejoinStep::full_copy ||
                        decision.step == RejoinStep::rewind || decision.step == RejoinStep::trim;
+  // A person may have recovered a backup at the address of a lost leader whose lock has not expired.
+  const bool repairs = removes || decision.step == RejoinStep::recover_first;
+  if (repairs && !facts.full_copy_wanted && facts.granted_timeline != TimelineId{} &&
+      facts.upstream_timeline > facts.granted_timeline)
+    return {RejoinStep::refuse,
+            fmt::format("the upstream may be a recovered backup: waiting until a leader has "
+                        "recorded its timeline {} in the store",
+                        to_int(facts.upstream_timeline))};
   // A standby that connects writes the upstream's WAL over its own last segment.
   // The WAL of a backup can't be compared, and a cluster that was adopted has `losses` for ever.
   const bool connects = decision.step == RejoinStep::follow && facts.upstream_problem.empty() &&

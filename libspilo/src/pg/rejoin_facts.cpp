@@ -36,6 +36,7 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   }
   facts.unfinished_rewind = data.mixed_files();
   facts.losses = task.losses;
+  facts.granted_timeline = task.granted_timeline;
   facts.from_before_loss = task.from_before_loss;
   facts.was_member = seen && !seen->remembered.origin.empty();
   facts.is_backup = exists(options.data_dir + "/backup_label");

@@ -125,6 +125,8 @@ struct Task {
   // For start: write no WAL, because the data may be older than those of other members. A longer log
   // would hide this.
   bool keeps_log_end = false;
+  // For rejoin: the newest timeline that the store allows for the present leader. Zero: unknown.
+  TimelineId granted_timeline{};
   bool operator==(const Task&) const = default;
 };
 

@@ -86,6 +86,7 @@ struct RejoinFacts {
   bool same_log = false;  // the last common WAL of both servers was compared, and is the same
   bool from_before_loss = false;  // see Task::from_before_loss
   bool was_member = false;        // the notes in the data directory name the origin of a cluster
+  TimelineId granted_timeline{};  // see Task::granted_timeline
 };
 
 enum class RejoinStep {
