@@ -351,6 +351,12 @@ TEST_CASE("decide: a backup that a person has recovered does not count as the ne
   c.node().timeline = TimelineId{3};
   c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}},
                       {.timeline = TimelineId{2}, .switch_lsn = Lsn{950}}};
+  SUBCASE("in a new directory") {}
+  SUBCASE("in a replica's directory, where the notes from the backup are valid") {
+    c.node().remembered.newest_grant = c.cluster().term.number;
+    c.node().remembered.origin = c.cluster().term.origin;
+    c.memory.remembered = c.node().remembered;
+  }
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;
   CHECK(c.memory.own_history);
   c.memory.unlocked_since = t0 - 1min;

@@ -225,8 +225,12 @@ bool is_outdated_backup(const Plan& plan) {
   // After a restore into the existing directory, the notes from the backup are valid again. But the last
   // leader's own data never leave its timeline before its last heartbeat.
   const bool led_last = plan.cluster->term.holder == plan.id.node && !plan.restored;
+  // The same restore is possible on a replica. Notes from a later leader would show a restore of the store.
+  const bool uncompared = plan.unlocked && !plan.restored && !plan.mem.shared_history &&
+                          plan.node->remembered.newest_grant != 0 &&
+                          plan.node->remembered.origin == plan.cluster->term.origin;
   if (plan.standby != nullptr || plan.mem.store_went_back || plan.mem.bootstrapped_here ||
-      !(may_be_backup(plan) || led_last) || !plan.is_forgotten(plan.node->timeline))
+      !(may_be_backup(plan) || led_last || uncompared) || !plan.is_forgotten(plan.node->timeline))
     return false;
   const auto last = std::max(plan.cluster->newest_timeline(), TimelineId{1});
   Lsn left_at;
