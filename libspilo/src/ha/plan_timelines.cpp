@@ -35,8 +35,14 @@ TimelineId Plan::recorded_timeline() const {
   const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
     return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
   });
-  const bool all_since_loss =
-      cluster->losses.empty() || (mem.remembered.origin == term.origin && !keeps_old_data);
+  // A backup has no valid notes. It is from after the losses if it has left the last leader's timeline.
+  const auto last = cluster->newest_timeline();
+  const bool later_backup =
+      node != nullptr && may_be_backup(*this) &&
+      std::ranges::any_of(node->history, [&](const auto& line) { return line.timeline == last; }) &&
+      std::ranges::all_of(cluster->losses, [&](const auto& lost) { return lost.timeline < last; });
+  const bool current = mem.remembered.origin == term.origin || later_backup;
+  const bool all_since_loss = cluster->losses.empty() || (current && !keeps_old_data);
   return all_since_loss ? granted_timeline() : TimelineId{};
 }
 
