@@ -170,7 +170,8 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
 // A waiting commit is released when one of the new standbys answers. A standby that already has all
 // WAL answers only now and then. So write some more WAL.
 Async<void> SyncCommits::write_some_wal(TimePoint deadline) {
-  const auto done = co_await session_.ask("SELECT txid_current()", deadline);
+  // Roll back: a demotion would count a commit as data that the other site lacks.
+  const auto done = co_await session_.ask("SELECT txid_current(); BEGIN; ROLLBACK", deadline);
   if (done.has_error()) co_return done.error();
   co_return Result<void>{};
 }
