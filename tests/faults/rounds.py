@@ -73,6 +73,7 @@ class Rounds:
             took = time.monotonic() - began
             wait_until(self.cluster.is_recorded, self.heal_within, 'the store knows the cluster')
         except TimeoutError as error:
+            self.say(f'not healthy: {trouble or error}')  # the checks can wait for as long again
             why = self.cluster.ctl('why', '--since', '10min')[1]
             self.cluster.store.log.with_name('why.log').write_text(why)
             return [f'{error}; {trouble}' if trouble else str(error)]
