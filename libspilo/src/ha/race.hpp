@@ -71,4 +71,7 @@ bool race_paused(Plan& plan);
 bool race_named(Plan& plan);
 bool race_by_request(Plan& plan);
 
+// The comparison with the other members (race_election.cpp).
+bool acquire_lock(Plan& plan);
+
 }  // namespace spilo::ha

@@ -1,0 +1,525 @@
+// The election: a replica compares its data with those of the other members, and takes the free lock
+// if no member is a better candidate. A function that takes a `Plan&` and returns true has decided
+// that this node waits.
+#include "race.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// Whether `peer` has led on its present timeline. The timeline alone does not show this: a promotion
+// can fail after it has begun the timeline that was reserved for it. But a new leader immediately
+// records its timeline in `history`.
+bool has_led(const Plan& plan, const PeerStatus& peer) {
+  return peer.timeline >= plan.cluster->term.reserved &&
+         peer.timeline <= std::max(plan.cluster->newest_timeline(), TimelineId{1});
+}
+
+// Whether this node leaves the lock to `peer` if that member has more data. Some members answer, but
+// can't take the lock, so this node waits for them only for a limited time.
+bool can_race(const Plan& plan, const PeerStatus& peer) {
+  // A restored store lacks the members that have joined since the backup, and an emptied store lacks
+  // all of them. These members may have the newest data.
+  if (plan.restored || plan.store_is_blank()) return true;
+  // This member had the lock, but was not promoted, for example because `pre_promote` fails there.
+  const auto since = plan.mem.unlocked_since;
+  if (plan.cluster->term.released_by(peer.node) && !has_led(plan, peer) &&
+      plan.now >= since + times::candidate(plan.t.loop_wait))
+    return false;
+  // A member that is not listed in `failsafe` takes the lock only if an operator names it. A member
+  // without a key does not reach the store, as a leader that had to stop for this reason. A member
+  // can also keep its key while its reads fail. It then does not see that the lock is free.
+  const bool listed = !failsafe_is_kept(plan) || plan.cluster->failsafe->contains(peer.node);
+  const bool reads_store = plan.cluster->member(peer.node) != nullptr && !peer.read_failed;
+  const bool reaches_store = reads_store || peer.timeline > plan.node->timeline;
+  // A member that has restored the other site's timeline may lack commits of this site. Then it does not race: see race_behind().
+  const auto& term = plan.cluster->term;
+  const bool of_other_site = plan.standby != nullptr && peer.timeline > term.timeline &&
+                             plan.node->timeline <= term.timeline;
+  // Nor does a member that lacks WAL of this site, even after `promote-cluster`.
+  const bool lacks_wal = peer.lsn < plan.cluster->status.optime && !peer.has_more;
+  return (listed && reaches_store && !(term.own_history && (of_other_site || lacks_wal))) ||
+         plan.now < since + times::absent_rival(plan.t.ttl);
+}
+
+// Whether this node can take the lock without waiting for the answers of all members. If it has the
+// last leader's whole log, no member has more data. Then only members with a higher
+// failover_priority matter.
+bool needs_no_answer(const Plan& plan) {
+  // After an older release, the last leader's answer is needed: see may_have_written_since().
+  if (!has_just_released(plan) && !plan.cluster->term.released_by(plan.id.node)) return false;
+  return plan.has_whole_log() && std::ranges::none_of(plan.f.known_members, [&](const auto& other) {
+           const auto& [name, member] = other;
+           return name != plan.id.node && !plan.cluster->term.released_by(name) &&
+                  member.tags.failover_priority > plan.id.tags.failover_priority;
+         });
+}
+
+// Whether the log of `peer` is the one that this node wrote while it led.
+bool has_our_log(const Plan& plan, const PeerStatus& peer) {
+  const auto& term = plan.cluster->term;
+  return plan.standby == nullptr && term.holder == plan.id.node &&
+         plan.node->timeline >= term.reserved && peer.timeline == plan.node->timeline;
+}
+
+// Whether the log of `peer` is longer than this node's log. If this node led and crashed, its recovery
+// has removed an incomplete record, of which `peer` may have a part. PostgreSQL sends such a part only
+// up to the end of a page, and `peer` would remove it, too. So it does not count. But if `peer` has
+// replayed more than this node has, it has complete records that this node lacks. In a restored store
+// the log can also be that of a later leader.
+bool is_ahead(const Plan& plan, const PeerStatus& peer) {
+  constexpr std::uint64_t page = 8192;  // XLOG_BLCKSZ
+  const bool may_end_in_record = !plan.restored && has_our_log(plan, peer) &&
+                                 to_int(peer.lsn) % page == 0 &&
+                                 peer.replayed <= plan.node->last_lsn();
+  return is_older({{}, plan.node->last_lsn()}, {{}, peer.lsn}, may_end_in_record);
+}
+
+// Whether the end of the log of `peer` is also a position in this node's history.
+bool is_on_our_line(const NodeView& node, const PeerStatus& peer) {
+  return std::ranges::any_of(node.history, [&](const HistoryLine& line) {
+    return line.timeline == peer.timeline && peer.lsn <= line.switch_lsn;
+  });
+}
+
+// Whether `peer` certainly has no acknowledged commit that this node lacks. A leader that was
+// granted the lock had every acknowledged commit when it began its timeline. So on an older timeline
+// `peer` can only have more WAL that was never acknowledged, for example because it was the leader
+// before. This does not apply to a timeline that a person has begun: the store has no record of it.
+bool is_behind(const Plan& plan, const PeerStatus& peer) {
+  // A Patroni node reports the timeline that it has replayed, and may have received WAL of a newer
+  // one. Only libspilo's nodes report `home`.
+  if (peer.lsn == Lsn{} || (peer.home.empty() && plan.on_old_timeline())) return false;
+  const auto& node = *plan.node;
+  if (!plan.timelines_count() || peer.timeline == node.timeline) return peer.lsn <= node.last_lsn();
+  const auto& term = plan.cluster->term;
+  const auto recorded = std::max({plan.cluster->timeline(), term.timeline, term.reserved});
+  const bool granted = !plan.mem.own_history && node.timeline <= recorded;
+  const bool older =
+      !peer.home.empty() && peer.timeline != TimelineId{} && peer.timeline < node.timeline;
+  return is_on_our_line(node, peer) || (granted && older);
+}
+
+// Whether this run of the agent has seen a leader, or has led.
+bool saw_leader(const Plan& plan) {
+  return !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0;
+}
+
+// Whether only the store says that this standby has every commit: its agent has just started, and no
+// other member answers. This is normal if only one machine survives a power failure. But the store
+// and this standby look just the same if the store was restored from a backup that was made when the
+// standby failed. So the node waits only a ttl for the other members, and says what it relies on.
+bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
+  // A backup of the store can contain an old release of the lock. So the release alone does not count.
+  // Without synchronous standbys a successor is unlikely, so such a leader restarts without a wait.
+  const bool only_one =
+      plan.cluster->term.released_by(plan.id.node) && plan.cluster->sync.voters.empty();
+  const bool complete = (saw_leader(plan) || only_one) && plan.has_whole_log();
+  return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
+         plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
+         std::ranges::none_of(probes.answers, &PeerStatus::reachable);
+}
+
+// Whether a member whose server is down has a newer timeline than ours, which the store has forgotten.
+// Its agent may not reach the store yet, so its member key does not show this: see
+// Plan::cluster_timeline().
+bool has_forgotten_data(const Plan& plan, const PeerStatus& peer) {
+  const auto known = plan.f.known_members.find(peer.node);
+  const bool by_hand =
+      known != plan.f.known_members.end() && known->second.own_history == Member::by_hand;
+  return (plan.synchronous || plan.config.check_timeline) && !by_hand &&
+         peer.timeline > plan.node->timeline && plan.is_forgotten(peer.timeline);
+}
+
+// After its start, a server first replays its own WAL. Until then it has more than its position shows,
+// so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For
+// other nodes the votes show whether they have every acknowledged commit.
+bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
+  // A server that tells no position yet can only have more if this node lacks a part of the last
+  // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
+  // A leader that released the lock because its server can't start does not count.
+  const auto& term = plan.cluster->term;
+  const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
+                                (plan.node->last_lsn() < plan.cluster->status.optime ||
+                                 peer.node == last_leader(*plan.cluster, plan.mem));
+  // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
+  const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) &&
+                          (!plan.synchronous || plan.cluster->sync.names(peer.node));
+  const bool waits = checks_own || ((peer.has_more || starts_with_more) && !plan.synchronous);
+  if (!waits || plan.has_whole_log()) return false;
+  // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
+  const bool led_in_pause = !term.released && plan.cluster->status.paused == peer.node;
+  const bool late = plan.now >= plan.mem.compared_since + times::own_log;
+  if (late && !led_in_pause) return false;
+  ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
+  if (late)
+    return plan.say(
+        "not racing: {} has led during the pause, and may have more commits: {}. To go on "
+        "without these commits: `spiloctl failover --candidate {}`",
+        peer.node.str(),
+        peer.has_more ? "it still replays its own WAL" : peer.problem,
+        plan.id.node.str());
+  return plan.say("not racing yet: {} {}, and may have more than this node",
+                  peer.node.str(),
+                  peer.has_more ? "still replays its own WAL"
+                                : "has not told its WAL position since its start");
+}
+
+// Returns true if this node must wait for `peer`, the last leader. A person may have started that
+// leader's server after the release. Its later commits are then in neither `term` nor `status`.
+bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
+  const auto& term = plan.cluster->term;
+  if (plan.standby != nullptr || !term.released_by(peer.node) || term.end == Lsn{} ||
+      plan.node->timeline > term.end_timeline)
+    return false;
+  const bool has_written = peer.reachable && peer.timeline == term.end_timeline &&
+                           peer.lsn > term.end && is_ahead(plan, peer);
+  // That server may never start. So wait without a limit only if it has answered as a primary.
+  const bool patient =
+      plan.wrote_after_release() || plan.now < plan.mem.compared_since + times::own_log;
+  const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
+  if (!has_written && !untold) return false;
+  ask_again(plan, peer.node, times::observe_changes);
+  return plan.say(
+      "not racing: {}, the last leader, {}. To go on without that member's last commits: "
+      "`spiloctl failover --candidate {}`",
+      peer.node.str(),
+      has_written ? "has written WAL since it released the lock"
+                  : "has not told the end of its WAL yet",
+      plan.id.node.str());
+}
+
+// A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same WAL
+// and has replayed much more of it, leave the lock to that member for a limited time.
+bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
+  constexpr std::uint64_t much = 64 << 20;  // about a second of replay
+  const auto until = plan.mem.compared_since + times::candidate(plan.t.loop_wait);
+  if (peer.lsn != plan.node->last_lsn() || plan.now >= until ||
+      peer.failover_priority < plan.id.tags.failover_priority ||
+      plan.cluster->term.released_by(peer.node) || plan.node->replayed == Lsn{} ||
+      to_int(peer.replayed) < to_int(plan.node->replayed) + much)
+    return false;
+  plan.wake_at(until);
+  return plan.say("not racing yet: {} has the same WAL, and has replayed {} MB more of it",
+                  peer.node.str(),
+                  (to_int(peer.replayed) - to_int(plan.node->replayed)) >> 20);
+}
+
+// True if a synchronous standby can probably take the lock now. It can lead sooner than this node,
+// which must first make commits wait for a standby. A busy checkpointer can delay that by a minute.
+bool leaves_lock_to_standby(Plan& plan) {
+  const auto until = plan.mem.unlocked_since + times::better_candidate;
+  const auto& sync = plan.cluster->sync;
+  if (!plan.synchronous || sync.names(plan.id.node) || plan.now >= until) return false;
+  plan.wake_at(until);
+  return std::ranges::any_of(sync.voters, [&](const NodeName& voter) {
+    const auto known = plan.f.known_members.find(voter);
+    const auto peer = plan.f.peers.find(voter);
+    const bool away = peer != plan.f.peers.end() && !peer->second.reachable &&
+                      peer->second.asked_at >= plan.mem.unlocked_since;
+    return known != plan.f.known_members.end() && !known->second.tags.nofailover && !away &&
+           !plan.cluster->term.released_by(voter);
+  });
+}
+
+// Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
+// That member has all commits of this node. If this node led, that member would be rewound.
+bool continues_our_log(const Plan& plan, const Member& peer) {
+  // `status` no longer shows the pause if a person has made the leader's server a replica. That leader
+  // has then deleted its lock without a release in `term`: see Plan::release().
+  const auto& term = plan.cluster->term;
+  const auto* last = plan.cluster->member(term.holder);
+  const bool demoted = !term.released && last != nullptr && last->role == "replica";
+  if (peer.name == plan.id.node || peer.own_history != Member::by_hand ||
+      (plan.cluster->status.paused.empty() && !demoted) || plan.is_forgotten(plan.node->timeline))
+    return false;
+  if (peer.timeline_began != Lsn{}) return peer.timeline_began >= plan.node->last_lsn();
+  // A server that is stopping or starting does not tell where its timeline began.
+  const auto answer = plan.f.peers.find(peer.name);
+  const bool starts = answer != plan.f.peers.end() && answer->second.starting;
+  return peer.state != "running" || starts;
+}
+
+// A restored store has forgotten which standbys had every commit. Only the member with the
+// longest log certainly has them all. To find that member, every member must answer, even one
+// whose key has expired.
+bool must_hear_all(const Plan& plan) {
+  return plan.restored && plan.config.synchronous_mode && plan.standby == nullptr;
+}
+
+// The members that have no key, but must be asked. The key of a member that does not reach the store
+// expires, but `failsafe` still lists the member.
+std::vector<Member> keyless_members(const Plan& plan) {
+  std::vector<Member> keyless;
+  // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
+  if (failsafe_is_kept(plan) &&
+      (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
+    for (auto& member : listed_in_failsafe(plan))
+      if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
+  // A restored `failsafe` lacks the members that have joined since the backup. One of them may lead.
+  if (plan.restored)
+    for (const auto& [name, api_url] : plan.mem.remembered.failsafe) {
+      if (name == plan.id.node || plan.f.known_members.contains(name) ||
+          std::ranges::count(keyless, name, &Member::name) > 0)
+        continue;
+      auto& member = keyless.emplace_back();
+      member.name = name;
+      member.api_url = api_url;
+    }
+  return keyless;
+}
+
+// Waits if a member knows a newer configuration, or a newer `sync`, than this node.
+bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyless) {
+  for (const auto* asked : {&probes, &of_keyless})
+    for (const auto* peer : asked->answers) {
+      if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
+      // An agent that starts without the store leaves its server down, so it reports no WAL position.
+      const bool untold = peer->read_failed && !peer->reachable;
+      if (untold || is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
+    }
+  return doubts_sync(plan);
+}
+
+// Waits for a primary that has not got its role from this store.
+bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
+  for (const auto* peer : of_keyless.answers)
+    if (peer->reachable && !peer->in_recovery) {
+      plan.mem.compared_since = plan.now;
+      return plan.say(
+          "not racing: {} runs as a primary, but has no key in this store. Check that all agents "
+          "use the same store, or stop that server",
+          peer->node.str());
+    }
+  // A promoted member counts even if its agent does not answer, so go through the member keys.
+  for (const auto& member : plan.cluster->members)
+    if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
+      return plan.say(
+          "not racing: a person has promoted {0}, so {0} may have later commits. "
+          "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          member.name.str());
+  return false;
+}
+
+// Waits if the answer of `peer` shows that a primary may still write, or has written since its release.
+bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
+  if (peer.reachable && !peer.in_recovery) {
+    plan.mem.compared_since = plan.now;
+    return plan.say("not racing: Primary ({}) is still alive", peer.node.str());
+  }
+  if (may_have_written_since(plan, peer)) return true;
+  // A restored store does not tell which promises the last leader relies on. An agent also gives
+  // its promise while its PostgreSQL is down.
+  if (plan.restored && peer.promised) {
+    // The promise often ends soon, long before the next round of questions.
+    ask_again(plan, peer.node, times::observe_changes);
+    return plan.say(
+        "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
+        peer.node.str());
+  }
+  return false;
+}
+
+bool is_newer(const Plan& plan, const PeerStatus& peer) {
+  return std::pair(peer.timeline, peer.lsn) > std::pair(plan.node->timeline, plan.node->last_lsn());
+}
+
+// Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
+bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
+  if (!peer.reachable) {
+    if (waits_for_own_log(plan, peer)) return true;
+    if (!has_forgotten_data(plan, peer)) return false;
+    return plan.say(
+        "not racing: the store was restored from a backup, and {}, whose PostgreSQL is down, has "
+        "newer data (timeline {}, we are on {}). Start that server. If its data are of no use, "
+        "stop its agent",
+        peer.node.str(),
+        to_int(peer.timeline),
+        to_int(plan.node->timeline));
+  }
+  const auto& sync = plan.cluster->sync;
+  const bool timelines_count = plan.timelines_count();
+  const auto known = plan.f.known_members.find(peer.node);
+  const auto own_history = known != plan.f.known_members.end() ? known->second.own_history : "";
+  const bool by_hand = own_history == Member::by_hand;
+  const bool keeps = !own_history.empty() && !by_hand && plan.standby == nullptr &&
+                     !plan.restored && !plan.store_is_blank();
+  // A primary sends only WAL that it has on its disk. So if a member has more of the log that this
+  // node wrote, this node's data were replaced by older ones.
+  const bool has_more = !keeps && has_our_log(plan, peer) && is_ahead(plan, peer);
+  if (peer.nofailover || peer.watchdog_failed) {
+    if (!keeps && has_our_log(plan, peer) && waits_for_own_log(plan, peer)) return true;
+    // An emptied store does not show how much WAL this node lacks. Only the positions of all members do,
+    // even of those that must not lead.
+    const bool all_data_count =
+        must_hear_all(plan) || (plan.store_is_blank() && plan.standby == nullptr);
+    if (!has_more && (!is_newer(plan, peer) || !all_data_count)) return false;
+    return plan.say(
+        "not racing: {} has newer data than this node, but must not lead. Remove its tag "
+        "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
+        "--candidate NAME`",
+        peer.node.str());
+  }
+  // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But a synchronous standby of
+  // libspilo can take it, so compare the logs if it is on this node's timeline.
+  const bool is_rival = plan.synchronous && sync.names(peer.node) && !peer.home.empty() &&
+                        peer.timeline == plan.node->timeline;
+  if (timelines_count && peer.timeline != TimelineId{} && !is_rival &&
+      peer.timeline < std::max(plan.node->timeline, plan.cluster_timeline()))
+    return false;
+  if (!can_race(plan, peer) && !has_more) return false;
+  // Ignore a timeline that a person has begun, not a leader.
+  if (by_hand && plan.is_forgotten(peer.timeline)) return false;
+  // Ignore a member with data that the last leader lacked: its position is of another history.
+  if (keeps || plan.is_given_up(peer.node, peer.timeline, peer.lsn)) return false;
+  // In a standby cluster, ignore the leader that is to be replaced. It is often ahead of this
+  // node, because it still receives WAL from the external server.
+  if (plan.standby != nullptr && peer.node == plan.request.leader) return false;
+  // In synchronous mode, ignore a member that `sync` does not list as a standby: it can only be
+  // ahead by commits that were never acknowledged. But if the store has no record of the
+  // promotion that began the member's timeline, `sync` is outdated, so do not ignore the member.
+  const bool counts = sync.names(peer.node) || plan.is_forgotten(peer.timeline) || has_more;
+  if (plan.synchronous && !counts) return false;
+  if (waits_for_own_log(plan, peer)) return true;
+  if (peer.timeline > plan.node->timeline && timelines_count)
+    return plan.say(
+        "following a different leader because i am not the healthiest node: {} is on timeline "
+        "{}, we on {}",
+        peer.node.str(),
+        to_int(peer.timeline),
+        to_int(plan.node->timeline));
+  if (is_ahead(plan, peer))
+    return plan.say(
+        "following a different leader because i am not the healthiest node: Wal position of {} "
+        "is ahead "
+        "of my wal position",
+        peer.node.str());
+  // Leave the lock to a member with a higher failover_priority, but only for a limited time: that
+  // member might never get the votes that it needs.
+  const bool preferred = !plan.cluster->term.released_by(peer.node) &&
+                         peer.failover_priority > plan.id.tags.failover_priority &&
+                         plan.now < plan.mem.unlocked_since + times::absent_rival(plan.t.ttl);
+  if (peer.lsn == plan.node->last_lsn() && preferred && plan.request.candidate != plan.id.node)
+    return plan.say(
+        "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
+        peer.node.str(),
+        peer.failover_priority,
+        plan.id.tags.failover_priority);
+  return leaves_lock_to_faster(plan, peer);
+}
+
+// Names the synchronous standbys that give no vote, each with its reason.
+std::string why_no_votes(const Plan& plan, const Probes& probes, const Probes& of_keyless) {
+  const auto& sync = plan.cluster->sync;
+  std::string silent;
+  for (const auto* peer : of_keyless.answers)
+    if (peer->answered && sync.names(peer->node))
+      silent += fmt::format(" {} does not reach the store, so its answer does not count.",
+                            peer->node.str());
+  for (const auto* peer : probes.answers) {
+    if (!sync.names(peer->node)) continue;
+    if (!peer->answered)
+      silent += fmt::format(" {} does not answer ({}).", peer->node.str(), peer->problem);
+    if (peer->has_more)
+      silent += fmt::format(
+          " {} still replays its own WAL, and may have more commits. End the queries there that "
+          "hold up the replay. If that member has recovery_min_apply_delay, remove this setting.",
+          peer->node.str());
+    if (peer->reachable && (peer->nofailover || peer->watchdog_failed) && is_newer(plan, *peer))
+      silent += fmt::format(
+          " {} may have commits that this node lacks, but must not lead. Repair its guard or "
+          "watchdog, or remove its tag nofailover.",
+          peer->node.str());
+  }
+  return silent;
+}
+
+// With quorum commit, waits until enough standbys show that this node has every acknowledged commit.
+bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
+  const auto& sync = plan.cluster->sync;
+  // A synchronous standby that is not ahead of this node counts as a vote for it, even if that
+  // standby can't lead.
+  const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
+    return peer->reachable && may_vote(plan, *peer) && is_behind(plan, *peer);
+  });
+  const bool has_own = has_its_commits(plan, plan.id.node, plan.node->home, plan.node->last_lsn());
+  const bool knows_all =
+      !plan.synchronous || sync.quorum == 0 || (sync.leader == plan.id.node && has_own) ||
+      (plan.has_whole_log() && !plan.on_old_timeline()) || plan.id.plant.no_sync_check;
+  const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
+  if (knows_all || behind_us >= needed) return false;
+  return plan.say(
+      "not racing: this node may lack commits, because only {} of {}'s synchronous standbys "
+      "answer, and {} are needed.{} If the others are gone for good, let this node lead: "
+      "`spiloctl failover --candidate {}`",
+      behind_us,
+      sync.leader.str(),
+      needed,
+      why_no_votes(plan, probes, of_keyless),
+      plan.id.node.str());
+}
+
+// The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
+bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
+  const auto others_start = plan.mem.started_at + plan.longest_lease();
+  // A standby that has received WAL since the agent's start knows the last leader.
+  const bool got_wal = plan.f.wal_came_after != TimePoint{};
+  if (relies_on_store_alone(plan, probes) && !got_wal && plan.now < others_start &&
+      !plan.id.plant.no_start_wait) {
+    plan.wake_at(others_start);
+    return plan.say(
+        "not racing yet: this agent has just started, and no other member's PostgreSQL answers. "
+        "Members with newer data may report within {:.1f}s",
+        in_seconds(others_start - plan.now));
+  }
+  return false;
+}
+
+}  // namespace
+
+bool acquire_lock(Plan& plan) {
+  if (!plan.unlocked || plan.node->role != NodeView::Role::replica) return false;
+  auto& count_from = plan.mem.positions_count_from;
+  count_from = std::min(count_from, plan.now);
+  if (plan.node->observed_at < count_from) {
+    plan.emit_once(InFlight::observe, ObservePostgres{});
+    return plan.say("no node leads; checking PostgreSQL before racing");
+  }
+  auto& compared_since = plan.mem.compared_since;
+  if (compared_since < plan.mem.unlocked_since) compared_since = plan.now;
+  const auto since = std::max(round_began(plan), count_from);
+  const auto others = other_members(plan);
+  const auto probes = probe(plan, others, since);
+  plan.wake_at(round_began(plan) + round_of(plan));
+  const auto keyless = keyless_members(plan);
+  const auto of_keyless = probe_now(plan, keyless);
+  if (has_outdated_keys(plan, probes, of_keyless) || waits_for_unelected(plan, of_keyless))
+    return true;
+  for (const auto* peer : probes.answers)
+    if (waits_for_writer(plan, *peer) || leaves_lock_to(plan, *peer)) return true;
+  // An agent that has just started also needs the members' timelines: see timeline_to_reserve().
+  if (!probes.waiting_for.empty() && !(saw_leader(plan) && needs_no_answer(plan)))
+    return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
+  if (!of_keyless.waiting_for.empty())
+    return plan.ask("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
+  const auto missing = must_hear_all(plan) ? members_to_hear(plan, since) : std::string();
+  if (!missing.empty())
+    return plan.say(
+        "not racing: the store was restored from a backup and does not know which standbys have "
+        "every commit, and {} does not answer. If that member is gone for good, let this node "
+        "lead: `spiloctl failover --candidate {}`",
+        missing,
+        plan.id.node.str());
+  if (lacks_votes(plan, probes, of_keyless) || waits_for_others_to_start(plan, probes)) return true;
+  if (leaves_lock_to_standby(plan))
+    return plan.say("not racing yet: a synchronous standby can lead sooner");
+  return take(plan,
+              fmt::format("the healthiest node, at {} on timeline {}{}",
+                          spilo::to_text(plan.node->last_lsn()),
+                          to_int(plan.node->timeline),
+                          relies_on_store_alone(plan, probes)
+                              ? ". No other member answers. If the store was restored from a "
+                                "backup, they may have newer commits"
+                              : ""));
+}
+
+}  // namespace spilo::ha
