@@ -77,3 +77,14 @@ TEST_CASE("decide: the promotion") {
        {}},
   });
 }
+
+TEST_CASE("decide: a replica whose promotion has failed reports a full disk") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.promote_failed_at = t0 - 1s;
+  for (const bool low : {false, true}) {
+    c.facts.node->disk_low = low;
+    const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+    CHECK_MESSAGE(summary.ends_with("Free some space") == low, summary);
+  }
+}

@@ -112,7 +112,12 @@ bool race_excluded(Plan& plan) {
         "takes the lock automatically. To choose a leader: `spiloctl failover --candidate NAME`");
   if (plan.id.tags.nofailover)
     return plan.say("following a different leader because I am not allowed to promote");
-  if (stands_back(plan)) return plan.say("standing back after our promotion failed");
+  if (stands_back(plan))
+    return plan.say(
+        "standing back after our promotion failed{}",
+        plan.node->disk_low
+            ? ". The disk is nearly full, and a promotion needs space for new WAL. Free some space"
+            : "");
   if (plan.on_other_branch() && !plan.confirmed_every_commit())
     return plan.say(
         "not racing: timeline {} of this server began at {}, but the cluster's began at {}. A "

@@ -372,7 +372,8 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
     if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
     const auto file = postmaster.live();
     if (!file)
-      co_return Error(errc::command_failed, "PostgreSQL ended while it was being promoted");
+      co_return Error(errc::command_failed,
+                      "PostgreSQL ended while it was being promoted. Its log has the reason");
     const auto attempt = std::min(deadline, clock.now() + 2s);
     if (!connection || !connection->usable()) {
       auto taken = co_await session.take(attempt);
