@@ -656,6 +656,7 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
          c.request("n2", "n1");
          c.memory.promises[NodeName("n2")].until = t0 + 5s;
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
        },
        "race-by-request",
        {"acquire-lock term=3"}},

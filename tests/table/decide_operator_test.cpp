@@ -159,6 +159,14 @@ TEST_CASE("decide: after the death of its leader a switchover request names no c
        },
        "acquire-lock",
        {}},
+      {"after a crash and a release the candidate leaves the lock to a member with more WAL",
+       [&](Case& c) {
+         lost(c);
+         c.cluster().term.released = true;
+         c.answered("n3", 2000);
+       },
+       "acquire-lock",
+       {}},
       {"a leader that returns after its lock has expired does not revive its switchover",
        [](Case& c) {
          c.nobody_leads();
@@ -192,6 +200,7 @@ TEST_CASE("decide: after the death of its leader a switchover request names no c
        [&](Case& c) {
          lost(c);
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
          c.cluster().failover.scheduled_at = WallTime(1s);
        },
        "race-by-request",

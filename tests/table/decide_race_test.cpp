@@ -535,6 +535,7 @@ TEST_CASE("decide: the race") {
          c.nobody_leads();
          c.request("n2", "n1");
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
        },
        "race-by-request",
        {"acquire-lock term=3"}},
@@ -553,6 +554,7 @@ TEST_CASE("decide: the race") {
          c.memory.unlocked_since = t0 - 4s;
          c.request("n2", "n1");
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
        },
        "race-by-request",
        {"acquire-lock term=3"}},
@@ -563,6 +565,7 @@ TEST_CASE("decide: the race") {
          c.memory.could_race_since = t0 - 3s;
          c.request("n2", "n1");
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
        },
        "race-by-request",
        {"acquire-lock term=3"}},
