@@ -23,6 +23,22 @@ TEST_CASE("decide: while its reads fail the leader asks a voter whose key says t
   CHECK(shared());
 }
 
+TEST_CASE("decide: a name stays shared while another server uses the member's slot") {
+  auto c = healthy();
+  leads(c, "on", "", 0, "");
+  streams(c, "n2");
+  c.cluster().members[1].home = "its@boot";
+  c.cluster().members[1].replication_state.clear();
+  c.memory.shared_names[NodeName("n2")] = t0;
+  const auto shared = [&c] {
+    return ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n2"));
+  };
+  c.answered("n2", 999);
+  CHECK(shared());
+  c.answered("n2", 1000);
+  CHECK_FALSE(shared());
+}
+
 TEST_CASE("decide: another server may use the name of a member") {
   const std::string warning =
       "warn Another server streams from here under the name of member n2, and can confirm commits "

@@ -111,8 +111,10 @@ bool name_is_shared(Plan& plan, const Member& member) {
   const bool key_current = plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
   const bool streams =
       (key_current && member.replication_state == "streaming") || member.home.empty();
-  return waited_for && !replaced && (several || !streams) &&
-         lacks(plan, member, confirmed, several);
+  // Commits no longer wait for a name that is known to be shared. Check it again all the same, or the
+  // member would return to `sync` while the other server still streams.
+  const bool suspect = (waited_for && !replaced) || shares_name(plan, member.name);
+  return suspect && (several || !streams) && lacks(plan, member, confirmed, several);
 }
 
 // Keeps the member in `other_wal` until its data are replaced. Only the member's own report counts,
@@ -131,7 +133,6 @@ void note_other_wal(Plan& plan, const Member& member) {
 
 void find_shared_names(Plan& plan) {
   auto& shared = plan.mem.shared_names;
-  std::erase_if(shared, [&](const auto& one) { return plan.now >= one.second; });
   auto& used = plan.mem.slots_used;
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
   for (const auto& member : plan.cluster->members) {
@@ -152,6 +153,7 @@ void find_shared_names(Plan& plan) {
     // name for some more seconds.
     shared[member.name] = plan.now + std::min<Duration>(plan.t.ttl, 10s);
   }
+  std::erase_if(shared, [&](const auto& one) { return plan.now >= one.second; });
 }
 
 // Returns the names of the silent standbys if commits wait for them. Empty: enough other standbys
