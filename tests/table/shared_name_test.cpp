@@ -39,6 +39,25 @@ TEST_CASE("decide: a name stays shared while another server uses the member's sl
   CHECK_FALSE(shared());
 }
 
+TEST_CASE("decide: the server of a replaced machine is noticed once it confirms new WAL") {
+  auto c = healthy();
+  leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");
+  streams(c, "n2");
+  streams(c, "n3");
+  c.cluster().members[1].home = "new@boot";
+  c.cluster().members[1].replication_state.clear();
+  c.memory.sync_homes[NodeName("n2")] = "old@boot";
+  c.memory.sync_floor_due = false;
+  c.answered("n2", 500);
+  const auto shared = [&c] {
+    return ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n2"));
+  };
+  c.memory.sync_floor = Lsn{1000};
+  CHECK_FALSE(shared());
+  c.memory.sync_floor = Lsn{900};
+  CHECK(shared());
+}
+
 TEST_CASE("decide: another server may use the name of a member") {
   const std::string warning =
       "warn Another server streams from here under the name of member n2, and can confirm commits "

@@ -102,9 +102,11 @@ bool name_is_shared(Plan& plan, const Member& member) {
   // confirmed under its name.
   const auto& sync = plan.cluster->sync;
   const auto seen = plan.mem.sync_homes.find(member.name);
+  // keep_sync() raises `sync_floor` when the data are replaced. A lost connection confirms no later WAL.
+  const bool may_be_lost = plan.mem.sync_floor_due || confirmed <= plan.mem.sync_floor;
   const bool replaced = !sync.means(member.name, member.home) ||
-                        (seen != plan.mem.sync_homes.end() && !seen->second.empty() &&
-                         !same_data(seen->second, member.home));
+                        (may_be_lost && seen != plan.mem.sync_homes.end() &&
+                         !seen->second.empty() && !same_data(seen->second, member.home));
   const bool waited_for =
       sync.names(member.name) || plan.node->sync_names.names.contains(member.name);
   // Without the store, the member key can be outdated for hours. So ask the member itself.
