@@ -271,6 +271,7 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        [](Case& c) {
          first_back(c);
          c.cluster().initialize.reset();
+         c.node().remembered.newest_grant = 3;
          c.node().remembered.members = {NodeName("n2")};
          is_back(c, "n2");
          c.answered("n2", 900);
@@ -281,11 +282,21 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        [](Case& c) {
          first_back(c);
          c.cluster().initialize.reset();
+         c.node().remembered.newest_grant = 3;
          c.node().remembered.members = {NodeName("n2"), NodeName("n3")};
          is_back(c, "n2");
          c.answered("n2", 900);
        },
        "race-missing",
+       {}},
+      {"standbys that have never seen a leader wait for the agent of their primary",
+       [](Case& c) {
+         first_back(c);
+         c.cluster().initialize.reset();
+         is_back(c, "n2");
+         c.answered("n2", 900);
+       },
+       "race-excluded",
        {}},
       {"in an emptied store a replica without a memory of its cluster waits for an operator",
        [](Case& c) {

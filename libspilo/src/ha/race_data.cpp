@@ -168,8 +168,10 @@ bool race_excluded(Plan& plan) {
   const bool known = led_before || (initialize && is_valid(SystemId(*initialize)));
   const bool made_here = plan.mem.bootstrapped_here && plan.f.session == plan.mem.claim_session;
   const auto& memory = plan.mem.remembered;
-  const bool remembered =
-      !initialize && plan.store_is_blank() && (!memory.members.empty() || memory.newest_grant != 0);
+  // Members alone do not count: they may all be standbys of a primary that has no agent yet.
+  const bool had_leader =
+      memory.newest_grant != 0 || (plan.mem.shared_history && !memory.members.empty());
+  const bool remembered = !initialize && plan.store_is_blank() && had_leader;
   if (!known && !made_here && !remembered && plan.standby == nullptr)
     return plan.say(
         "waiting: the store does not know this cluster (initialize is {}), and this server is a "
