@@ -298,6 +298,24 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        },
        "race-excluded",
        {}},
+      {"a primary does not claim the cluster before the store has its member key",
+       [](Case& c) {
+         first_back(c);
+         c.cluster().initialize.reset();
+         c.node().role = NodeView::Role::primary;
+       },
+       "adopt-primary",
+       {}},
+      {"a primary claims the cluster once the store has its member key",
+       [](Case& c) {
+         const auto key = c.cluster().members.front();
+         first_back(c);
+         c.cluster().members = {key};
+         c.cluster().initialize.reset();
+         c.node().role = NodeView::Role::primary;
+       },
+       "adopt-primary",
+       {"write initialize=7268616322854375442"}},
       {"in an emptied store a replica without a memory of its cluster waits for an operator",
        [](Case& c) {
          first_back(c);

@@ -1,7 +1,6 @@
 // The rule for a primary that runs without a lock and without a lease. It may be the last leader's
 // server, a copy of that server, or a replica that a person has promoted.
 #include "race.hpp"
-#include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -191,11 +190,7 @@ bool adopt_primary(Plan& plan) {
       plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
   if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
   if (!plan.cluster->initialize && is_valid(plan.node->system_id)) {
-    plan.emit_once(InFlight::initialize,
-                   WriteKey{.kind = InFlight::initialize,
-                            .key = keys::initialize,
-                            .value = plan.node->system_id.str(),
-                            .at = dcs::Version{}});
+    write_system_id(plan);
     return plan.say("claiming the cluster for the primary that runs here already");
   }
   if (may_be_clone(plan)) return true;

@@ -212,11 +212,7 @@ bool claim_for_data(Plan& plan) {
   // created the whole cluster, but its server went down before the node had the lock.
   if (cluster.initialize && !ours) return false;
   plan.mem.bootstrapped_here = false;
-  plan.emit_once(InFlight::initialize,
-                 WriteKey{.kind = InFlight::initialize,
-                          .key = keys::initialize,
-                          .value = plan.node->system_id.str(),
-                          .at = cluster.initialize_version});
+  write_system_id(plan);
   return plan.say("claiming the cluster for the data directory that exists here");
 }
 
@@ -256,6 +252,18 @@ const Member* member_with_data(const Plan& plan) {
     if (name != plan.id.node && !member.role.empty() && member.role != "uninitialized")
       return &member;
   return nullptr;
+}
+
+void write_system_id(Plan& plan) {
+  // The identifier lets the replicas race for the lock. They wait for this node only if its member key
+  // reports data.
+  const auto* key = plan.cluster->member(plan.id.node);
+  if (key == nullptr || key->role == "uninitialized") return;
+  plan.emit_once(InFlight::initialize,
+                 WriteKey{.kind = InFlight::initialize,
+                          .key = keys::initialize,
+                          .value = plan.node->system_id.str(),
+                          .at = plan.cluster->initialize_version});
 }
 
 std::span<const RuleEntry> bootstrap_rules() noexcept {
