@@ -661,3 +661,19 @@ TEST_CASE("decide: a leader with kept data takes over no voter of the last leade
   c.memory.own_history = ha::OwnHistory{.what = "timeline 2", .compared_at = t0};
   CHECK(voters() == 0);
 }
+
+TEST_CASE("decide: a primary writes a missing `sync` together with its lock") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().synchronous_mode = true;
+  c.cluster().leader.reset();
+  c.cluster().sync = SyncState{};
+  c.memory.unlocked_since = t0;
+  c.memory.reclaim_until = t0 + 1s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* order = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(order != nullptr);
+  REQUIRE(order->sync.has_value());
+  CHECK(order->sync->leader == c.id.node);
+  CHECK(order->sync->voters.empty());
+}

@@ -420,7 +420,9 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // primary, it writes `sync` soon afterwards anyway. But in a restored store the old voters would
   // count as complete until then, so write `sync` with the grant there, too.
   const bool promotes = !writable && (!rebind || cluster->sync.leader != id.node);
-  if (config.synchronous_mode && standby == nullptr && (promotes || restored))
+  // Without `sync` any member can be elected, and keep_sync() does not run while the server hangs.
+  const bool missing = cluster->sync.leader.empty();
+  if (config.synchronous_mode && standby == nullptr && (promotes || restored || missing))
     order.sync = sync_after_us(*this);
   // A restored store has forgotten which standbys had every commit, so `sync` must name none.
   if (order.sync && restored) order.sync->voters.clear();
