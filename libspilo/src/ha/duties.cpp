@@ -628,7 +628,7 @@ void publish(Plan& plan) {
       rebound && (!plan.f.store_answers || plan.mem.publish_failed_session == plan.f.session);
   // Publish immediately that a standby runs again, because commits might be waiting for it.
   const bool returns = me.state == "running" && before.state != "running";
-  if (const auto calm = calm_again(plan); !rebound && !returns && plan.now < calm)
+  if (const auto calm = calm_again(plan); !urgent && !returns && plan.now < calm)
     return plan.wake_at(calm);
   const auto due = plan.mem.published_at + (failed_lately ? Duration(500ms) : plan.t.loop_wait);
   if (plan.now < due && plan.mem.published_at != TimePoint{} && (!significant || failed_lately)) {
