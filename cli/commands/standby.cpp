@@ -37,9 +37,12 @@ bool reached(const ClusterView& view, const Goal& goal, const NodeName& old_lead
 
 constexpr const char* refusing_rule = "demotion-refused";
 
-std::optional<Answer> set_section(Cluster& cluster,
-                                  const Picture& picture,
-                                  const json::Value& section) {
+std::optional<Answer> set_section(Cluster& cluster, const Picture& picture, json::Value section) {
+  // A patch keeps the keys that it omits, but an order must not inherit an earlier --discard.
+  const auto& config = picture.view.config;
+  const bool discards = config && config->document.find_path("standby_cluster.discard") != nullptr;
+  if (discards && section.is_object() && section.find("discard") == nullptr)
+    section.set("discard", json::Value());
   return patch_config(cluster, picture, json::Value::object().set("standby_cluster", section));
 }
 

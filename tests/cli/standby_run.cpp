@@ -115,3 +115,11 @@ TEST_CASE("demote-cluster withdraws a promotion that the leader has not carried 
   CHECK(has(withdrawn.out, "`standby_cluster` is set again"));
   CHECK(has(*world.get("config"), R"("standby_cluster":{"host":"10.9.9.9"})"));
 }
+
+TEST_CASE("demote-cluster does not inherit --discard from a pending order") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h","discard":"1@0/3000000"}})");
+  CHECK(world.ctl({"demote-cluster", "--host", "h", "--force", "--no-wait"}).code == 0);
+  CHECK(has(*world.get("config"), R"("standby_cluster":{"host":"h"})"));
+}
