@@ -106,3 +106,21 @@ TEST_CASE("the promotion of an idle standby leader restores a newer timeline fro
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
   CHECK(to_int(leader.observe().timeline) == 4);
 }
+
+TEST_CASE("a standby leader restores the rest of the archive without its own replay delay") {
+  Bench bench;
+  OtherSite other(bench);
+  Node leader(bench, "b1");
+  leader.options.recovery_conf = json::Value::object().set("recovery_min_apply_delay", "1h");
+  leader.agent();
+  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(leader.stop());
+  configure_site(leader,
+                 json::Value::object().set("restore_command", "cp " + other.archive + "/%f %p"));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  CHECK(leader.value("SHOW recovery_min_apply_delay") == "1h");
+  configure_site(leader, json::Value());
+  REQUIRE_OK(leader.perform(ha::TaskKind::reload));
+  const auto file = slurp(leader.options.data_dir + "/postgresql.conf");
+  CHECK(file.find("recovery_min_apply_delay") == std::string::npos);
+}

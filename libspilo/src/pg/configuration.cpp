@@ -73,7 +73,10 @@ void Configuration::apply(std::string_view role) {
     const bool leads = role == "standby_leader";
     site_restore_command_ = leads ? dynamic_.standby_cluster->restore_command : "";
   } else if (!site_restore_command_.empty()) {
-    std::erase_if(settings_.recovery, [](auto& one) { return one.first == "restore_command"; });
+    // With a delay, the replay would not reach the archive's newer timelines before the promotion.
+    std::erase_if(settings_.recovery, [](auto& one) {
+      return one.first == "restore_command" || one.first == "recovery_min_apply_delay";
+    });
     settings_.recovery.emplace_back("restore_command", site_restore_command_);
   }
   refused_parameters_.clear();
