@@ -116,6 +116,13 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"sync-slots 2"}},
+      {"a standby leader that is to be promoted keeps the lock during a pause",
+       [&](Case& c) {
+         behind_n2(c);
+         c.config().pause = true;
+       },
+       "promotion-paused",
+       {"sync-slots 2"}},
       {"a standby leader that is behind a member first restores the rest of the archive",
        [&](Case& c) {
          behind_n2(c);

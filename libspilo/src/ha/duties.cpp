@@ -68,9 +68,8 @@ std::string role_of(const Plan& plan) {
   if (plan.node->alive()) {
     if (plan.node->role == NodeView::Role::primary)
       return plan.lock_mine || plan.paused ? "primary" : "demoted";
-    return plan.task_running(TaskKind::promote) ? "promoted"
-           : plan.leads_standby                 ? "standby_leader"
-                                                : "replica";
+    if (plan.task_running(TaskKind::promote)) return "promoted";
+    return plan.leads_standby || plan.promotes_after_pause() ? "standby_leader" : "replica";
   }
   return plan.node->role == NodeView::Role::primary ? "demoted" : "replica";
 }

@@ -202,6 +202,11 @@ struct Plan {
   bool starts_by_request() const {
     return mem.serving && mem.serving->kind == OperatorRequest::Kind::restart;
   }
+  // Whether this node leads a standby cluster that is to be promoted after the pause.
+  bool promotes_after_pause() const {
+    return paused && lock_held && outside == nullptr && cluster->term.follows_outside &&
+           request.candidate.empty();
+  }
   // The server's role, in the words that callbacks get and that the filter `role` of a restart
   // request uses.
   std::string_view server_role() const {

@@ -426,6 +426,12 @@ bool keep_without_store(Plan& plan) {
                   plan.f.store_problem);
 }
 
+// Keeps the lock, because another member would be promoted without the rest of the archive.
+bool promotion_paused(Plan& plan) {
+  if (!plan.promotes_after_pause() || plan.node->role != NodeView::Role::replica) return false;
+  return plan.say("paused: this standby leader is promoted after `spiloctl resume`");
+}
+
 bool give_back(Plan& plan) {
   if (!plan.lock_mine || plan.leads_standby || plan.node->role != NodeView::Role::replica)
     return false;
@@ -548,6 +554,9 @@ constexpr std::array primary_table = {
         "keep-without-store",
         "If the store does not answer, the leader goes on until another node could take the lock.",
         keep_without_store},
+    RuleEntry{"promotion-paused",
+              "A standby leader that is to be promoted keeps the lock during a pause.",
+              promotion_paused},
     RuleEntry{"give-back", "A node that holds the lock but can't lead releases it.", give_back},
     RuleEntry{"promote", "A replica that holds the lock is promoted.", promote},
     RuleEntry{"lock-without-lease",
