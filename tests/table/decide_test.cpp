@@ -104,6 +104,17 @@ TEST_CASE("decide: following") {
        },
        "secondary",
        {}},
+      {"in strict mode a synchronous standby returns to the leader despite its tag replicatefrom",
+       [](Case& c) {
+         c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().sync.voters = {NodeName("n1")};
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.node().upstream = "n3:5432";
+         c.answered("n3", 1000).streaming = true;
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
       {"a replica follows the leader if the member in its tag replicatefrom is absent",
        [](Case& c) { c.id.tags.replicatefrom = NodeName("n9"); },
        "secondary",

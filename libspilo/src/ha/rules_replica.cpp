@@ -210,8 +210,12 @@ Upstream next_upstream(Plan& plan) {
   auto leader = leader_of(plan);
   const auto* source = plan.cluster->member(wanted.name);
   auto& since = plan.mem.source_lags_since;
+  const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  // A restarted standby follows the member in its tag, where it can't confirm commits. In strict mode
+  // the leader keeps its last standby in `sync`, so that standby must return to the leader.
+  const bool needed = waited_for && plan.config.synchronous_mode_strict;
   if (source == nullptr || leader.conn_url.empty() || wanted.name == leader.name ||
-      !follows(plan, leader)) {
+      (!follows(plan, leader) && !needed)) {
     since = TimePoint{};
     return wanted;
   }
@@ -220,7 +224,6 @@ Upstream next_upstream(Plan& plan) {
   const bool has_our_wal = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && peer->lsn >= plan.within_lag_of(plan.node->last_lsn());
   });
-  const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
   if (!has_our_wal && (waited_for || plan.now < since + patience)) return leader;
   // While `sync` names this standby, commits wait for it. Perhaps the store takes no writes now.
   return leave_sync(plan) || waited_for ? leader : wanted;
