@@ -105,11 +105,11 @@ struct Fixture {
   int guard_pid = 0;      // of the guard that is to end the server
   Duration held_up = {};  // how long the guard waited for a processor in overrun()
 
-  std::unique_ptr<ProcessGuard> make_guard() {
+  std::unique_ptr<ProcessGuard> make_guard(const Logger& logger = {}) {
     GuardOptions options;
     options.data_dir = server.data_dir();
     options.ready_limit = patience;
-    auto guard = std::make_unique<ProcessGuard>(io.get_executor(), options);
+    auto guard = std::make_unique<ProcessGuard>(io.get_executor(), options, logger);
     const auto ready = guard->ensure();
     REQUIRE_MESSAGE(ready.has_value(), ready.error().text());
     guard_pid = guard->pid();

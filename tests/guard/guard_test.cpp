@@ -163,6 +163,22 @@ TEST_CASE_FIXTURE(Fixture, "a guard that was late because the machine slept is n
   CHECK(on_time(overrun(deadline)));
 }
 
+TEST_CASE_FIXTURE(Fixture, "a guard that had only one deadline does not seem to hang later") {
+  std::string warnings;
+  auto guard = make_guard(
+      Logger(LogLevel::warning, [&](LogLevel, std::string_view text) { warnings += text; }));
+  const auto sleeps = [&] { return state_of(guard->pid()) == 'S'; };
+  REQUIRE(wait_until(sleeps, patience));
+  const auto deadline = clock.now() + 3s;
+  REQUIRE(ok(guard->hold_until(deadline)));
+  REQUIRE(wait_until(sleeps, patience));
+  REQUIRE(ok(guard->stand_down()));
+  wait_for(deadline + 200ms);
+  REQUIRE(wait_until(sleeps, patience));
+  REQUIRE(ok(guard->hold_until(clock.now() + 60s)));
+  CHECK_MESSAGE(warnings.find("may hang") == std::string::npos, warnings);
+}
+
 TEST_CASE_FIXTURE(Fixture, "a guard that hangs is replaced") {
   auto guard = make_guard();
   const int pid = guard->pid();
