@@ -58,6 +58,42 @@ TEST_CASE("decide: the server of a replaced machine is noticed once it confirms 
   CHECK(shared());
 }
 
+TEST_CASE("decide: a member that reports no stream does not become a synchronous standby") {
+  const auto disconnected = [](Case& c) {
+    streams(c, "n2");
+    auto& member = c.cluster().members[1];
+    member.home = c.memory.sync_homes[member.name] = "its@boot";
+    member.xlog_location = Lsn{900};
+    member.replication_state.clear();
+    c.unreachable("n2");
+  };
+  check({
+      {"commits do not begin to wait for its name",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "");
+         disconnected(c);
+       },
+       "keep-lock",
+       {}},
+      {"it does not join a quorum",
+       [&](Case& c) {
+         leads(c, "quorum", "3", 0, "ANY 1 (n3)");
+         disconnected(c);
+         streams(c, "n3");
+       },
+       "keep-lock",
+       {}},
+      {"in strict mode commits wait for its name but it does not enter `sync`",
+       [&](Case& c) {
+         leads(c, "on", "", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         disconnected(c);
+       },
+       "keep-lock",
+       {}},
+  });
+}
+
 TEST_CASE("decide: another server may use the name of a member") {
   const std::string warning =
       "warn Another server streams from here under the name of member n2, and can confirm commits "

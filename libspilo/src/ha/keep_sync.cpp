@@ -65,6 +65,17 @@ bool may_confirm_early(const Plan& plan, const Member& member) {
   return plan.config.synchronous_mode_strict && member.state == "starting" && !member.tags.nosync;
 }
 
+// Whether the confirmations under the name of `member` count as its own. If the member reports that it
+// does not stream, they can be from another server. But a voter may only have connected again since
+// its report, so watch_standbys() asks it.
+bool confirms_itself(const Plan& plan, const Member& member) {
+  // Patroni's nodes have no `home`. An agent that can't query its server reports no position.
+  const bool disconnected = !member.home.empty() && member.xlog_location != Lsn{} &&
+                            member.state == "running" && member.replication_state != "streaming";
+  return !shares_name(plan, member.name) &&
+         (!disconnected || plan.cluster->sync.names(member.name));
+}
+
 bool can_be_elected(const Standby& one) {
   return !one.member->tags.nofailover && !one.member->unguarded;
 }
@@ -124,7 +135,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     if (std::ranges::any_of(out, good))
       std::erase_if(out, [&](const Standby& one) { return !good(one); });
   };
-  const auto is_certain = [&](const Standby& one) { return !shares_name(plan, one.member->name); };
+  const auto is_certain = [&](const Standby& one) { return confirms_itself(plan, *one.member); };
   keep(is_certain);
   // Without strict mode, leave out a standby if another server might confirm commits under its
   // name. In strict mode, a copy of a commit on an unknown server is better than none.
@@ -525,7 +536,7 @@ void keep_sync(Plan& plan) {
     if (!plan.mem.sync_floor_due)
       for (const auto& one : standbys)
         if (one.sender != nullptr && one.sender->flush_lsn >= plan.mem.sync_floor &&
-            !shares_name(plan, one.member->name) &&
+            confirms_itself(plan, *one.member) &&
             (next.names.contains(one.member->name) || now.names.contains(one.member->name)) &&
             streams_its_data(plan, *one.member))
           complete.insert(one.member->name);

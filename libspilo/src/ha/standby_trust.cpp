@@ -113,9 +113,10 @@ bool name_is_shared(Plan& plan, const Member& member) {
   const bool key_current = plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
   const bool streams =
       (key_current && member.replication_state == "streaming") || member.home.empty();
-  // Commits no longer wait for a name that is known to be shared. Check it again all the same, or the
-  // member would return to `sync` while the other server still streams.
-  const bool suspect = (waited_for && !replaced) || shares_name(plan, member.name);
+  // Commits do not wait for a shared name, nor for a new member that does not stream. Check these names,
+  // too, so that the leader reports the other server for as long as it streams.
+  const bool suspect =
+      ((waited_for || (key_current && !streams)) && !replaced) || shares_name(plan, member.name);
   return suspect && (several || !streams) && lacks(plan, member, confirmed, several);
 }
 
