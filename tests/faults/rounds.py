@@ -207,5 +207,7 @@ def consents(notes: Notes) -> list[Consent]:
             successor = '' if one.event in notes.promoted else one.node
             out.append(Consent(0.0, one.end + Rounds.SLACK, successor))
         elif one.event.kind == 'change-mode' and one.event.how == 'off':
-            out.append(Consent(one.begin, one.end + Rounds.SLACK))
+            # The mode applies again only once the leader has read it. A fault can delay that.
+            end = max(other.end for other in notes.played if other.begin <= one.end)
+            out.append(Consent(one.begin, end + Rounds.SLACK))
     return out
