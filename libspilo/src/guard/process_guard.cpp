@@ -530,7 +530,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   }
 
   void set_deadline(std::int64_t deadline) {
-    // Forget a signal that the guard has answered. Later it may plan the same time again: "never".
+    // Forget a signal that the guard has answered. Without a deadline, wakes_at_ns returns to
+    // wake_never, and the signal would seem unanswered.
     if (link.page->wakes_at_ns.load() != wakes_when_called) called_ns = 0;
     link.page->deadline_ns.store(deadline);
     // The guard looks at the deadline at the time `wakes` anyway. It needs a signal only if the new
