@@ -624,9 +624,19 @@ TEST_CASE("a recovery does not begin while its target is in the file that the ag
   REQUIRE_OK(a.stop());
   const auto conf = a.options.data_dir + "/postgresql.conf";
   std::ofstream(a.options.data_dir + "/recovery.signal").flush();
-  std::ofstream(conf, std::ios::app) << "  recovery_target_name='before the mistake'\r\n";
-  const auto refused = a.start_as_primary();
-  REQUIRE(refused.has_error());
-  CHECK(refused.error().text().find("postgresql.auto.conf") != std::string::npos);
-  CHECK(slurp(conf).find("before the mistake") != std::string::npos);
+  const std::string own = slurp(conf);
+  const std::string target = "  recovery_target_name='before the mistake'\r\n";
+  std::ofstream(a.options.data_dir + "/target.conf") << target;
+  for (const auto& text : {own + target,
+                           target + own,
+                           own + "RECOVERY_TARGET_XID = 700\n",
+                           own + "recovery_target_timeline = '1'\n",
+                           own + "include 'target.conf'\n"}) {
+    CAPTURE(text);
+    std::ofstream(conf) << text;
+    const auto refused = a.start_as_primary();
+    REQUIRE(refused.has_error());
+    CHECK(refused.error().text().find("postgresql.auto.conf") != std::string::npos);
+    CHECK(slurp(conf) == text);
+  }
 }

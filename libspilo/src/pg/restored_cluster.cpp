@@ -132,8 +132,8 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   if (method.keep_existing_recovery_conf && configuration.would_lose_target())
     co_return Error(
         errc::invalid_argument,
-        fmt::format("the recovery target is in {}, which the agent overwrites. Move the "
-                    "recovery settings to postgresql.auto.conf",
+        fmt::format("the recovery target is in {}, which the agent overwrites, or in an included "
+                    "file. Move the recovery settings to postgresql.auto.conf",
                     configuration.path()));
   forget_cluster_memory(options.data_dir);
   configuration.keep_recovery_conf(method.keep_existing_recovery_conf);
