@@ -352,6 +352,11 @@ TEST_CASE("decide: a backup that a person has recovered does not count as the ne
   c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}},
                       {.timeline = TimelineId{2}, .switch_lsn = Lsn{950}}};
   SUBCASE("in a new directory") {}
+  SUBCASE("in a cluster that is still on the timeline of its adoption") {
+    c.cluster().losses = {LogPosition{TimelineId{2}, Lsn{900}}};
+    c.cluster().term.origin = "s0";
+    c.cluster().term.timeline = TimelineId{2};
+  }
   SUBCASE("in a cluster that was adopted") {
     c.cluster().losses = {LogPosition{TimelineId{1}, Lsn{500}}};
     c.cluster().term.origin = "s0";

@@ -35,12 +35,15 @@ TimelineId Plan::recorded_timeline() const {
   const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
     return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
   });
-  // A backup has no valid notes. It is from after the losses if it has left the last leader's timeline.
-  const auto last = cluster->newest_timeline();
+  // A backup has no valid notes. It is from after the losses if it has left the last leader's timeline
+  // after all their positions.
+  const auto left_later = [&](const HistoryLine& line) {
+    const LogPosition left{line.timeline, line.switch_lsn};
+    return line.timeline == cluster->newest_timeline() &&
+           !may_be_newer(cluster->losses, left, {node->timeline, node->last_lsn()}, true);
+  };
   const bool later_backup =
-      node != nullptr && may_be_backup(*this) &&
-      std::ranges::any_of(node->history, [&](const auto& line) { return line.timeline == last; }) &&
-      std::ranges::all_of(cluster->losses, [&](const auto& lost) { return lost.timeline < last; });
+      node != nullptr && may_be_backup(*this) && std::ranges::any_of(node->history, left_later);
   const bool current = mem.remembered.origin == term.origin || later_backup;
   const bool all_since_loss = cluster->losses.empty() || (current && !keeps_old_data);
   return all_since_loss ? granted_timeline() : TimelineId{};
