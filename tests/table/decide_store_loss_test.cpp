@@ -131,6 +131,15 @@ TEST_CASE("decide: a rejoin of data from before a loss takes no newer timeline f
   CHECK(rejoin->task.newest_timeline == c.node().timeline);
 }
 
+TEST_CASE("decide: a primary says that its claim waits for its member key") {
+  auto c = healthy();
+  first_back(c);
+  c.cluster().initialize.reset();
+  c.node().role = NodeView::Role::primary;
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("member key") != std::string::npos, summary);
+}
+
 TEST_CASE("decide: a member keeps a timeline that a restored store has forgotten") {
   auto c = healthy();
   c.stopped();

@@ -189,10 +189,8 @@ bool adopt_primary(Plan& plan) {
   const bool foreign_claim =
       plan.cluster->initialize && !is_valid(SystemId(*plan.cluster->initialize));
   if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
-  if (!plan.cluster->initialize && is_valid(plan.node->system_id)) {
-    write_system_id(plan);
-    return plan.say("claiming the cluster for the primary that runs here already");
-  }
+  if (!plan.cluster->initialize && is_valid(plan.node->system_id))
+    return write_system_id(plan, "the primary that runs here already");
   if (may_be_clone(plan)) return true;
   if (plan.paused) {
     // While the cluster is paused, a primary on an old timeline keeps running. But it must not take

@@ -509,7 +509,8 @@ Upstream remote_of(const StandbyCluster& standby);
 Upstream leader_of(const Plan& plan);  // another node; empty if there is none, or it has no address
 const Member* member_with_data(const Plan& plan);  // another member that has reported data, or null
 // Writes this node's system identifier to `initialize`, once the store shows that this node has data.
-void write_system_id(Plan& plan);
+// `data` describes these data in the summary. Returns true, like Plan::say().
+bool write_system_id(Plan& plan, std::string_view data);
 // Whether a task of this kind ends with a start of the server.
 bool starts_server(TaskKind kind) noexcept;
 // Whether this task creates the cluster that this node has claimed.

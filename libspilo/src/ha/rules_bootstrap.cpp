@@ -212,8 +212,7 @@ bool claim_for_data(Plan& plan) {
   // created the whole cluster, but its server went down before the node had the lock.
   if (cluster.initialize && !ours) return false;
   plan.mem.bootstrapped_here = false;
-  write_system_id(plan);
-  return plan.say("claiming the cluster for the data directory that exists here");
+  return write_system_id(plan, "the data directory that exists here");
 }
 
 constexpr std::array bootstrap_table = {
@@ -242,7 +241,8 @@ constexpr std::array bootstrap_table = {
     RuleEntry{"claim-for-data",
               "If the store does not know the cluster, a node with a primary's data claims it for "
               "these data.",
-              claim_for_data},
+              claim_for_data,
+              Outcome::varies},
 };
 
 }  // namespace
@@ -254,16 +254,20 @@ const Member* member_with_data(const Plan& plan) {
   return nullptr;
 }
 
-void write_system_id(Plan& plan) {
+bool write_system_id(Plan& plan, std::string_view data) {
   // The identifier lets the replicas race for the lock. They wait for this node only if its member key
   // reports data.
   const auto* key = plan.cluster->member(plan.id.node);
-  if (key == nullptr || key->role == "uninitialized") return;
+  if (key == nullptr || key->role == "uninitialized")
+    return plan.say("not claiming the cluster yet: waiting {}",
+                    plan.f.session.empty() ? "for a session with the store"
+                                           : "until the store has this node's member key");
   plan.emit_once(InFlight::initialize,
                  WriteKey{.kind = InFlight::initialize,
                           .key = keys::initialize,
                           .value = plan.node->system_id.str(),
                           .at = plan.cluster->initialize_version});
+  return plan.say("claiming the cluster for {}", data);
 }
 
 std::span<const RuleEntry> bootstrap_rules() noexcept {
