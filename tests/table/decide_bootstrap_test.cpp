@@ -14,6 +14,17 @@ TEST_CASE("decide: an empty data directory") {
     c.node().observed_at = t0 - 100ms;
     c.memory.last_callback_role.clear();
   };
+  const auto creator_lost = [&](Case& c) {
+    empty(c);
+    c.cluster().leader.reset();
+    c.cluster().initialize.reset();
+    c.memory.unlocked_since = t0 - 11s;
+    c.facts.last_primary_asked_at = t0 - 100ms;
+    for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
+    auto& creator = c.facts.known_members[NodeName("n2")];
+    creator.state = "initializing new cluster";
+    creator.conn_url = "postgres://n2";
+  };
   check({
       {"an empty node copies the leader", empty, "clone", {"start-task clone upstream=n2"}},
       {"an empty node first asks a member with the tag clonefrom for its position",
@@ -64,6 +75,24 @@ TEST_CASE("decide: an empty data directory") {
          c.cluster().initialize.reset();
          for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
        },
+       "claim-cluster",
+       {"write initialize="}},
+      {"an empty node asks the server of a lost creator before it claims the cluster",
+       [&](Case& c) {
+         creator_lost(c);
+         c.facts.last_primary_asked_at = TimePoint{};
+       },
+       "claim-cluster",
+       {"ask-last-primary postgres://n2"}},
+      {"an empty node creates no cluster beside the server of a lost creator",
+       [&](Case& c) {
+         creator_lost(c);
+         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
+       },
+       "claim-cluster",
+       {}},
+      {"an empty node claims the cluster if the server of a lost creator is gone",
+       creator_lost,
        "claim-cluster",
        {"write initialize="}},
       {"the node that has claimed a cluster creates it",

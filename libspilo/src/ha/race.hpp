@@ -49,6 +49,9 @@ bool missed_promotion(Plan& plan, const PeerStatus& peer);
 // True while this node waits for an answer of the last leader's PostgreSQL. If no server answers,
 // the wait takes only a fraction of a second.
 bool last_primary_may_answer(Plan& plan);
+// Returns true if this node must not create a cluster, because the server of another node's unfinished
+// creation may have outlived its agent and its guard.
+bool creator_may_write(Plan& plan);
 // Whether an operator requested a failover to a node that is not listed in `failsafe`. By this
 // request the operator says that the last leader is gone for good.
 bool overrides_failsafe(const Plan& plan);

@@ -373,6 +373,34 @@ bool last_primary_may_answer(Plan& plan) {
   return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
 }
 
+bool creator_may_write(Plan& plan) {
+  // Ask only the last creator: before its own claim, that node has asked the previous one.
+  const Member* creator = nullptr;
+  for (const auto& [name, member] : plan.f.known_members) {
+    const bool creates = member.state == "initializing new cluster" ||
+                         member.state == "running custom bootstrap script";
+    if (!creates || name == plan.id.node || member.conn_url.empty()) continue;
+    if (creator == nullptr || member.key_version.count > creator->key_version.count)
+      creator = &member;
+  }
+  if (creator == nullptr) return false;
+  const bool asked = last_primary_asked(plan);
+  if (!asked)
+    plan.emit_once(
+        InFlight::ask_last_primary,
+        AskLastPrimary{.conn_url = creator->conn_url, .patience = 200ms, .member = creator->name});
+  const auto led_at = plan.f.last_primary_led_at;
+  if (led_at != TimePoint{} && led_at >= plan.mem.unlocked_since) {
+    plan.wake_at(answer_expires(plan));
+    return plan.say(
+        "not creating a cluster: {0} has begun to create one, and a server still answers at its "
+        "address. Start the agent of {0}, or stop that server",
+        creator->name.str());
+  }
+  if (asked && !plan.busy(InFlight::ask_last_primary)) return false;
+  return plan.ask("checking the PostgreSQL of {} before creating a cluster", creator->name.str());
+}
+
 std::vector<Member> listed_in_failsafe(const Plan& plan) {
   std::vector<Member> listed;
   for (const auto& [name, api_url] : *plan.cluster->failsafe) {

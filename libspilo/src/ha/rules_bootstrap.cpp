@@ -1,7 +1,7 @@
 // Rules for an empty data directory, and for a cluster that does not exist yet.
 #include <array>
 
-#include "plan.hpp"
+#include "race.hpp"
 #include "spilo/model/keys.hpp"
 
 namespace spilo::ha {
@@ -154,10 +154,11 @@ bool claim_cluster(Plan& plan) {
         "new cluster, restart this agent",
         member->name.str(),
         member->role);
+  if (creator_may_write(plan)) return true;
   constexpr Duration pace = 200ms;
   if (plan.mem.claim_failed_at != TimePoint{} && plan.now < plan.mem.claim_failed_at + pace) {
     plan.wake_at(plan.mem.claim_failed_at + pace);
-    return plan.say("waiting before claiming the cluster again");
+    return plan.ask("waiting before claiming the cluster again");
   }
   // The claim is bound to our session, so that a node that dies while it creates the cluster does
   // not block the others for ever.
@@ -232,7 +233,8 @@ constexpr std::array bootstrap_table = {
               "The winner of the race creates a standby cluster as a copy of the external server.",
               bootstrap_standby},
     RuleEntry{"bootstrap", "The winner of the race creates the cluster.", bootstrap},
-    RuleEntry{"claim-cluster", "Empty nodes race to create the cluster.", claim_cluster},
+    RuleEntry{
+        "claim-cluster", "Empty nodes race to create the cluster.", claim_cluster, Outcome::varies},
     RuleEntry{"copy-without-leader",
               "An empty node does not wait for a leader if its configured copy method needs none.",
               copy_without_leader},
