@@ -307,6 +307,23 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        },
        "race-excluded",
        {}},
+      {"a standby waits for its primary although a former primary has claimed the cluster",
+       [](Case& c) {
+         first_back(c);
+         is_back(c, "n2");
+         c.answered("n2", 900).timeline = TimelineId{1};
+       },
+       "race-excluded",
+       {}},
+      {"a stopped primary leads although a former primary has claimed the cluster",
+       [](Case& c) {
+         first_back(c);
+         c.memory.had_primary_data = true;
+         is_back(c, "n2");
+         c.answered("n2", 900).timeline = TimelineId{1};
+       },
+       "acquire-lock",
+       {"acquire-lock term=0"}},
       {"a primary does not claim the cluster before the store has its member key",
        [](Case& c) {
          first_back(c);

@@ -178,6 +178,19 @@ bool race_excluded(Plan& plan) {
         "replica. A running primary writes the keys again by itself. If there is none, choose a "
         "leader: `spiloctl failover --candidate NAME`",
         plan.cluster->initialize ? "claimed by a node that creates one" : "missing");
+  // A former primary writes `initialize`, too. So if a member is on an older timeline, this key does
+  // not show that the primary of our timeline has an agent.
+  if (!plan.store_is_blank() || had_leader || made_here || plan.mem.had_primary_data ||
+      plan.standby != nullptr)
+    return false;
+  for (const auto& [name, peer] : plan.f.peers)
+    if (peer.timeline != TimelineId{} && peer.timeline < plan.node->timeline)
+      return plan.say(
+          "not racing: the primary of timeline {} may run without an agent, and {} is on an older "
+          "timeline. Start the agent of that primary. If that primary no longer exists, choose a "
+          "leader: `spiloctl failover --candidate NAME`",
+          to_int(plan.node->timeline),
+          name.str());
   return false;
 }
 

@@ -125,6 +125,7 @@ void remember_cluster(Plan& plan) {
     if (!plan.f.task) plan.mem.own_history.reset();
   }
   if (plan.node->data_dir != NodeView::DataDir::initialized) return;
+  if (plan.node->role == NodeView::Role::primary) plan.mem.had_primary_data = true;
   auto& seen = plan.mem.members_seen;
   const auto& kept = plan.node->remembered;
   if (!plan.mem.own_history && has_timeline_by_hand(plan))

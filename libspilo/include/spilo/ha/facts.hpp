@@ -637,6 +637,8 @@ struct StoreLossMemory {
   // True if this node has led, has streamed from the leader or was copied while a node led, since its
   // data directory was empty.
   bool shared_history = false;
+  // True if this run of the agent has seen a primary's data here, even if they now run as a replica.
+  bool had_primary_data = false;
   ClusterMemory remembered;                    // what the data directory should store
   TimePoint status_noted_at{};                 // when the version of `status` in it was read
   std::map<NodeName, TimePoint> members_seen;  // when each member in `remembered` was last seen
