@@ -167,6 +167,14 @@ TEST_CASE("decide: after the death of its leader a switchover request names no c
        },
        "acquire-lock",
        {}},
+      {"the candidate of an earlier leader's switchover leaves the lock to a member with more WAL",
+       [&](Case& c) {
+         lost(c);
+         c.request("n3", "n1");
+         c.answered("n3", 2000);
+       },
+       "acquire-lock",
+       {}},
       {"a leader that returns after its lock has expired does not revive its switchover",
        [](Case& c) {
          c.nobody_leads();

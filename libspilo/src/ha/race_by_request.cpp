@@ -76,13 +76,17 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
-// Whether the leader of a switchover has released the lock without an orderly stop. Then `status` lacks
-// its last commits, so the candidate must compare its WAL with that of the other members. During a
-// pause, a primary records a release only in a handover.
-bool released_after_crash(const Plan& plan) {
+// Whether the lock has become free without the handover that a switchover requests: the leader has
+// crashed, or another node has led since. Then `status` may lack the last commits, so the candidate must
+// compare its WAL with that of the other members. The request stays in force, so that the next grant
+// settles it.
+bool lacks_handover(const Plan& plan) {
   const auto& term = plan.cluster->term;
-  return plan.standby == nullptr && !plan.paused && !plan.request.leader.empty() &&
-         term.released_by(plan.request.leader) && term.end == Lsn{};
+  const auto& from = plan.request.leader;
+  // During a pause there is no election. Patroni's leaders do not write `term`.
+  if (from.empty() || plan.paused || term.holder.empty()) return false;
+  if (!term.released_by(from)) return true;
+  return plan.standby == nullptr && term.end == Lsn{};
 }
 
 }  // namespace
@@ -117,7 +121,7 @@ bool race_by_request(Plan& plan) {
     // leader may have released the lock because it was shut down, and not because of the request.
     // Then the request does not give this node the lock, and later rules decide.
     if (plan.node->last_lsn() < handed_over_at(plan)) return false;
-    if (released_after_crash(plan)) return false;
+    if (lacks_handover(plan)) return false;
     // In a restored store, handed_over_at() is as old as the backup, so it proves nothing. The later rules
     // compare this node with the other members. An operator can still choose a member with kept data.
     const auto& own = plan.mem.own_history;
