@@ -179,6 +179,28 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "switchover",
        {"release-lock "}},
+      {"the candidate takes the lock that a running standby leader has released",
+       [](Case& c) {
+         standby(c);
+         c.nobody_leads();
+         c.request("n2", "n1");
+         c.cluster().term.follows_outside = c.cluster().term.released = true;
+         c.answered("n3", 2000);
+       },
+       "race-by-request",
+       {"acquire-lock term=3 follows-outside"}},
+      {"the candidate of a stopped standby leader leaves the lock to a member with more WAL",
+       [](Case& c) {
+         standby(c);
+         c.nobody_leads();
+         c.request("n2", "n1");
+         c.cluster().term.follows_outside = c.cluster().term.released = true;
+         c.cluster().members[1].state = "stopped";
+         c.unreachable("n2");
+         c.answered("n3", 2000);
+       },
+       "acquire-lock",
+       {}},
       {"the leader of a standby cluster looks at its server again before it hands over",
        [](Case& c) {
          i_lead_it(c);

@@ -86,7 +86,10 @@ bool lacks_handover(const Plan& plan) {
   // During a pause there is no election. Patroni's leaders do not write `term`.
   if (from.empty() || plan.paused || term.holder.empty()) return false;
   if (!term.released_by(from)) return true;
-  return plan.standby == nullptr && term.end == Lsn{};
+  if (plan.standby == nullptr) return term.end == Lsn{};
+  // The server of a standby leader keeps running in a handover.
+  const auto* leader = plan.cluster->member(from);
+  return leader == nullptr || leader->state != "running";
 }
 
 }  // namespace
