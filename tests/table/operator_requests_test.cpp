@@ -289,3 +289,14 @@ TEST_CASE("decide: a member that is being copied does not count as another copy 
   c.cluster().members[2].state = "creating replica";
   CHECK(is_only_copy());
 }
+
+TEST_CASE("decide: a copy counts as failed if it is refused while the standby leaves `sync`") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.facts.requests.emplace_back().kind = ha::OperatorRequest::Kind::reinitialize;
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.last_copy_problem.empty());
+  c.memory.leaving_sync_since = t0 - 1s;
+  const auto after = ha::decide(c.id, c.facts, c.memory).memory;
+  CHECK((after.last_copy != c.memory.last_copy));
+  CHECK(after.last_copy_problem == "Cluster has no leader, can not reinitialize");
+}

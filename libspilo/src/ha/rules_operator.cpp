@@ -124,6 +124,16 @@ std::optional<Refusal> refusal(const Plan& plan, const OperatorRequest& request)
   return {};
 }
 
+// The client of a reinitialization gets its answer when this standby begins to leave `sync`. So report a
+// later refusal as a failed copy. Otherwise `spiloctl reinit` would wait for a copy that never begins.
+void note_refused_copy(Plan& plan, const std::string& why) {
+  auto& mem = plan.mem;
+  if (mem.leaving_sync_since == TimePoint{} || plan.f.task) return;
+  mem.last_copy = mem.last_task_id = TaskId{static_cast<std::uint64_t>(mem.last_task_id) + 1};
+  mem.last_copy_problem = why;
+  plan.emit(Warn{"not reinitializing: " + why});
+}
+
 bool schedule_restart(Plan& plan, const OperatorRequest& request) {
   if (!request.schedule || *request.schedule <= plan.f.wall) return false;
   if (plan.mem.scheduled_restart) {
@@ -405,6 +415,7 @@ void serve_requests(Plan& plan) {
     } else if (request.kind == Kind::restart && schedule_restart(plan, request)) {
       continue;
     } else if (auto why = refusal(plan, request)) {
+      if (request.kind == Kind::reinitialize) note_refused_copy(plan, why->text);
       plan.reply(request.id, why->status, std::move(why->text));
     } else if (plan.mem.serving && plan.f.task && request.force &&
                request.kind == Kind::reinitialize) {
