@@ -193,3 +193,17 @@ TEST_CASE("decide: each grant adds to `losses` until a leader has written its po
   REQUIRE(lock->losses);
   CHECK(lock->losses->size() == 2);
 }
+
+TEST_CASE("decide: a grant in a restored store writes the `losses` that the backup lacks") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.restored_at = t0;
+  c.memory.remembered.losses = {LogPosition{TimelineId{1}, Lsn{500}}};
+  c.cluster().term.origin = "before-loss";
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* lock = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(lock != nullptr, decision.summary);
+  REQUIRE(lock->losses);
+  CHECK(*lock->losses == c.memory.remembered.losses);
+  CHECK(lock->next.origin != "before-loss");
+}

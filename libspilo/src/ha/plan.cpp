@@ -367,7 +367,10 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // A primary that led until the store lost its keys continues the same history.
   const auto& before = mem.last_term.origin;
   const bool continues = writable && mem.was_primary && !before.empty();
-  order.next.origin = !term.origin.empty() ? term.origin : continues ? before : f.session.str();
+  order.losses = losses_with_our_grant(*this);
+  // A backup from before a loss has the same origin as the data that were not compared since.
+  const bool has_origin = !term.origin.empty() && !(restored && order.losses);
+  order.next.origin = has_origin ? term.origin : continues ? before : f.session.str();
   auto& election = order.next.election;
   // While the lock is held, a write of its holder can be missing in our last read.
   const bool after_leader = !cluster->leader && !writable;
@@ -427,7 +430,6 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // A restored store has forgotten which standbys had every commit, so `sync` must name none.
   if (order.sync && restored) order.sync->voters.clear();
   if (order.sync && restored) order.sync->quorum = 0;
-  order.losses = losses_with_our_grant(*this);
   // A restored store has an older configuration than this node: see keep_configuration().
   if (restored && cluster->config && cluster->config->document.is_object()) {
     order.config = json::dump(cluster->config->document);

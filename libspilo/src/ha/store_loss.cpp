@@ -152,7 +152,8 @@ void remember_cluster(Plan& plan) {
   }
   seen.erase(plan.id.node);
   auto losses = plan.cluster->losses;
-  if (plan.store_is_blank()) {
+  // A backup from before a loss lacks the position that protects the data of absent members.
+  if (plan.store_is_blank() || plan.restored) {
     unite(losses, plan.mem.remembered.losses);
     unite(losses, kept.losses);
   }
