@@ -65,6 +65,14 @@ bool replaces_position(const ClusterView& view, const ClusterView& before, const
          (later_grant && view.status.optime != before.status.optime);
 }
 
+// Whether the position in `status` has gone back because the store was emptied or restored. If the key
+// is unchanged, keep_configuration() has hidden the backup's position until now.
+bool has_lost_position(const ClusterView& view, const ClusterView& before, bool restored) {
+  return view.status.optime < before.status.optime &&
+         (restored || view.status_version == dcs::Version{} ||
+          view.status_version == before.status_version);
+}
+
 // Whether the leader has removed its name from `status` since the read `before`. An export from before the pause lacks this name,
 // too, and its import gives the key a new version. Only a higher position proves that the value is newer.
 bool has_left_pause(const ClusterView& view, const ClusterView& before) {
@@ -268,6 +276,12 @@ void AddEvent::operator()(ClusterRead& event) {
   if (f_.cluster && view.status_version == f_.cluster->status_version)
     view.status.slots = f_.cluster->status.slots;
   if (f_.cluster && replaces_position(view, *f_.cluster, m_)) m_.optime_heard = Lsn{};
+  // A leader whose server hangs takes the lock again, but writes no `status`. So keep the lost position
+  // until a leader writes another one, under any grant.
+  if (f_.cluster && has_lost_position(view, *f_.cluster, restored)) {
+    m_.optime_heard = std::max(m_.optime_heard, f_.cluster->status.optime);
+    m_.optime_heard_in = 0;
+  }
   // Forget the member lists that this node tried to write to `failsafe`. Each write could only
   // replace the old version of the key. The version has changed, so none of them can still take
   // effect.
