@@ -356,7 +356,8 @@ struct LockMemory {
   // When a member last reported a failsafe promise while `failsafe` listed another machine with this
   // node's name.
   TimePoint promise_reported_at{};
-  // The highest position in the last leader's requests for a failsafe promise. Zero: `status` is newer.
+  // The highest position in the last leader's requests for a failsafe promise, or in a key `status` that
+  // the store has lost since. Zero: `status` is newer.
   Lsn optime_heard{};
   std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
