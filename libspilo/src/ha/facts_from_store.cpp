@@ -112,6 +112,8 @@ void AddEvent::operator()(LeaseRenewed& event) {
   store_answered();
   f_.store_problem.clear();
   const auto granted = event.valid_until - f_.now;
+  // The lease began with the request, and the answer may have taken up to half of it.
+  const auto length = std::max(granted, std::min(2 * granted, timing(id_, f_).ttl));
   f_.session_granted =
       f_.session == event.session ? std::max(f_.session_granted, granted) : granted;
   // The agent has opened another session, because the ttl has changed. The lock is still bound to
@@ -141,7 +143,7 @@ void AddEvent::operator()(LeaseRenewed& event) {
       m_.lease_may_last = std::max(m_.lease_may_last, m_.unlocked_since + ttl);
   }
   f_.session = std::move(event.session);
-  f_.session_valid_until = f_.lease_end = event.valid_until;
+  f_.session_valid_until = f_.lease_end = event.valid_until - long_lease_margin(length);
 }
 
 void AddEvent::operator()(SessionLost& event) {

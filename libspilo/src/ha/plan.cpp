@@ -153,12 +153,19 @@ const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory
   return memory.last_leader.empty() ? cluster.term.holder : memory.last_leader;
 }
 
+constexpr Duration long_lease = 1min;
+
+Duration long_lease_margin(Duration length) noexcept {
+  return times::clock_difference(std::max(length, long_lease) - long_lease);
+}
+
 Duration lease_margin(const Identity& identity, const Facts& facts) noexcept {
   // Our session might still have an older, longer ttl. Then use that one, because clocks drift
   // further apart during a longer lease.
   const auto ttl = std::max(timing(identity, facts).ttl, facts.session_granted);
   if (identity.plant.no_lease_margin) return -ttl;
-  return times::clock_difference(ttl) + identity.hard_stop + facts.watchdog_margin;
+  return times::clock_difference(std::min(ttl, long_lease)) + identity.hard_stop +
+         facts.watchdog_margin;
 }
 
 const Timing& timing(const Identity& identity, const StoreFacts& facts) noexcept {

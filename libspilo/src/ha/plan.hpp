@@ -331,6 +331,10 @@ const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory
 // that run at different rates, and for the duration of a hard stop. The server must also have ended
 // before a watchdog device resets the machine.
 Duration lease_margin(const Identity& identity, const Facts& facts) noexcept;
+// lease_margin() covers the clock difference only for leases of up to a minute. Returns the rest for a
+// longer lease or promise, which must be shortened by this time. So after a change of the ttl, the
+// clock difference of a long lease does not use up a short one.
+Duration long_lease_margin(Duration length) noexcept;
 // For a `config` that is not from the store. Switches synchronous mode on if `sync` exists, because
 // leaders write this key only in that mode. Returns true if it has changed `config`.
 bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept;

@@ -79,7 +79,8 @@ void evaluate(Plan& plan) {
     begin = std::min(begin, answer->second.asked_at);
   }
   if (begin < plan.mem.failsafe_since) return;
-  plan.mem.failsafe_until = begin + plan.mem.failsafe_asked_ttl;
+  const auto ttl = plan.mem.failsafe_asked_ttl;
+  plan.mem.failsafe_until = begin + ttl - long_lease_margin(ttl);
   plan.mem.failsafe_asked_at = TimePoint{};
 }
 
@@ -118,7 +119,7 @@ void ask_failsafe(Plan& plan) {
   plan.mem.failsafe_asked_at = plan.now;
   plan.mem.failsafe_asked_ttl = ttl;
   if (members.empty()) {
-    plan.mem.failsafe_until = plan.now + ttl;
+    plan.mem.failsafe_until = plan.now + ttl - long_lease_margin(ttl);
     plan.mem.failsafe_asked_at = TimePoint{};
     plan.deadline = guard_deadline(plan.id, plan.f, plan.mem);
     plan.wake_at(plan.now + times::renewal_period(ttl));

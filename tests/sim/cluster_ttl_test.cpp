@@ -1,0 +1,16 @@
+// Simulates whole clusters in which an operator changes the ttl by a large factor.
+#include "cluster_bench.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+TEST_CASE("cluster: the primary continues if the ttl grows to an hour and shrinks again") {
+  HealthyCluster cluster(options(31));
+  const auto& server = cluster.server(*cluster.leader());
+  for (const std::int64_t ttl : {3600, 10}) {
+    CAPTURE(ttl);
+    REQUIRE(cluster.configure("ttl", ttl));
+    CHECK_FALSE(cluster.world().run_until([&] { return !server.writable(); }, 1min));
+  }
+  check_clean(cluster);
+}
