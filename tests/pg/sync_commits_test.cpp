@@ -2,6 +2,9 @@
 // the standbys are set, no commit may succeed before these standbys have confirmed it.
 #include "../../libspilo/src/pg/sync_commits.hpp"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <boost/asio/co_spawn.hpp>
 #include <optional>
 
@@ -183,6 +186,37 @@ TEST_CASE("synchronous commits: they go on without a standby although the checkp
   }
   REQUIRE(::kill(checkpointer, SIGCONT) == 0);
   CHECK(client.returns());
+}
+
+TEST_CASE("a standby does not stream before its upstream has accepted the request") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node c(bench, "n3");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
+  REQUIRE(c.observe_until(Node::streams));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  ha::Task follow;
+  follow.kind = ha::TaskKind::follow;
+  follow.upstream = b.as_upstream();
+  // The WAL sender blocks when it opens this FIFO, so the WAL receiver gets no answer.
+  const auto history = b.options.data_dir + "/pg_wal/00000002.history";
+  REQUIRE(::unlink(history.c_str()) == 0);
+  REQUIRE(::mkfifo(history.c_str(), 0644) == 0);
+  CHECK(c.perform(follow).has_value());
+  CHECK(c.observe_until(
+      [&](const NodeView& view) {
+        return !view.streaming &&
+               c.value(
+                   "SELECT status FROM pg_stat_wal_receiver JOIN pg_stat_activity USING (pid) "
+                   "WHERE wait_event ~* '^libpq' AND backend_start < now() - interval '1 s'") ==
+                   "streaming";
+      },
+      30s));
+  CHECK(::unlink(history.c_str()) == 0);
+  REQUIRE(b.controller->kill_now().has_value());
 }
 
 // If commits have waited before, only the WAL senders must read the new names.

@@ -499,7 +499,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       view.process = NodeView::Process::hung;
       view.problem = "the postmaster does not answer new connections";
     }
-    // A new WAL receiver calls itself streaming before the upstream has accepted or refused it.
+    // The upstream can begin a stream, and only then notice that it has removed the WAL.
     const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
     if (!task_running && accepted) copy.remove_replaced(view.system_id);
     view.lacks_archive =

@@ -18,6 +18,9 @@ namespace {
 // read once. Some functions fail on a primary or on a standby, so a CASE calls them only in the
 // other role.
 //
+// A new WAL receiver has the status `streaming` while it still waits for the upstream's answer, which
+// can be a refusal. Its two message times are equal until the first message of the stream.
+//
 // The start time of the WAL writer shows when the server began to accept writes. If it lies in the
 // future, the clock was set back, and the server began some time ago. The agent's own sessions have
 // another value of synchronous_commit, so the configured value is read from the files.
@@ -46,7 +49,11 @@ SELECT r.rec,
   CASE WHEN r.rec THEN pg_is_wal_replay_paused() END,
   to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD HH24:MI:SS.US') ||
     to_char(pg_last_xact_replay_timestamp(), 'TZH:TZM'),
-  w.pid, w.status, w.written_lsn, w.latest_end_lsn, w.received_tli,
+  w.pid,
+  CASE WHEN r.rec AND w.last_msg_send_time = w.last_msg_receipt_time AND
+    (SELECT wait_event FROM pg_stat_activity WHERE pid = w.pid) ~* '^libpqwalreceiver'
+    THEN 'starting' ELSE w.status END,
+  w.written_lsn, w.latest_end_lsn, w.received_tli,
   current_setting('primary_conninfo'), current_setting('primary_slot_name'),
   current_setting('restore_command'),
   current_setting('synchronous_standby_names'),
