@@ -508,6 +508,24 @@ TEST_CASE(
   CHECK(publishes());
 }
 
+TEST_CASE("decide: in strict mode a cascading standby leaves `sync` only if it can be replaced") {
+  auto c = healthy();
+  c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
+  c.cluster().sync.leader = NodeName("n2");
+  c.cluster().sync.voters = {NodeName("n1")};
+  c.id.tags.replicatefrom = NodeName("n3");
+  c.answered("n3", 1000).streaming = true;
+  for (auto& member : c.cluster().members) member.replication_state.clear();
+  auto& source = c.cluster().members[2];
+  source.replication_state = "streaming";
+  const auto leaves = [&c] {
+    return ha::decide(c.id, c.facts, c.memory).memory.leaving_sync_since != TimePoint{};
+  };
+  CHECK(leaves());
+  source.tags.nosync = true;
+  CHECK_FALSE(leaves());
+}
+
 TEST_CASE("rules: a problem that only an operator can solve is marked in the decision") {
   auto c = healthy();
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).needs_operator);

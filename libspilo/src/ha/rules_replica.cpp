@@ -199,6 +199,15 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
   return plan.say("following {} again", upstream.name.str());
 }
 
+// Whether another member streams from the leader, and can be its synchronous standby.
+bool has_other_standby(const Plan& plan) {
+  return std::ranges::any_of(other_members(plan), [&](const Member* member) {
+    const auto* source = source_of(*plan.cluster, member->name, member->tags);
+    return member->replication_state == "streaming" && !member->tags.nosync &&
+           (source == nullptr || source == plan.leader_member());
+  });
+}
+
 // Returns the server that this replica is to follow now. The member in its tag replicatefrom may lack
 // hours of WAL after its return, and can't send any before it has caught up. So a replica that
 // follows the leader stays there until that member has the replica's WAL. But the two may share a
@@ -220,6 +229,7 @@ Upstream next_upstream(Plan& plan) {
     return wanted;
   }
   if (since == TimePoint{}) since = plan.now;
+  if (needed && !has_other_standby(plan)) return leader;
   const auto probes = probe(plan, {source}, plan.node->observed_at);
   const bool has_our_wal = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && peer->lsn >= plan.within_lag_of(plan.node->last_lsn());
