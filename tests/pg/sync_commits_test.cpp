@@ -219,6 +219,21 @@ TEST_CASE("a standby does not stream before its upstream has accepted the reques
   REQUIRE(b.controller->kill_now().has_value());
 }
 
+// A demotion would count a commit as data that the other site lacks.
+TEST_CASE("synchronous commits: the transaction that makes new standbys answer is rolled back") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  node.controller->configure(synchronous(false));
+  REQUIRE_OK(node.perform(ha::TaskKind::reload));
+  const std::string next = "txid_snapshot_xmax(txid_current_snapshot())";
+  const auto first = node.value("SELECT " + next);
+  REQUIRE_OK(run(bench.io, node.controller->set_sync_names(one("n2"), bench.clock.now() + 50s)));
+  // Autovacuum may have committed other transactions meanwhile.
+  CHECK(node.value("SELECT count(*) FROM generate_series(" + first + ", " + next +
+                   " - 1) id WHERE txid_status(id) = 'aborted'") == "1");
+}
+
 // If commits have waited before, only the WAL senders must read the new names.
 TEST_CASE("synchronous commits: a standby replaces another one although the checkpointer is busy") {
   Bench bench;
