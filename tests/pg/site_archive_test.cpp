@@ -112,12 +112,21 @@ TEST_CASE("a standby leader restores the rest of the archive without its own rep
   OtherSite other(bench);
   Node leader(bench, "b1");
   leader.options.recovery_conf = json::Value::object().set("recovery_min_apply_delay", "1h");
+  const auto command = "cp " + other.archive + "/%f %p";
+  auto site = json::Value::object();
+  SUBCASE("restore_command is in standby_cluster") {
+    site.set("restore_command", command);
+  }
+  SUBCASE("restore_command is in recovery_conf") {
+    leader.options.recovery_conf.set("restore_command", command);
+    site.set("host", "127.0.0.1").set("port", other.primary.options.port);
+  }
   leader.agent();
   REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
   REQUIRE_OK(leader.stop());
-  configure_site(leader,
-                 json::Value::object().set("restore_command", "cp " + other.archive + "/%f %p"));
+  configure_site(leader, site);
   REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  if (site.find("host") != nullptr) REQUIRE_OK(leader.perform(ha::TaskKind::follow, other.primary));
   CHECK(leader.value("SHOW recovery_min_apply_delay") == "1h");
   configure_site(leader, json::Value());
   REQUIRE_OK(leader.perform(ha::TaskKind::reload));

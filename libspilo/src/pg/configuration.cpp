@@ -97,8 +97,7 @@ Configuration::Configuration(const PgOptions& options,
 void Configuration::apply(std::string_view role) {
   settings_ = effective_settings(options_, dynamic_, programs_.major(), role);
   if (dynamic_.standby_cluster || role == "primary") {
-    const bool leads = role == "standby_leader";
-    site_restore_command_ = leads ? dynamic_.standby_cluster->restore_command : "";
+    site_restore_command_ = role == "standby_leader" ? restore_command() : "";
   } else if (!site_restore_command_.empty()) {
     // With a delay, the replay would not reach the archive's newer timelines before the promotion.
     std::erase_if(settings_.recovery, [](auto& one) {

@@ -35,9 +35,8 @@ class Configuration {
                 Logger log);
 
   // ---- configuration.cpp ----
-  // Computes PostgreSQL's settings for this role. A standby leader keeps the restore_command of
-  // `standby_cluster` after that section is removed. Its promotion then restores the rest of the other
-  // site's archive.
+  // Computes PostgreSQL's settings for this role. A standby leader keeps its restore_command after
+  // `standby_cluster` is removed. Its promotion then restores the rest of the other site's archive.
   void apply(std::string_view role);
   // Call this once the server is a primary, or follows a member. True: call apply() again.
   bool drop_site_restore_command();
