@@ -97,6 +97,10 @@ TEST_CASE("the promotion of an idle standby leader restores a newer timeline fro
   REQUIRE_OK(leader.perform(ha::TaskKind::start));
   configure_site(leader, json::Value());
   REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  SUBCASE("its replay runs") {}
+  SUBCASE("its replay is paused") {
+    REQUIRE_OK(leader.sql("SELECT pg_wal_replay_pause()"));
+  }
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
   ha::Task task;
   task.kind = ha::TaskKind::promote;

@@ -82,6 +82,19 @@ Async<void> PgController::Impl::restore_newer_timelines() {
     }
     // The only child of a startup process is restore_command.
     if (view->makes_progress || (startup > 0 && !children_of(startup).empty())) busy_at = now;
+    // The promotion would also end a pause and the queries that hold up the replay, but too late.
+    if (view->replay_paused) {
+      const auto lacks = lacks_parameters();  // then PostgreSQL would end: see raise_parameters()
+      if (lacks.has_error()) co_return lacks.error();
+      const auto question = fmt::format("SELECT pg_wal_replay_resume() WHERE NOT ({})", *lacks);
+      const auto resumed = co_await session.ask(question, answer_due(5s));
+      if (resumed.has_error()) co_return resumed.error();
+      if (!resumed->empty()) busy_at = clock.now() + 1s;
+    } else if (view->replays) {
+      const auto freed = co_await free_replay();
+      // The startup process can need a second to notice the end of a session.
+      if (freed.has_value() && *freed) busy_at = clock.now() + 1s;
+    }
     if (now >= busy_at + 1s) co_return Result<void>{};
     if (now >= moved_at + 30s) co_return Error(errc::timed_out, "the replay stands still");
     if (!co_await sleep_until(clock, now + 100ms)) co_return Error(errc::cancelled);
