@@ -1,4 +1,6 @@
 // Tests members of a standby cluster that restore WAL from the other site's archive.
+#include <fstream>
+
 #include "pg/parts.hpp"
 
 using namespace spilo;
@@ -136,4 +138,41 @@ TEST_CASE("a standby leader restores the rest of the archive without its own rep
   REQUIRE_OK(leader.perform(ha::TaskKind::reload));
   const auto file = slurp(leader.options.data_dir + "/postgresql.conf");
   CHECK(file.find("recovery_min_apply_delay") == std::string::npos);
+}
+
+TEST_CASE("the promotion of a standby leader restores a timeline that has replaced a foreign one") {
+  Bench bench;
+  OtherSite other(bench);
+  Node successor(bench, "a2");
+  Node leader(bench, "b1");
+  for (auto* node : {&successor, &leader})
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
+  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
+  REQUIRE_OK(other.primary.stop());
+  REQUIRE_OK(leader.stop());
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  const auto archive = successor.options.data_dir + "/pg_wal";
+  const auto history = archive + "/00000002.history";
+  const auto real = slurp(history);
+  std::string rows = "0";
+  SUBCASE("the foreign timeline stays") {}
+  SUBCASE("the foreign timeline is replaced") {
+    std::ofstream(history) << "1\t0/1000000\tdiscarded\n";
+    rows = "1";
+  }
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.newest_timeline = TimelineId{1};
+  REQUIRE_OK(leader.perform(start));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.replays; }));
+  std::ofstream(history) << real;
+  configure_site(leader, json::Value());
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.remote = true;
+  task.timeline_min = TimelineId{3};
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.value("SELECT count(*) FROM t") == rows);
 }

@@ -60,7 +60,12 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
 // upstream. Returns once the standby has been idle for a second.
 Async<void> PgController::Impl::restore_newer_timelines() {
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
-  const bool has_newer = co_await is_archived(TimelineId{to_int(seen->timeline) + 1});
+  const auto own = seen->timeline;
+  const auto hidden = first_hidden_by(seen->restore_command);
+  // The server's start may have hidden the other site's later timelines together with a foreign one.
+  bool has_newer = false;
+  if (hidden != TimelineId{}) has_newer = co_await unhide_timelines(std::max(hidden, own));
+  if (!has_newer) has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
   if (!has_newer) co_return Result<void>{};
   ha::Task alone;
   alone.kind = ha::TaskKind::follow;

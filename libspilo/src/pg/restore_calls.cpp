@@ -35,8 +35,9 @@ std::string restore_command_for_standby(const std::string& restore_command) {
 
 std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden) {
   // The name of a WAL file begins with the number of its timeline.
-  return fmt::format("[ %f \\< {:08X} ] || exit 1; {}",
+  return fmt::format("[ %f \\< {:08X} ] || [ ! -e {} ] || exit 1; {}",
                      to_int(first_hidden),
+                     foreign_history_file,
                      checked_restore_command(restore_command));
 }
 

@@ -13,6 +13,9 @@ namespace spilo::pg {
 // The file with the number of the first timeline that a standby does not look for in the WAL
 // archive. The path is relative to the data directory.
 constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
+// The file with the newest history that the archive had when a standby was started with
+// limited_restore_command(). The path is relative to the data directory.
+constexpr const char* foreign_history_file = "pg_wal/spilo.foreign_history";
 
 // Returns the restore_command for any standby. A file also counts as missing in these cases:
 // - A program of the command was killed. PostgreSQL would end instead.
@@ -33,6 +36,7 @@ bool is_checked(std::string_view restore_command);
 std::string restore_command_for_standby(const std::string& restore_command);
 
 // Returns a checked command that finds no file of the timeline `first_hidden` or of a later one.
+// This limit ends when foreign_history_file is removed.
 std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden);
 // Returns `first_hidden` of such a command. Zero: it is another command.
 TimelineId first_hidden_by(std::string_view restore_command);

@@ -102,9 +102,10 @@ Async<void> PgController::Impl::recover_for_standby() {
   co_return co_await recover_single_user(false);
 }
 
-// Whether the WAL archive has this timeline. If the archive does not answer within `limit`, the
-// answer is no.
-boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline, Duration limit) {
+// Returns the history file of this timeline from the WAL archive. If the archive does not answer
+// within `limit`, the file counts as missing.
+boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_history(
+    TimelineId timeline, Duration limit) {
   const auto file = fmt::format("{:08X}.history", to_int(timeline));
   const auto place = "pg_wal/spilo." + file;
   const auto path = options.data_dir + "/" + place;
@@ -115,9 +116,41 @@ boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline
   command.is_server = true;
   const auto outcome = co_await run_program(clock, command, clock.now() + limit);
   archive_hangs = outcome.has_error() && outcome.error().is(errc::timed_out);
-  const bool found = outcome.has_value() && outcome->ok() && exists(path);
+  const auto text = read_file(path);
   ::unlink(path.c_str());
+  std::optional<std::string> found;
+  if (outcome.has_value() && outcome->ok() && text.has_value()) found = *text;
   co_return found;
+}
+
+boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline, Duration limit) {
+  const auto history = co_await archived_history(timeline, limit);
+  co_return history.has_value();
+}
+
+// Returns the number and the history of the archive's newest timeline. Like PostgreSQL, looks only up
+// to the first missing number. Empty: the archive lacks `first`, or does not answer.
+boost::asio::awaitable<std::string> PgController::Impl::newest_archived_history(TimelineId first) {
+  std::string newest;
+  for (auto line = first;; line = after(line)) {
+    const auto history = co_await archived_history(line, 10s);
+    if (!history) break;
+    newest = fmt::format("{:08X}\n{}", to_int(line), *history);
+  }
+  if (archive_hangs) newest.clear();
+  co_return newest;
+}
+
+// Ends the limit of limited_restore_command() if the archive's newest timeline is no longer the foreign
+// one. A running standby refuses a timeline that does not continue its WAL. True: the limit has ended.
+boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId first) {
+  const auto path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
+  const auto foreign = read_file(path);
+  if (foreign.has_error()) co_return foreign.error().is(errc::not_found);
+  if (foreign->empty()) co_return false;
+  const auto newest = co_await newest_archived_history(first);
+  if (co_await cancelled()) co_return false;
+  co_return !newest.empty() && newest != *foreign && ::unlink(path.c_str()) == 0;
 }
 
 // Returns the first timeline in the WAL archive that this cluster has not begun. Zero: none is known.
@@ -225,6 +258,13 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
         "cluster uses the same archive, or whether the store was restored from an older backup. "
         "PostgreSQL restores only older timelines until its next start",
         to_int(foreign));
+    std::vector<NewFile> files(1);
+    files[0].path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
+    // Only the promotion of a standby cluster reads the content: see unhide_timelines().
+    if (dynamic.standby_cluster) files[0].content = co_await newest_archived_history(foreign);
+    const auto written =
+        co_await writer.write(std::move(files), clock.now() + options.pg_ctl_timeout);
+    if (written.has_error()) co_return written.error();
     more.push_back("--restore_command=" +
                    limited_restore_command(configuration.restore_command(), foreign));
   }
