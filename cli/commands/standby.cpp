@@ -125,7 +125,8 @@ Exit await_goal(Cluster& cluster,
   }
   // `promote-cluster` does not withdraw `--discard`: the other site has a primary of its own.
   std::string withdrawal =
-      "To withdraw the order: `spiloctl demote-cluster` with the other site's address. ";
+      "To withdraw the order: `spiloctl demote-cluster` with the other site's address. "
+      "Give --restore-command and --primary-slot-name again if this site has used them. ";
   if (goal.standby && options.discard.empty())
     withdrawal =
         fmt::format("To withdraw the order: `spiloctl promote-cluster {}`. ", cluster.name());
