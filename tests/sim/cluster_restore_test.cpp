@@ -51,6 +51,27 @@ TEST_CASE("cluster: an outdated standby that starts first after a restore does n
   for (const auto& text : violations_after_restore({})) FAIL_CHECK(text);
 }
 
+TEST_CASE("cluster: after a restore, the members do not wait for one that has lost its disk") {
+  auto chosen = options(23);
+  chosen.synchronous_mode = "quorum";
+  HealthyCluster cluster(chosen);
+  auto& world = cluster.world();
+  world.run_for(20s);
+  const auto backup = cluster.dcs().back_up();
+  const auto first = *cluster.leader();
+  cluster.restart_after = 0s;
+  cluster.kill_host(first);
+  REQUIRE(new_leader(cluster, first, 1min));
+  world.run_for(5s);
+  for (std::size_t host = 0; host < cluster.size(); ++host) cluster.kill_host(host);
+  cluster.server(first).lose_data();
+  cluster.dcs().restore(*backup);
+  cluster.restart_after = 1s;
+  cluster.start_all();
+  CHECK_MESSAGE(cluster.run_until_healthy(3min), cluster.unhealthy());
+  check_clean(cluster);
+}
+
 TEST_CASE("plant no-notes-check: no member notices a restore, and an outdated standby leads") {
   check_loses_commits({.no_notes_check = true});
 }

@@ -110,6 +110,9 @@ struct Case {
     peer.problem = "connection refused";
     peer.asked_at = asked_at;
   }
+  void has_no_data(const char* name) {
+    facts.peers[NodeName(name)] = {.node = NodeName(name), .asked_at = t0, .no_data = true};
+  }
   void task(ha::TaskKind kind) {
     facts.task = ha::RunningTask{.id = ha::TaskId{7}, .task = {.kind = kind}, .started = t0 - 1s};
   }

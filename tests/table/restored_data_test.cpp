@@ -129,8 +129,7 @@ TEST_CASE("decide: a replica that was restored from a backup while no node led")
        [&](Case& c) {
          restored(c);
          c.answered("n2", 900);
-         c.answered("n3", 0).reachable = false;
-         c.facts.known_members[NodeName("n3")].role = "uninitialized";
+         c.has_no_data("n3");
        },
        "acquire-lock",
        {"acquire-lock term=3"}},

@@ -314,6 +314,12 @@ TEST_CASE("a peer is reachable only when it shows a WAL position") {
     CAPTURE(row.first);
     CHECK(codec::parse_peer_status(NodeName("p"), row.first).answered == row.second);
   }
+  const auto no_data = [](const char* answer) {
+    return codec::parse_peer_status(NodeName("p"), answer).no_data;
+  };
+  CHECK(no_data(R"({"role":"uninitialized"})"));
+  CHECK(no_data(R"({"role":"uninitialized","spilo":{"no_data":true}})"));
+  CHECK_FALSE(no_data(R"({"role":"uninitialized","spilo":{}})"));
   const std::pair<const char*, bool> starts[] = {
       {R"({"state":"starting","role":"demoted"})", true},
       {R"({"state":"unknown","role":"replica"})", true},

@@ -238,11 +238,9 @@ bool race_restored_data(Plan& plan) {
       member.api_url = known->second.api_url;
   const auto probes = probe_now(plan, listed);
   for (const auto& member : listed) {
-    const auto known = plan.f.known_members.find(member.name);
-    const bool empty = known != plan.f.known_members.end() &&
-                       known->second.role == "uninitialized" && !known->second.data_unusable;
     const bool heard = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-      return peer->node == member.name && peer->answered && (empty || told_its_data(*peer));
+      return peer->node == member.name &&
+             (peer->no_data || (peer->answered && told_its_data(*peer)));
     });
     if (!heard)
       return plan.say(

@@ -318,7 +318,8 @@ void tell_reached(Plan& plan) {
   const auto since = plan.mem.not_streaming_since;
   const bool no_wal = since != TimePoint{} && plan.now >= since + streaming_patience;
   for (const auto* peer : probes.answers)
-    if ((peer->answered || !peer->in_recovery) && !(no_wal && peer->node == leader->name))
+    if ((peer->answered || peer->no_data || !peer->in_recovery) &&
+        !(no_wal && peer->node == leader->name))
       plan.mem.reaches.push_back(peer->node);
 }
 

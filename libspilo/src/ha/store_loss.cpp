@@ -285,10 +285,8 @@ std::string members_to_hear(Plan& plan, TimePoint since) {
   const auto probes = probe(plan, present, since);
   for (const auto* member : present) {
     const bool heard = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-      // A key without data may be from a backup of the store, so the member's agent must confirm it.
-      const bool empty = !has_data(*member) && peer->answered && !peer->read_failed &&
-                         peer->timeline == TimelineId{};
-      return peer->node == member->name && (empty || told_its_data(*peer));
+      // A key without data may be from a backup of the store, so only the member's answer counts.
+      return peer->node == member->name && (peer->no_data || told_its_data(*peer));
     });
     if (!heard) add_name(member->name);
   }

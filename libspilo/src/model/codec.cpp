@@ -587,6 +587,9 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
   out.answered = parsed->is_object() && says_that_it_does_not_lead(*parsed);
   out.promised = set_to_true(*parsed, "failsafe_mode_is_active");
   const auto* own = parsed->find("spilo");
+  // libspilo also reports this role before it has looked at its data directory.
+  out.no_data =
+      own != nullptr ? set_to_true(*own, "no_data") : parsed->get_string("role") == "uninitialized";
   if (own != nullptr) {  // reported even if the server is down
     out.home = own->get_string("home");
     out.timeline = timeline_of(own->find("timeline"));

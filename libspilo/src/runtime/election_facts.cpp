@@ -43,6 +43,7 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (node.running() && node.replays_own_log) out.set("replays_own_log", true);
   if (node.down() && node.from_backup && status.cluster && !status.cluster->leader)
     out.set("from_backup", true);
+  if (node.data_dir == NodeView::DataDir::empty && !node.volume_missing) out.set("no_data", true);
   if (!node.home.empty()) out.set("home", node.home);
   if (node.down() && node.timeline != TimelineId{})
     out.set("timeline", std::int64_t{to_int(node.timeline)});

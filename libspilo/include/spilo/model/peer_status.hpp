@@ -16,7 +16,7 @@ struct PeerStatus {
   // down.
   bool reachable = false;
   // True if the agent answered that its server is no primary and is not becoming one. This includes
-  // a server that is down.
+  // a server that is down. False for a node without data: a server may still run on its moved data.
   bool answered = false;
   bool named = false;  // the answer has the node's name; Patroni before 3.1 does not tell it
   // A leader that can't reach the store relies on this node's failsafe promise, or is this node.
@@ -50,6 +50,7 @@ struct PeerStatus {
   // If its agent gets no configuration from the store, and its last one has `standby_cluster`: the
   // version of that configuration.
   dcs::Version standby_read{};
+  bool no_data = false;  // its agent has found an empty data directory, and misses no volume
   bool operator==(const PeerStatus&) const = default;
 };
 
