@@ -51,7 +51,7 @@ TEST_CASE("cluster: an outdated standby that starts first after a restore does n
   for (const auto& text : violations_after_restore({})) FAIL_CHECK(text);
 }
 
-TEST_CASE("cluster: after a restore, the members do not wait for one that has lost its disk") {
+TEST_CASE("cluster: after a restore, no node leads by itself if a member has an empty disk") {
   auto chosen = options(23);
   chosen.synchronous_mode = "quorum";
   HealthyCluster cluster(chosen);
@@ -68,7 +68,12 @@ TEST_CASE("cluster: after a restore, the members do not wait for one that has lo
   cluster.dcs().restore(*backup);
   cluster.restart_after = 1s;
   cluster.start_all();
-  CHECK_MESSAGE(cluster.run_until_healthy(3min), cluster.unhealthy());
+  const auto has_primary = [&] {
+    for (std::size_t host = 0; host < cluster.size(); ++host)
+      if (cluster.server(host).writable()) return true;
+    return false;
+  };
+  CHECK_FALSE(world.run_until(has_primary, 3min));
   check_clean(cluster);
 }
 

@@ -462,6 +462,10 @@ bool told_its_data(const PeerStatus& peer);
 // Returns the members that might have the newest data: they had data when this node last saw the
 // cluster, and have not answered a question since `since`. Empty: all have answered.
 std::string members_to_hear(Plan& plan, TimePoint since);
+// A restored store has forgotten which standbys had every commit. Only the member with the
+// longest log certainly has them all. To find that member, every member must answer, even one
+// whose key has expired.
+bool must_hear_all(const Plan& plan);
 // Whether another member might have newer data: members_to_hear() names one, or a member is on a
 // newer timeline than this server.
 bool others_may_have_more(Plan& plan, TimePoint since);

@@ -239,13 +239,6 @@ bool continues_our_log(const Plan& plan, const Member& peer) {
   return peer.state != "running" || starts;
 }
 
-// A restored store has forgotten which standbys had every commit. Only the member with the
-// longest log certainly has them all. To find that member, every member must answer, even one
-// whose key has expired.
-bool must_hear_all(const Plan& plan) {
-  return plan.restored && plan.config.synchronous_mode && plan.standby == nullptr;
-}
-
 // The members that have no key, but must be asked. The key of a member that does not reach the store
 // expires, but `failsafe` still lists the member.
 std::vector<Member> keyless_members(const Plan& plan) {
@@ -505,8 +498,8 @@ bool acquire_lock(Plan& plan) {
   if (!missing.empty())
     return plan.say(
         "not racing: the store was restored from a backup and does not know which standbys have "
-        "every commit, and {} does not answer. If that member is gone for good, let this node "
-        "lead: `spiloctl failover --candidate {}`",
+        "every commit, and {} has not reported its WAL position. If the data of that member are "
+        "gone for good, let this node lead: `spiloctl failover --candidate {}`",
         missing,
         plan.id.node.str());
   if (lacks_votes(plan, probes, of_keyless) || waits_for_others_to_start(plan, probes)) return true;

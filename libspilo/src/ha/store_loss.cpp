@@ -261,6 +261,10 @@ const ClusterMemory* memory_to_store(const Facts& facts, const Memory& memory) n
   return facts.node->remembered == memory.remembered ? nullptr : &memory.remembered;
 }
 
+bool must_hear_all(const Plan& plan) {
+  return plan.restored && plan.config.synchronous_mode && plan.standby == nullptr;
+}
+
 bool told_its_data(const PeerStatus& peer) {
   return peer.from_backup || (peer.reachable && !peer.has_more);
 }
@@ -284,11 +288,16 @@ std::string members_to_hear(Plan& plan, TimePoint since) {
   }
   const auto probes = probe(plan, present, since);
   for (const auto* member : present) {
-    const bool heard = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-      // A key without data may be from a backup of the store, so only the member's answer counts.
-      return peer->node == member->name && (peer->no_data || told_its_data(*peer));
-    });
-    if (!heard) add_name(member->name);
+    // A key without data may be from a backup of the store, so only the member's answer counts.
+    const auto answer = std::ranges::find(probes.answers, member->name, &PeerStatus::node);
+    const PeerStatus* peer = answer == probes.answers.end() ? nullptr : *answer;
+    if (peer == nullptr || !(peer->no_data || told_its_data(*peer))) {
+      add_name(member->name);
+    } else if (peer->no_data && must_hear_all(plan)) {
+      // A volume that is not mounted yet may have the only copy of acknowledged commits.
+      add_name(member->name);
+      missing += " (its data directory is empty: check that its volume is mounted)";
+    }
   }
   return missing;
 }
