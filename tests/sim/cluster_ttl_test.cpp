@@ -6,11 +6,15 @@ using namespace spilo::test;
 
 TEST_CASE("cluster: the primary continues if the ttl grows to an hour and shrinks again") {
   HealthyCluster cluster(options(31));
-  const auto& server = cluster.server(*cluster.leader());
+  const auto first = *cluster.leader();
+  const auto& server = cluster.server(first);
   for (const std::int64_t ttl : {3600, 10}) {
     CAPTURE(ttl);
     REQUIRE(cluster.configure("ttl", ttl));
     CHECK_FALSE(cluster.world().run_until([&] { return !server.writable(); }, 1min));
   }
+  cluster.restart_after = 0s;
+  cluster.kill_host(first);
+  CHECK(new_leader(cluster, first, 1min));
   check_clean(cluster);
 }

@@ -11,6 +11,11 @@ namespace spilo {
 using namespace std::chrono_literals;
 namespace times = ha::times;
 
+void LeaseKeeper::set_ttl(Duration ttl) {
+  if (ttl < ttl_) wake_.notify();
+  ttl_ = ttl;
+}
+
 void LeaseKeeper::set_needed(bool needed) {
   if (needed && !needed_) wake_.notify();
   needed_ = needed;

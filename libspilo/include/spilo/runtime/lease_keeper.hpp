@@ -40,8 +40,8 @@ class LeaseKeeper {
   // Renews the session until it is cancelled with cancellation_type::terminal. Does not end the
   // session. The keeper must outlive run().
   boost::asio::awaitable<void> run();
-  // The new ttl applies from the next renewal on.
-  void set_ttl(Duration ttl) noexcept { ttl_ = ttl; }
+  // The new ttl applies from the next renewal on. A shorter ttl makes that renewal due earlier.
+  void set_ttl(Duration ttl);
   // A watchdog device resets the machine this long before the end of the lease. Renewals are then
   // sent earlier, so that they are successful before the reset.
   void set_margin(Duration margin) noexcept { margin_ = margin; }
