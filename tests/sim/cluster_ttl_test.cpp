@@ -18,3 +18,18 @@ TEST_CASE("cluster: the primary continues if the ttl grows to an hour and shrink
   CHECK(new_leader(cluster, first, 1min));
   check_clean(cluster);
 }
+
+TEST_CASE("cluster: the replicas do not wait for an idle leader's earlier, longer lease") {
+  auto chosen = options(31);
+  chosen.commit_interval = 0s;
+  HealthyCluster cluster(chosen);
+  const auto first = *cluster.leader();
+  for (const std::int64_t ttl : {900, 10}) {
+    REQUIRE(cluster.configure("ttl", ttl));
+    cluster.world().run_for(ttl == 10 ? 1min : 6min);
+  }
+  cluster.restart_after = 0s;
+  cluster.kill_host(first);
+  CHECK(new_leader(cluster, first, 1min));
+  check_clean(cluster);
+}

@@ -602,8 +602,10 @@ TimePoint calm_again(const Plan& plan) {
 // session from an expired one only by this report: see note_lease(). An idle cluster writes nothing to
 // the store, so the reports end a ttl after the last change of the member key.
 bool has_renewed(const Plan& plan) {
-  return plan.lock_held && plan.writable && !plan.id.plant.no_lease_report &&
-         plan.f.session_valid_until > plan.mem.published_lease &&
+  if (!plan.lock_held || !plan.writable || plan.id.plant.no_lease_report) return false;
+  // The ttl was lowered. Without a report, the members would wait for the end of the longer lease.
+  if (plan.f.session_valid_until < plan.mem.published_lease) return true;
+  return plan.f.session_valid_until > plan.mem.published_lease &&
          plan.now < plan.mem.published_changed_at + plan.t.ttl;
 }
 
@@ -635,7 +637,9 @@ void publish(Plan& plan) {
     return;
   }
   if (me != before) plan.mem.published_changed_at = plan.now;
-  plan.mem.published_lease = plan.f.session_valid_until;
+  // Without the lock this write reports no lease, so the members keep the report of a longer one.
+  if (plan.lock_held || plan.f.session_valid_until > plan.mem.published_lease)
+    plan.mem.published_lease = plan.f.session_valid_until;
   before = me;  // if the write fails, published_session is empty, and the write is repeated
   if (plan.lock_held) me.lease_left = plan.f.session_valid_until - plan.now;
   me.read_failed = plan.lock_mine && plan.f.read_failed_at != TimePoint{};
