@@ -99,9 +99,20 @@ TEST_CASE("decide: a switchover that had begun before the pause goes on") {
          begun(c);
          c.nobody_leads();
          c.cluster().term.released = true;
+         c.cluster().term.end = c.node().last_lsn();
        },
        "race-by-request",
        {"acquire-lock term=3"}},
+      {"in pause the candidate of a crashed leader waits if another member has more WAL",
+       [&](Case& c) {
+         begun(c);
+         c.nobody_leads();
+         c.cluster().term.released = true;
+         c.unreachable("n2");
+         c.answered("n3", 2000);
+       },
+       "acquire-lock",
+       {}},
       {"in pause a request stays void although the cut-off leader writes its member key again",
        [&](Case& c) {
          begun(c);

@@ -83,10 +83,11 @@ Lsn handed_over_at(const Plan& plan) {
 bool lacks_handover(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto& from = plan.request.leader;
-  // During a pause there is no election. Patroni's leaders do not write `term`.
-  if (from.empty() || plan.paused || term.holder.empty()) return false;
-  if (!term.released_by(from)) return true;
-  if (plan.standby == nullptr) return term.end == Lsn{};
+  // Patroni's leaders do not write `term`.
+  if (from.empty() || term.holder.empty()) return false;
+  if (plan.standby == nullptr) return !term.released_by(from) || term.end == Lsn{};
+  // A standby leader records no release during a pause.
+  if (!term.released_by(from) && !plan.paused) return true;
   // The server of a standby leader keeps running in a handover.
   const auto* leader = plan.cluster->member(from);
   return leader == nullptr || leader->state != "running";
