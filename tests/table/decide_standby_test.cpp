@@ -201,6 +201,17 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "acquire-lock",
        {}},
+      {"the candidate leaves the lock to an earlier standby leader with more WAL",
+       [](Case& c) {
+         standby(c);
+         c.nobody_leads();
+         c.request("n3", "n1");
+         c.cluster().term.follows_outside = true;
+         c.unreachable("n2");
+         c.answered("n3", 2000).home = "h3";
+       },
+       "acquire-lock",
+       {}},
       {"the leader of a standby cluster looks at its server again before it hands over",
        [](Case& c) {
          i_lead_it(c);

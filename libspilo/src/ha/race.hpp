@@ -73,6 +73,11 @@ bool race_paused(Plan& plan);
 // An operator's request (race_by_request.cpp).
 bool race_named(Plan& plan);
 bool race_by_request(Plan& plan);
+// Whether the lock has become free without the handover that a switchover requests: the leader has
+// crashed, or another node has led since. Then `status` may lack the last commits, so the candidate must
+// compare its WAL with that of the other members. The request stays in force, so that the next grant
+// settles it.
+bool lacks_handover(const Plan& plan);
 
 // The comparison with the other members (race_election.cpp).
 bool acquire_lock(Plan& plan);

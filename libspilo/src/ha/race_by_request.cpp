@@ -76,10 +76,8 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
-// Whether the lock has become free without the handover that a switchover requests: the leader has
-// crashed, or another node has led since. Then `status` may lack the last commits, so the candidate must
-// compare its WAL with that of the other members. The request stays in force, so that the next grant
-// settles it.
+}  // namespace
+
 bool lacks_handover(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto& from = plan.request.leader;
@@ -92,8 +90,6 @@ bool lacks_handover(const Plan& plan) {
   const auto* leader = plan.cluster->member(from);
   return leader == nullptr || leader->state != "running";
 }
-
-}  // namespace
 
 // Patroni's nodes leave the lock to the named candidate without a time limit. So a candidate
 // deletes the request if it still has no lock 2 s after it could have taken the lock. Then all

@@ -364,9 +364,12 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (by_hand && plan.is_forgotten(peer.timeline)) return false;
   // Ignore a member with data that the last leader lacked: its position is of another history.
   if (keeps || plan.is_given_up(peer.node, peer.timeline, peer.lsn)) return false;
-  // In a standby cluster, ignore the leader that is to be replaced. It is often ahead of this
-  // node, because it still receives WAL from the external server.
-  if (plan.standby != nullptr && peer.node == plan.request.leader) return false;
+  // In a standby cluster, ignore the leader that has handed over. It is often ahead of this node,
+  // because it still receives WAL from the external server. A Patroni node, whose `home` is empty,
+  // leaves the lock to the others whenever a request names it as the leader.
+  if (plan.standby != nullptr && peer.node == plan.request.leader &&
+      (peer.home.empty() || !lacks_handover(plan)))
+    return false;
   // In synchronous mode, ignore a member that `sync` does not list as a standby: it can only be
   // ahead by commits that were never acknowledged. But if the store has no record of the
   // promotion that began the member's timeline, `sync` is outdated, so do not ignore the member.
