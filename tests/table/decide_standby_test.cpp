@@ -212,6 +212,19 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "acquire-lock",
        {}},
+      {"a member that was named while a standby leader held the lock must not lag too much",
+       [](Case& c) {
+         standby(c);
+         c.nobody_leads();
+         c.request("", "n1");
+         c.cluster().failover.led_by = NodeName("n2");
+         c.cluster().term.follows_outside = true;
+         c.cluster().status.optime = Lsn{5'000'000};
+         c.unreachable("n2");
+         c.answered("n3", 5'000'000);
+       },
+       "race-behind",
+       {}},
       {"the leader of a standby cluster looks at its server again before it hands over",
        [](Case& c) {
          i_lead_it(c);

@@ -63,8 +63,8 @@ bool asks_about_restore(Plan& plan) {
 Lsn handed_over_at(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto end = plan.cluster->status.optime;
-  if (plan.standby != nullptr) return Lsn{};
-  if (!plan.request.leader.empty()) return end;
+  // The log of a standby leader has no end, because its server goes on receiving WAL.
+  if (!plan.request.leader.empty()) return plan.standby == nullptr ? end : Lsn{};
   // The operator chooses data that the last leader lacks, so the two positions can't be compared.
   const auto& own = plan.mem.own_history;
   if (own && !own->promoted_by_hand()) return Lsn{};
