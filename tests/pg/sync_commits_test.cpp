@@ -234,6 +234,26 @@ TEST_CASE("synchronous commits: the transaction that makes new standbys answer i
                    " - 1) id WHERE txid_status(id) = 'aborted'") == "1");
 }
 
+TEST_CASE("a standby streams although its idle upstream has sent no message") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  // A new stream begins at the start of a segment, so the current segment must be empty.
+  REQUIRE_OK(a.sql("SELECT pg_switch_wal()"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  const auto others =
+      "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND pid <> " +
+      a.value("SELECT pid FROM pg_stat_replication");
+  REQUIRE_OK(a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication"));
+  REQUIRE(b.observe_until([&](const NodeView&) { return a.value(others) == "1"; }));
+  REQUIRE(b.observe_until(Node::streams, 5s));
+  for (int i = 0; i < 100; ++i) CHECK(b.observe().streaming);
+}
+
 // If commits have waited before, only the WAL senders must read the new names.
 TEST_CASE("synchronous commits: a standby replaces another one although the checkpointer is busy") {
   Bench bench;

@@ -19,7 +19,8 @@ namespace {
 // other role.
 //
 // A new WAL receiver has the status `streaming` while it still waits for the upstream's answer, which
-// can be a refusal. Its two message times are equal until the first message of the stream.
+// can be a refusal. Two signs show that the stream has begun: the two message times differ, or the
+// receiver waits in its main loop. An idle upstream may send no message.
 //
 // The start time of the WAL writer shows when the server began to accept writes. If it lies in the
 // future, the clock was set back, and the server began some time ago. The agent's own sessions have
@@ -49,10 +50,9 @@ SELECT r.rec,
   CASE WHEN r.rec THEN pg_is_wal_replay_paused() END,
   to_char(pg_last_xact_replay_timestamp(), 'YYYY-MM-DD HH24:MI:SS.US') ||
     to_char(pg_last_xact_replay_timestamp(), 'TZH:TZM'),
-  w.pid,
-  CASE WHEN r.rec AND w.last_msg_send_time = w.last_msg_receipt_time AND
-    (SELECT wait_event FROM pg_stat_activity WHERE pid = w.pid) ~* '^libpqwalreceiver'
-    THEN 'starting' ELSE w.status END,
+  w.pid, w.status,
+  r.rec AND (w.last_msg_send_time <> w.last_msg_receipt_time OR
+    (SELECT wait_event FROM pg_stat_activity WHERE pid = w.pid) = 'WalReceiverMain'),
   w.written_lsn, w.latest_end_lsn, w.received_tli,
   current_setting('primary_conninfo'), current_setting('primary_slot_name'),
   current_setting('restore_command'),
@@ -104,6 +104,7 @@ enum Column : std::size_t {
   replayed_at,
   receiver_pid,
   receiver_status,
+  stream_began,
   written,
   upstream_end,
   received_timeline,
@@ -341,7 +342,11 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
         *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
     }
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
-    view.streaming = !replay.stalled() && rows.text(0, Column::receiver_status) == "streaming";
+    const int receiver = to_number(rows.text(0, Column::receiver_pid));
+    // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
+    const bool began = receiver == streaming_receiver || rows.is_true(0, Column::stream_began);
+    view.streaming =
+        began && !replay.stalled() && rows.text(0, Column::receiver_status) == "streaming";
     if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
       view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
     } else {
@@ -362,7 +367,6 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     const auto& outside = dynamic.standby_cluster;
     if (view.upstream_end == Lsn{} && outside && view.upstream == outside->endpoint())
       view.upstream_end = outside_end;
-    const int receiver = to_number(rows.text(0, Column::receiver_pid));
     const int streamer = view.streaming ? receiver : 0;
     if (std::exchange(streaming_receiver, streamer) != streamer) streams_since = clock.now();
     if (receiver > 0 && view.streaming) postmaster.watch_receiver(receiver);
