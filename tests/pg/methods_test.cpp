@@ -232,7 +232,11 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     CAPTURE(in_place);
     Node b(bench, in_place ? "n3" : "n2");
     const auto target = in_place ? b.options.data_dir : std::string("$datadir");
-    auto restore = method("restore", script(bench, "restore.sh", "cp -a " + backup + " " + target));
+    // The backup has the target of an earlier restore. The recovery would fail with this target.
+    const auto commands = "cp -a " + backup + " " + target +
+                          "\necho recovery_target_name = earlier >> " + target +
+                          "/postgresql.base.conf";
+    auto restore = method("restore", script(bench, "restore.sh", commands));
     restore.no_params = in_place;
     restore.recovery_conf = json::Value::object();
     // All users of the machine can read the arguments of the server process. So the

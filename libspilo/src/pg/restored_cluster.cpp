@@ -155,6 +155,10 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     if (const auto* recovery = method.recovery_conf.as_object(); recovery && !recovery->empty()) {
       auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
       if (asked.has_error()) co_return asked.error();
+      // The backup's files may have the target of an earlier restore. Reset all targets first:
+      // PostgreSQL refuses even an empty target after another one was set.
+      for (const auto& [name, value] : standby_targets())
+        recovery_settings += conf_line(name, value);
       // Also use the recovery settings of the cluster's configuration, for example restore_command.
       for (const auto& [name, value] : configuration.settings().recovery)
         recovery_settings += conf_line(name, value);
