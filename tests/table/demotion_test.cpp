@@ -80,6 +80,15 @@ TEST_CASE("decide: a primary that can't be demoted yet") {
        },
        "demote-cluster",
        {"ask-outside host='10.9.9.9' port='5432'"}},
+      {"a missing guard does not keep a primary from following the external server",
+       [](Case& c) {
+         ordered(c);
+         c.facts.guard_ready = false;
+         c.facts.guard_lost_at = t0 - 10s;
+         c.facts.guard_tried_at = t0 - 100ms;
+       },
+       "demote-cluster",
+       {"start-task stop upstream=10.9.9.9 checkpoint-first"}},
       {"a refused demotion does not keep a primary with a full disk from handing over",
        [](Case& c) {
          ordered(c);

@@ -156,18 +156,37 @@ bool handover_failed(Plan& plan) {
   return refuse(plan, std::move(why));
 }
 
+bool outside_was_asked(const Plan& plan) {
+  return plan.f.outside_asked_at != TimePoint{} && !plan.busy(InFlight::ask_outside);
+}
+
+// Whether this primary must first try to follow the external server in `standby_cluster`. If that has
+// failed, it may hand over once the external server was asked and does not lead, or once the store
+// says that this cluster goes on beside it: see note_going_on().
+bool demotion_comes_first(const Plan& plan) {
+  if (plan.outside == nullptr || plan.paused || plan.goes_on_beside()) return false;
+  return !outside_was_asked(plan) || plan.f.outside_leads;
+}
+
+// Whether a later rule tries again to follow the external server. So a rule that only reports a
+// problem must not decide.
+bool retries_demotion(const Plan& plan) {
+  return plan.outside != nullptr && !plan.paused && plan.mem.demotion_refused.empty();
+}
+
 // The guard is a process that kills PostgreSQL if the agent hangs and its lease expires. A primary
 // without a guard therefore hands over to another member. If no other member can lead, the primary
 // continues without a guard.
 bool unguarded(Plan& plan) {
   if (!plan.guard_missing() || plan.paused || plan.mem.handover) return false;
-  if (!plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (!plan.lock_held || !plan.node->accepts_writes() || demotion_comes_first(plan)) return false;
   const auto round = plan.unguarded_round();
   plan.wake_at(round + plan.t.loop_wait);
   // Without a guard this server can't start again if the handover fails. So the candidate must
   // already have all WAL that this server has flushed.
   const auto since = std::max(round, plan.node->observed_at);
   const auto candidates = find_candidate(plan, {}, plan.node->flushed, since);
+  if (candidates.best == nullptr && retries_demotion(plan)) return false;
   if (candidates.best == nullptr)
     return plan.say(
         "leading without a guard, so nothing ends PostgreSQL in time if this agent hangs ({}); {}",
@@ -207,10 +226,6 @@ void ask_whether_outside_leads(Plan& plan) {
     plan.wake_at(again);
   else if (!plan.outside->host.empty())
     ask_outside(plan);
-}
-
-bool outside_was_asked(const Plan& plan) {
-  return plan.f.outside_asked_at != TimePoint{} && !plan.busy(InFlight::ask_outside);
 }
 
 // After this primary has refused to follow the external server, it does not try again until
@@ -298,20 +313,6 @@ bool note_timeline(Plan& plan) {
   return plan.say("noting that this cluster is on timeline {} now, and its leader at {}",
                   to_int(plan.node->timeline),
                   address);
-}
-
-// Whether this primary must first try to follow the external server in `standby_cluster`. If that has
-// failed, it may hand over once the external server was asked and does not lead, or once the store
-// says that this cluster goes on beside it: see note_going_on().
-bool demotion_comes_first(const Plan& plan) {
-  if (plan.outside == nullptr || plan.paused || plan.goes_on_beside()) return false;
-  return !outside_was_asked(plan) || plan.f.outside_leads;
-}
-
-// Whether a later rule tries again to follow the external server. So a rule that only reports a
-// problem must not decide.
-bool retries_demotion(const Plan& plan) {
-  return plan.outside != nullptr && !plan.paused && plan.mem.demotion_refused.empty();
 }
 
 // Hands over to another member if the disk stays full. PostgreSQL continues to run on a full disk,
