@@ -565,3 +565,19 @@ TEST_CASE("decide: a discarded timeline is recognised by the position at which i
   CHECK(refuses(2, 4, 200));        // the test included a failover
   CHECK_FALSE(refuses(2, 4, 400));  // the other site has had another failover
 }
+
+TEST_CASE("decide: a demoted site that has never streamed is promoted with the archive's WAL") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.memory.outside = *c.config().standby_cluster;
+  c.config() = DynamicConfig{};
+  c.cluster().term.reserved = TimelineId{4};
+  c.cluster().term.own_history = true;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  ha::Task task;
+  for (const auto& effect : decision.effects)
+    if (const auto* start = std::get_if<ha::StartTask>(&effect)) task = start->task;
+  CHECK(task.kind == TaskKind::promote);
+  CHECK(task.upstream.remote);
+  CHECK(task.upstream.conn_url.empty());
+}

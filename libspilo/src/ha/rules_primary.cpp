@@ -500,8 +500,10 @@ bool promote(Plan& plan) {
             .reason = "we hold the lock",
             .others_may_be_ahead = has_readers && !plan.mem.had_whole_log};
   const auto& term = plan.cluster->term;
-  if (term.follows_outside && !term.own_history && plan.outside == nullptr)
-    task.upstream = remote_of(plan.mem.outside);
+  // A site that may have commits of its own must not connect to the external server. But it still
+  // restores the rest of the archive.
+  if (term.follows_outside && plan.outside == nullptr)
+    task.upstream = term.own_history ? Upstream{.remote = true} : remote_of(plan.mem.outside);
   plan.start(std::move(task));
   return plan.say("promoted self to leader by acquiring session lock (token {})",
                   plan.cluster->leader->version.era);
