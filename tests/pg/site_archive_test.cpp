@@ -176,3 +176,37 @@ TEST_CASE("the promotion of a standby leader restores a timeline that has replac
   REQUIRE_OK(leader.perform(task));
   CHECK(leader.value("SELECT count(*) FROM t") == rows);
 }
+
+TEST_CASE(
+    "the promotion of a standby leader restores its own hidden timeline without a history file") {
+  Bench bench;
+  OtherSite other(bench);
+  Node successor(bench, "a2");
+  Node leader(bench, "b1");
+  for (auto* node : {&successor, &leader})
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
+  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
+  REQUIRE_OK(other.primary.stop());
+  REQUIRE_OK(leader.stop());
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  const auto archive = successor.options.data_dir + "/pg_wal";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.newest_timeline = TimelineId{1};
+  REQUIRE_OK(leader.perform(start));
+  REQUIRE_OK(leader.perform(ha::TaskKind::follow, successor));
+  REQUIRE(leader.observe_until(
+      [](const NodeView& v) { return v.streaming && to_int(v.timeline) == 2; }));
+  REQUIRE_OK(leader.perform(ha::TaskKind::follow));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.streaming; }));
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  std::filesystem::remove(archive + "/00000002.history");
+  configure_site(leader, json::Value());
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.remote = true;
+  task.timeline_min = TimelineId{4};
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}

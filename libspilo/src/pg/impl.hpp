@@ -185,7 +185,7 @@ struct PgController::Impl {
   boost::asio::awaitable<std::optional<std::string>> archived_history(TimelineId timeline,
                                                                       Duration limit);
   boost::asio::awaitable<std::string> newest_archived_history(TimelineId first);
-  boost::asio::awaitable<bool> unhide_timelines(TimelineId first);
+  boost::asio::awaitable<bool> unhide_timelines(TimelineId hidden, TimelineId own);
   boost::asio::awaitable<bool> is_archived(TimelineId timeline,
                                            Duration limit = std::chrono::seconds(10));
   boost::asio::awaitable<TimelineId> foreign_timeline(ha::Task task);

@@ -64,7 +64,7 @@ Async<void> PgController::Impl::restore_newer_timelines() {
   const auto hidden = first_hidden_by(seen->restore_command);
   // The server's start may have hidden the other site's later timelines together with a foreign one.
   bool has_newer = false;
-  if (hidden != TimelineId{}) has_newer = co_await unhide_timelines(std::max(hidden, own));
+  if (hidden != TimelineId{}) has_newer = co_await unhide_timelines(hidden, own);
   if (!has_newer) has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
   if (!has_newer) co_return Result<void>{};
   ha::Task alone;

@@ -143,14 +143,18 @@ boost::asio::awaitable<std::string> PgController::Impl::newest_archived_history(
 
 // Ends the limit of limited_restore_command() if the archive's newest timeline is no longer the foreign
 // one. A running standby refuses a timeline that does not continue its WAL. True: the limit has ended.
-boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId first) {
+boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId hidden,
+                                                                  TimelineId own) {
   const auto path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
   const auto foreign = read_file(path);
   if (foreign.has_error()) co_return foreign.error().is(errc::not_found);
   if (foreign->empty()) co_return false;
-  const auto newest = co_await newest_archived_history(first);
+  const auto newest = co_await newest_archived_history(std::max(hidden, own));
   if (co_await cancelled()) co_return false;
-  co_return !newest.empty() && newest != *foreign && ::unlink(path.c_str()) == 0;
+  // If the limit hides this server's own timeline, the server needs no history file from the archive.
+  // An operator may have removed that file together with the foreign ones.
+  if (archive_hangs || (newest.empty() && own < hidden)) co_return false;
+  co_return newest != *foreign&& ::unlink(path.c_str()) == 0;
 }
 
 // Returns the first timeline in the WAL archive that this cluster has not begun. Zero: none is known.
