@@ -103,6 +103,12 @@ TEST_CASE("the promotion of an idle standby leader restores a newer timeline fro
   SUBCASE("its replay is paused") {
     REQUIRE_OK(leader.sql("SELECT pg_wal_replay_pause()"));
   }
+  SUBCASE("the other site has raised max_connections") {
+    DynamicConfig more;
+    more.document = *json::parse(R"({"postgresql":{"parameters":{"max_connections":150}}})");
+    successor.controller->configure(more);
+    REQUIRE_OK(successor.perform(ha::TaskKind::restart));
+  }
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
   ha::Task task;
   task.kind = ha::TaskKind::promote;

@@ -113,6 +113,10 @@ void Configuration::apply(std::string_view role) {
   told_warnings_ = settings_.warnings;
 }
 
+bool Configuration::keeps_site_restore_command() const {
+  return !dynamic_.standby_cluster && !site_restore_command_.empty();
+}
+
 bool Configuration::drop_site_restore_command() {
   return !dynamic_.standby_cluster && !std::exchange(site_restore_command_, {}).empty();
 }

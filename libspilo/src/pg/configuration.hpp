@@ -38,6 +38,8 @@ class Configuration {
   // Computes PostgreSQL's settings for this role. A standby leader keeps its restore_command after
   // `standby_cluster` is removed. Its promotion then restores the rest of the other site's archive.
   void apply(std::string_view role);
+  // Whether this former standby leader keeps its restore_command for its promotion.
+  bool keeps_site_restore_command() const;
   // Call this once the server is a primary, or follows a member. True: call apply() again.
   bool drop_site_restore_command();
   const Settings& settings() const noexcept { return settings_; }

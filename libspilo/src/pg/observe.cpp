@@ -489,7 +489,10 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     view.never_led = view.accepts_writes() && !led.empty() && !is_same_time(led, view.start_time) &&
                      !postmaster.started_by_patroni();
     session.look_for_silence(*file);
-    if (view.replay_paused && clock.now() >= replay_looked_at + 30s) {
+    // resume_replay() can end PostgreSQL. Another member would then be promoted without the rest of the
+    // other site's archive. So leave the restart to the promotion: see raise_parameters().
+    const bool awaits_promotion = configuration.keeps_site_restore_command() && !dynamic.pause;
+    if (view.replay_paused && !awaits_promotion && clock.now() >= replay_looked_at + 30s) {
       replay_looked_at = clock.now();
       background.spawn(resume_replay(), "resume the replay");
     }

@@ -72,7 +72,7 @@ Async<void> PgController::Impl::restore_newer_timelines() {
   const auto left = co_await follow(alone);
   if (left.has_error()) co_return left.error();
   say("restoring a newer timeline from the archive");
-  const auto startup = startup_process_of(postmaster.pid()).pid;
+  auto startup = startup_process_of(postmaster.pid()).pid;
   wake_startup_process(startup);
   Lsn replayed{};
   auto moved_at = clock.now();
@@ -94,7 +94,12 @@ Async<void> PgController::Impl::restore_newer_timelines() {
       const auto question = fmt::format("SELECT pg_wal_replay_resume() WHERE NOT ({})", *lacks);
       const auto resumed = co_await session.ask(question, answer_due(5s));
       if (resumed.has_error()) co_return resumed.error();
-      if (!resumed->empty()) busy_at = clock.now() + 1s;
+      if (resumed->empty()) {
+        const auto raised = co_await raise_parameters(clock.now() + options.pg_ctl_timeout);
+        if (raised.has_error()) co_return raised.error();
+        startup = startup_process_of(postmaster.pid()).pid;
+      }
+      busy_at = clock.now() + 1s;
     } else if (view->replays) {
       const auto freed = co_await free_replay();
       // The startup process can need a second to notice the end of a session.
