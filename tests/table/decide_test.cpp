@@ -515,9 +515,9 @@ TEST_CASE("decide: in strict mode a cascading standby leaves `sync` only if it c
   c.cluster().sync.voters = {NodeName("n1")};
   c.id.tags.replicatefrom = NodeName("n3");
   c.answered("n3", 1000).streaming = true;
-  for (auto& member : c.cluster().members) member.replication_state.clear();
-  auto& source = c.cluster().members[2];
-  source.replication_state = "streaming";
+  for (auto& [name, member] : c.facts.known_members) member.replication_state.clear();
+  auto& source = c.facts.known_members.at(NodeName("n3"));
+  source.replication_state = c.cluster().members[2].replication_state = "streaming";
   const auto leaves = [&c] {
     return ha::decide(c.id, c.facts, c.memory).memory.leaving_sync_since != TimePoint{};
   };
