@@ -124,8 +124,11 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
       "the last primary had other parameters than this standby was started with: it is restarted "
       "before its promotion");
   auto wanted = followed_now();
-  std::vector<std::string> none;
-  co_return co_await restart_standby(std::move(wanted), deadline, std::move(none));
+  // Without its limit on the archive's timelines, the server could follow another cluster's timeline.
+  std::vector<std::string> more;
+  if (seen && first_hidden_by(seen->restore_command) != TimelineId{})
+    more.push_back("--restore_command=" + seen->restore_command);
+  co_return co_await restart_standby(std::move(wanted), deadline, std::move(more));
 }
 
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that

@@ -153,8 +153,8 @@ boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId hid
   if (co_await cancelled()) co_return false;
   // If the limit hides this server's own timeline, the server needs no history file from the archive.
   // An operator may have removed that file together with the foreign ones.
-  if (archive_hangs || (newest.empty() && own < hidden)) co_return false;
-  co_return newest != *foreign&& ::unlink(path.c_str()) == 0;
+  if (archive_hangs || newest == *foreign || (newest.empty() && own < hidden)) co_return false;
+  co_return ::unlink(path.c_str()) == 0;
 }
 
 // Returns the first timeline in the WAL archive that this cluster has not begun. Zero: none is known.
