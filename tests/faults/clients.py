@@ -7,10 +7,12 @@ import os
 import socket
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import psycopg2  # type: ignore[import]
-from psycopg2.extensions import connection as Connection  # type: ignore[import]
+from psycopg2.extensions import connection as Connection, cursor as Cursor  # type: ignore[import]
 
 from checks import Ack
 from cluster import SQL_PORT, Cluster
@@ -37,7 +39,7 @@ class Client(threading.Thread):
     def __init__(self, number: int, hosts: list[str], names: dict[str, str]) -> None:
         super().__init__(name=f'client {number}', daemon=True)
         self.hosts, self.names = hosts, names
-        self.row = number * 1_000_000_000
+        self.first_row = self.row = number * 1_000_000_000
         self.acks: list[Ack] = []
         self.over = threading.Event()
         self.lock = threading.Lock()
@@ -66,19 +68,25 @@ class Client(threading.Thread):
         connection.autocommit = True
         return connection
 
-    def write(self, connection: Connection) -> None:
-        self.row += 1
+    @contextmanager
+    def cursor(self, connection: Connection) -> Iterator[Cursor]:
+        """A cursor whose connection is cut off after PATIENCE."""
         with self.lock:
             self.call = Call(connection, time.monotonic() + self.PATIENCE)
         try:
             with connection.cursor() as cursor:
-                begin = now()
-                cursor.execute(INSERT, (self.row,))
-                end = now()
-                timeline, address = cursor.fetchone() or (0, '')
+                yield cursor
         finally:
             with self.lock:
                 self.call = None
+
+    def write(self, connection: Connection) -> None:
+        self.row += 1
+        with self.cursor(connection) as cursor:
+            begin = now()
+            cursor.execute(INSERT, (self.row,))
+            end = now()
+            timeline, address = cursor.fetchone() or (0, '')
         self.acks.append(Ack(begin, end, self.names[address], timeline, self.row))
 
     def cut_off_when_late(self) -> None:

@@ -16,6 +16,7 @@ from typing import Any
 
 from hosts import AS_POSTGRES, CLIENTS, NETWORK, OWNER, Host, wait_until
 from journal import Journal
+from setups import ARCHIVE, set_up
 from stores import SCOPE, Store
 from world import run
 
@@ -32,6 +33,7 @@ class Settings:
     strict: bool
     ttl: int
     primary_start_timeout: int
+    setups: tuple[str, ...]
 
     def synchronous_mode(self) -> str:
         return {'async': 'off'}.get(self.mode, self.mode)
@@ -66,7 +68,7 @@ class Node(Host):
                   f'host all,replication all {NETWORK} scram-sha-256',
                   'local all all scram-sha-256']
         # A JSON document is also valid YAML.
-        self.file.write_text(json.dumps({
+        self.file.write_text(json.dumps(set_up({
             'scope': SCOPE, 'name': self.name, **store.section,
             'restapi': {'listen': rest, 'connect_address': rest, 'authentication': {
                 'username': REST_USER, 'password': REST_PASSWORD}},
@@ -80,7 +82,7 @@ class Node(Host):
                 'authentication': {
                     'superuser': {'username': 'postgres', 'password': PASSWORD},
                     'replication': {'username': 'replicator', 'password': 'other-password'}}},
-        }, indent=1))
+        }, settings.setups, self.name == f'n{settings.nodes}'), indent=1))
         run('chown', OWNER, str(self.file))
 
     def start_agent(self) -> None:
@@ -118,6 +120,8 @@ class Cluster:
         self.nodes = [Node(n + 1, folder, programs) for n in range(settings.nodes)]
         for node in self.nodes:
             node.configure(store, settings, postgres)
+        (folder / ARCHIVE).mkdir()
+        run('chown', OWNER, str(folder / ARCHIVE))
         self.last_leader = self.nodes[0]
         self.over = threading.Event()
 
@@ -183,7 +187,8 @@ class Cluster:
         """Whether the store names the leader, all nodes in `failsafe` and, in a synchronous mode,
         a standby that can lead. Until then the loss of a node's data can need an operator, as
         guarantees.md says."""
-        if set(self.last_leader.status('failsafe')) != {node.name for node in self.nodes}:
+        listed = set(self.last_leader.status('failsafe')) == {node.name for node in self.nodes}
+        if not listed and 'no-failsafe' not in self.settings.setups:
             return False
         members = self.ctl('list', '-o', 'json', seconds=20)[1]
         return '"Role": "Leader"' in members and (self.settings.mode == 'async' or ' Standby"' in members)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import advice
 import checks
+import copies
 import schedule
 from checks import Consent, Loss
 from clients import TABLE, Clients, DatabaseError, query
@@ -41,7 +42,7 @@ class Rounds:
         began = now()
         notes = self.player.play(events)
         failures = list(notes.failures)
-        failures += self.heal()
+        failures += self.heal() or copies.differences(self.cluster, self.clients, self.heal_within)
         self.figures.rounds += 1
         self.figures.left_out += notes.skipped
         self.figures.faults.update(one.event.kind for one in notes.played)
@@ -161,22 +162,15 @@ class Rounds:
         """The end of a run whose rounds all passed: same rows everywhere, and nothing is left."""
         self.say('== the end')
         self.clients.stop()
-        rows: dict[str, str] = {}
-
-        def equal() -> bool:
-            for node in self.cluster.nodes:
-                found = query(node.address, f'''select count(*), sum(id), max(id),
-                  (select count(*) from pg_extension) from {TABLE}''')
-                rows[node.name] = str(found[0])
-            return len(set(rows.values())) == 1
         failures = []
         try:
             query(self.cluster.last_leader.address, 'create extension amcheck')
-            wait_until(equal, 60, 'all nodes have the same rows')
+            copies.common_answer(self.cluster, f'''select count(*), sum(id), max(id),
+              (select count(*) from pg_extension) from {TABLE}''', 60)
             for node in self.cluster.nodes:
                 query(node.address, f"select bt_index_check('{TABLE}_pkey', true)")
         except (TimeoutError, DatabaseError) as error:
-            failures.append(f'{error}; {rows}')
+            failures.append(str(error))
         self.cluster.stop_all()
         failures += [one for node in self.cluster.nodes for one in left_behind(node)]
         for failure in failures:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import report
 import schedule
+import workload
 import world
 from clients import TABLE, Clients, query
 from cluster import Cluster, Settings
@@ -19,6 +20,7 @@ from journal import Journal, now
 from report import Figures
 from rounds import Rounds
 from schedule import KINDS
+from setups import SETUPS
 from stores import STORES
 
 HERE = Path(__file__).resolve().parent
@@ -33,13 +35,17 @@ them, and waits until the cluster is healthy again. Then it checks:
   - No acknowledged row is missing. With asynchronous replication the last rows of a primary that
     died may be missing, but none from before the faults and none from the middle.
   - The cluster became healthy without help: one leader, all others stream from it, writes succeed.
-  - In the end all nodes have the same rows, and neither processes nor files are left behind.
+  - All nodes have the same data.
+  - In the end neither processes nor files are left behind.
 
 If a check fails, the run keeps all logs, prints the faults with their times and the command that
 repeats them, and ends with exit status 1.
 
 kinds of faults:
 """ + '\n'.join(f'  {name:18} {kind.says}' for name, kind in KINDS.items()) + """
+
+setups:
+""" + '\n'.join(f'  {name:18} {setup.says}' for name, setup in SETUPS.items()) + """
 
 examples:
   tests/faults/run.py --store etcd --mode quorum --nodes 3 --minutes 20 --seed 7
@@ -48,6 +54,7 @@ examples:
                                                               two given faults: begin, duration,
                                                               kind, 0 for the leader, and how
   tests/faults/run.py --only cut,switchover --rounds 5        two kinds of faults
+  tests/faults/run.py --setup archive cascade workload        another cluster than the plain one
 """
 
 
@@ -67,7 +74,10 @@ def parse(arguments: list[str]) -> argparse.Namespace:
                         help='synchronous_mode: which standbys commits wait for; '
                              'default: %(default)s')
     parser.add_argument('--strict', action='store_true', help='synchronous_mode_strict')
-    parser.add_argument('--nodes', type=int, choices=(3, 5), default=3, help='default: %(default)s')
+    parser.add_argument('--nodes', type=int, choices=(2, 3, 5), default=3,
+                        help='default: %(default)s')
+    parser.add_argument('--setup', nargs='+', choices=SETUPS, default=[], metavar='NAME',
+                        help='how the cluster is set up; default: none of the setups below')
     parser.add_argument('--seed', type=int, default=1,
                         help='the same seed draws the same faults; default: %(default)s')
     parser.add_argument('--minutes', type=float, default=10,
@@ -107,7 +117,7 @@ def newest_postgres() -> Path:
 
 def play(options: argparse.Namespace, folder: Path, journal: Journal) -> Figures:
     settings = Settings(options.nodes, options.mode, options.strict, options.ttl,
-                        options.start_timeout)
+                        options.start_timeout, tuple(options.setup))
     store = STORES[options.store](folder)
     store.start()
     cluster = Cluster(folder, options.bin.resolve(), options.postgres or newest_postgres(), store,
@@ -118,6 +128,10 @@ def play(options: argparse.Namespace, folder: Path, journal: Journal) -> Figures
     with cluster.running():
         wait_until(lambda: not cluster.trouble(), 240, 'a new cluster is healthy')
         query(cluster.last_leader.address, f'create table {TABLE} (id bigint primary key)')
+        if 'workload' in options.setup:
+            query(cluster.last_leader.address, workload.CREATE)
+            addresses = [node.address for node in cluster.nodes]
+            clients.all.append(workload.Workload(addresses, options.seed))
         clients.start()
         wait_until(lambda: clients.count() > 10, 60, 'clients can write')
         journal.say(f'{cluster.last_leader.name} leads a new cluster')
@@ -150,6 +164,7 @@ def command_again(options: argparse.Namespace, figures: Figures) -> str:
     """Plays the last round alone, which failed unless --keep-going was given."""
     words = ['tests/faults/run.py', '--store', options.store, '--mode', options.mode]
     words += ['--strict'] if options.strict else []
+    words += ['--setup', *options.setup] if options.setup else []
     for name in ('nodes', 'ttl', 'start_timeout'):
         words += [f'--{name.replace("_", "-")}', str(getattr(options, name))]
     return shlex.join([*words, '--rounds', '1', '--play', figures.last])
@@ -179,7 +194,7 @@ def main() -> int:
               command_again(options, figures), sep='\n')
     elif options.report:
         name = f'{options.store}, {options.mode}{", strict" if options.strict else ""}'
-        report.write_page(options.report, f'{name}, {options.nodes} nodes',
+        report.write_page(options.report, ', '.join([name, f'{options.nodes} nodes', *options.setup]),
                           report.rows(figures, options.seed, minutes))
     # The kernel removes the mounts when this program's namespace ends. Only the directory on which
     # they were mounted is outside of the namespace, and must be removed here.
