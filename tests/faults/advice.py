@@ -4,12 +4,14 @@ from typing import Any
 from cluster import Cluster
 
 NAME_ONE = 'this server is a replica. A running primary'  # no member may promote itself in a store without data
+EMPTY = 'its data directory is empty'  # after a restore of the store, that volume may only be late
 
 
 def follow(cluster: Cluster) -> bool:
-    """Does what all nodes ask for; false if they ask for nothing."""
+    """Does what the nodes ask for; false if they ask for nothing."""
     status = cluster.status()
-    if not all(NAME_ONE in str(one.get('spilo', {}).get('summary')) for one in status.values()):
+    said = [str(one.get('spilo', {}).get('summary')) for one in status.values()]
+    if not all(NAME_ONE in one for one in said) and not any(EMPTY in one for one in said):
         return False
     best = max(status, key=lambda name: position(status[name]))
     code, text = cluster.ctl('failover', '--candidate', best, '--force')
