@@ -30,6 +30,19 @@ void adopt_database(SimCluster& cluster) {
   if (!first.writable()) world.violation("liveness: the first node does not adopt its database");
 }
 
+// All faults are over. So a node may wait for a member only because that member lacks usable data.
+void check_reasons(SimCluster& cluster) {
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    if (!cluster.agent_runs(host) || cluster.server(host).data().torn) return;
+  for (std::size_t host = 0; host < cluster.size(); ++host) {
+    const auto summary = cluster.board(host).get()->summary;
+    const auto says = [&](const char* words) { return summary.find(words) != std::string::npos; };
+    if (says("has not reported its WAL position") && !says("its data directory"))
+      cluster.world().violation(
+          fmt::format("liveness: all agents run, but {} says: {}", cluster.name(host), summary));
+  }
+}
+
 // Does what the documentation advises if the store was emptied and no node becomes the primary:
 // requests a failover to the node with the most data.
 void name_a_leader(SimCluster& cluster) {
@@ -130,6 +143,7 @@ void expect_recovery(SimCluster& cluster, const SwarmPlan& plan, SwarmReport& re
   const bool forgetful = truth.store_was_emptied || truth.store_was_set_back || truth.disk_was_lost;
   if (!healthy && (forgetful || (plan.cluster.standby && (unknown || torn))) &&
       world.violations().empty()) {
+    check_reasons(cluster);
     name_a_leader(cluster);
     healthy = recover(cluster, limit);
     if (!healthy && world.violations().empty()) {
