@@ -71,7 +71,12 @@ void Nemesis::expire_early() {
 
 void Nemesis::wipe_store() {
   say("wipes the store");
-  cluster_.truth().store_was_emptied = true;
+  auto& truth = cluster_.truth();
+  truth.store_was_emptied = true;
+  // A later backup can bring the leader's session back, but not its key: see put_back().
+  const auto lock = cluster_.dcs().peek(cluster_.scope(), keys::leader);
+  if (lock && !truth.lock_is_old())
+    truth.deleted_lock = {.holder = truth.holder(), .session = lock->owner};
   cluster_.dcs().wipe(rng_.chance(500));
 }
 
