@@ -261,6 +261,10 @@ TEST_CASE("operations: no member can lead") {
   CHECK(outcome.reason == "n2: tagged nofailover; n3: not reachable, timed out");
   refused(
       f, failover(f, "n2"), 412, "failover is not possible: no good candidates have been found");
+  excluded.nofailover = false;
+  excluded.watchdog_failed = true;
+  f.peers.answers["n2"] = excluded;
+  CHECK(failover(f, "n2").reason == "n2: its guard or its watchdog does not work (see its log)");
   f.dcs.erase(f.scope, "members/n2");
   f.dcs.erase(f.scope, "members/n3");
   refused(f,

@@ -68,7 +68,8 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   if (!peer.reachable)
     return fmt::format("{} is not reachable ({})", peer.node.str(), peer.problem);
   if (peer.nofailover) return fmt::format("{} is tagged nofailover", peer.node.str());
-  if (peer.watchdog_failed) return fmt::format("the watchdog of {} does not work", peer.node.str());
+  if (peer.watchdog_failed)
+    return fmt::format("the guard or the watchdog of {} does not work", peer.node.str());
   if (!peer.in_recovery) return fmt::format("{} runs as a primary", peer.node.str());
   // The member that the operator has named has a history of its own, so its position can't be
   // compared with ours. The operator has chosen between the two histories.

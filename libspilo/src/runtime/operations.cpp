@@ -58,7 +58,8 @@ std::string limitation(const PeerStatus& status) {
                        status.problem.empty() ? "" : ", ",
                        status.problem);
   if (status.nofailover) return status.node.str() + ": tagged nofailover";
-  if (status.watchdog_failed) return status.node.str() + ": its watchdog does not work";
+  if (status.watchdog_failed)
+    return status.node.str() + ": its guard or its watchdog does not work (see its log)";
   return {};
 }
 
