@@ -244,7 +244,8 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     const auto arguments = bench.directory / (b.options.name.str() + ".arguments");
     restore.recovery_conf.set("restore_command",
                               "cat /proc/$(head -n 1 postmaster.pid)/cmdline > " + arguments +
-                                  "; PASSWORD=hidden; sleep 0.5; false");
+                                  "; grep ^recovery_target postgresql.creating.conf >> " +
+                                  arguments + "; PASSWORD=hidden; sleep 0.5; false");
     // The agent sets the passwords after the recovery. So the recovery must end, with and without
     // recovery_target_action.
     if (in_place) restore.recovery_conf.set("recovery_target_action", "promote");
@@ -261,6 +262,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     CHECK(slurp(b.options.log_file).find("another one") == std::string::npos);
     CHECK(slurp(arguments).find(b.options.data_dir) != std::string::npos);
     CHECK(slurp(arguments).find("hidden") == std::string::npos);
+    CHECK(slurp(arguments).find("recovery_target_inclusive = 'on'") != std::string::npos);
     CHECK_FALSE(std::filesystem::exists(b.options.data_dir + "/postgresql.creating.conf"));
     CHECK_FALSE(std::filesystem::exists(b.options.data_dir + "/spilo.cluster.json"));
   }

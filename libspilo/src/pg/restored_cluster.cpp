@@ -159,6 +159,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
       // PostgreSQL refuses even an empty target after another one was set.
       for (const auto& [name, value] : standby_targets())
         recovery_settings += conf_line(name, value);
+      recovery_settings += conf_line("recovery_target_inclusive", "on");
       // Also use the recovery settings of the cluster's configuration, for example restore_command.
       for (const auto& [name, value] : configuration.settings().recovery)
         recovery_settings += conf_line(name, value);
