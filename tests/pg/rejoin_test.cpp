@@ -104,6 +104,32 @@ TEST_CASE("a backup without WAL from before a failover joins the new primary") {
   CHECK(c.logged.find("rejoin n2: follow") != std::string::npos);
 }
 
+TEST_CASE("pg_rewind runs restore_command in the data directory") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  const auto relative = std::filesystem::relative(archive, a.options.data_dir).string();
+  a.options.recovery_conf.set("restore_command", "cp " + relative + "/%f %p");
+  a.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  // pg_rewind reads the WAL back to the last common checkpoint.
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  const auto segment = a.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
+  REQUIRE_OK(a.sql("SELECT pg_switch_wal()"));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([end](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(a.stop());
+  std::filesystem::rename(a.options.data_dir + "/pg_wal/" + segment, archive + "/" + segment);
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.observe_until(Node::streams));
+}
+
 TEST_CASE("a former primary that has run as a standby archives the rest of its WAL") {
   Bench bench;
   Node a(bench, "n1");

@@ -176,6 +176,8 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
       (programs_.major() >= 15 ||
        without_links(configuration_.directory()) == places_.data_dir())) {
     command.arg("--restore-target-wal");
+    // Paths in restore_command are relative to the data directory, but pg_rewind does not go there.
+    command.working_directory = places_.data_dir();
     if (programs_.major() >= 15) command.arg("--config-file=" + configuration_.path());
   }
   for (const auto& [name, value] : options_.rewind_options) {
