@@ -31,6 +31,7 @@ def differences(cluster: Cluster, clients: Clients, seconds: float) -> list[str]
         common_answer(cluster, f'select count(*), sum(id) from {TABLE} where {sent}', seconds)
         for client in clients.all:
             if isinstance(client, Workload):
+                client.wait_for_job(seconds)
                 with client.at_rest():
                     total = common_answer(cluster, SUMMARY, seconds)[0]
                 if total != 0:

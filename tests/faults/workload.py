@@ -10,12 +10,14 @@ from contextlib import contextmanager
 from psycopg2.extensions import connection as Connection  # type: ignore[import]
 
 from clients import Client
+from hosts import wait_until
 
 CREATE = '''create table accounts (id int primary key, amount int default 0, note text);
-  insert into accounts select generate_series(1, 500)'''
+  insert into accounts select generate_series(1, 500);
+  create table scratch as table accounts'''
 # The sum of the accounts, and a summary of all that this client changes.
 SUMMARY = '''select sum(amount), md5(string_agg(a::text, '' order by id)),
-  to_regclass('scratch')::oid from accounts a'''
+  (select md5(string_agg(s::text, '' order by id)) from scratch s) from accounts a'''
 MOVE = '''update accounts set amount = amount + 1 where id = {one};
   update accounts set amount = amount - 1 where id = {other}'''
 PREPARE = ('begin', MOVE, "prepare transaction 'move'", 'select pg_sleep(1)')
@@ -41,6 +43,12 @@ class Workload(Client):
         super().__init__(0, hosts, {})
         self.chance = random.Random(seed)
         self.resting = threading.Event()
+        self.jobs_done = 0
+
+    def wait_for_job(self, seconds: float) -> None:
+        """A client ignores errors, and the nodes are also equal if all jobs fail."""
+        before = self.jobs_done
+        wait_until(lambda: self.jobs_done > before, seconds, 'the workload completes a job')
 
     @contextmanager
     def at_rest(self) -> Iterator[None]:
@@ -62,3 +70,4 @@ class Workload(Client):
                 cursor.execute(self.chance.choice(('commit', 'rollback')) + " prepared 'move'")
             for statement in self.chance.choice(JOBS):
                 cursor.execute(statement.format(one=one, other=other))
+        self.jobs_done += 1
