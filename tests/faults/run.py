@@ -104,7 +104,10 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument('--bin', type=Path, default=HERE.parents[1] / 'build/bin',
                         help='where spilod and spiloctl are; default: %(default)s')
     parser.add_argument('--postgres', type=Path, help='programs of PostgreSQL; default: the newest')
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    if options.nodes == 2 and {'nofailover', 'nosync'} & set(options.setup):
+        parser.error('nofailover and nosync need at least 3 nodes, so that a replica can lead')
+    return options
 
 
 def newest_postgres() -> Path:
