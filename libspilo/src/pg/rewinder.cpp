@@ -177,7 +177,11 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
        without_links(configuration_.directory()) == places_.data_dir())) {
     command.arg("--restore-target-wal");
     // Paths in restore_command are relative to the data directory, but pg_rewind does not go there.
-    command.working_directory = places_.data_dir();
+    // A program that uses the library may have configured paths relative to its own directory.
+    const auto& program = command.argv[0];
+    if (options_.data_dir.starts_with('/') &&
+        (program.starts_with('/') || program.find('/') == std::string::npos))
+      command.working_directory = places_.data_dir();
     if (programs_.major() >= 15) command.arg("--config-file=" + configuration_.path());
   }
   for (const auto& [name, value] : options_.rewind_options) {
