@@ -216,3 +216,40 @@ TEST_CASE(
   REQUIRE_OK(leader.perform(task));
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
+
+TEST_CASE("the restart before a standby leader's promotion does not follow a foreign timeline") {
+  Bench bench;
+  OtherSite other(bench);
+  Node leader(bench, "b1");
+  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(leader.stop());
+  DynamicConfig more;
+  more.document = *json::parse(R"({"postgresql":{"parameters":{"max_connections":150}}})");
+  other.primary.controller->configure(more);
+  REQUIRE_OK(other.primary.perform(ha::TaskKind::restart));
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.stop());
+  // PostgreSQL refuses to start if it finds this history.
+  const std::string history = other.archive + "/00000002.history";
+  std::ofstream(history) << "1\t0/1000000\tdiscarded\n";
+  // The segments appear only after `standby_cluster` has been removed.
+  const auto link = bench.directory / "link";
+  std::filesystem::create_directory(link);
+  std::filesystem::copy(history, link);
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.newest_timeline = TimelineId{1};
+  REQUIRE_OK(leader.perform(start));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.replays; }));
+  configure_site(leader, json::Value());
+  std::filesystem::remove_all(link);
+  std::filesystem::create_directory_symlink(other.archive, link);
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.remote = true;
+  task.timeline_min = TimelineId{3};
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.value("SHOW max_connections") == "150");
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
