@@ -328,3 +328,14 @@ TEST_CASE("decide: a former leader writes no WAL at its start if its data may be
   CHECK(keeps_log_end(999));
   CHECK_FALSE(keeps_log_end(1000));
 }
+
+TEST_CASE("decide: data that a demoted site has rewound do not count as a backup") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.led_until = {TimelineId{3}, Lsn{1000}};
+  c.node().role = NodeView::Role::replica;
+  c.node().replays = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "older-data");
+  c.cluster().term.follows_outside = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "promote");
+}

@@ -30,10 +30,10 @@ LogPosition last_led(const Plan& plan) {
 }
 
 // True if the present data are from a time when this node was a replica. They are then on an older
-// timeline than the one on which this node has led.
+// timeline than the one on which this node has led. A demoted site may have discarded that timeline.
 bool was_set_back_to_replica(const Plan& plan) {
   return plan.node->role == NodeView::Role::replica && plan.outside == nullptr &&
-         plan.node->timeline < plan.mem.led_until.timeline;
+         !plan.cluster->term.follows_outside && plan.node->timeline < plan.mem.led_until.timeline;
 }
 
 // True if a person has put a copy in place of the data with which this server led. The copy has all
