@@ -124,11 +124,28 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
       "the last primary had other parameters than this standby was started with: it is restarted "
       "before its promotion");
   auto wanted = followed_now();
-  // Without its limit on the archive's timelines, the server could follow another cluster's timeline.
+  // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
+  // keep the server's limit on the timelines. A standby leader without a limit gets one only for the
+  // start: a running standby refuses a timeline that does not continue its WAL.
+  const auto limit = fmt::format("{}/{}", options.data_dir, foreign_history_file);
+  const bool limited =
+      seen && first_hidden_by(seen->restore_command) != TimelineId{} && exists(limit);
+  const bool for_start = seen && !limited && configuration.keeps_site_restore_command();
   std::vector<std::string> more;
-  if (seen && first_hidden_by(seen->restore_command) != TimelineId{})
-    more.push_back("--restore_command=" + seen->restore_command);
-  co_return co_await restart_standby(std::move(wanted), deadline, std::move(more));
+  if (limited) more.push_back("--restore_command=" + seen->restore_command);
+  if (for_start) {
+    const TimelineId next{to_int(seen->timeline) + 1};
+    more.push_back("--restore_command=" +
+                   limited_restore_command(configuration.restore_command(), next));
+    const auto written = write_file(limit, "", 0600);
+    if (written.has_error()) co_return written.error();
+  }
+  const auto restarted = co_await restart_standby(std::move(wanted), deadline, std::move(more));
+  if (for_start) {
+    ::unlink(limit.c_str());
+    wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  }
+  co_return restarted;
 }
 
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
