@@ -185,7 +185,8 @@ def left_behind(node: Node) -> list[str]:
         wait_until(lambda: not node.processes(), 30, f'no process of {node.name} is left')
     except TimeoutError as error:
         out.append(f'{error}; {", ".join(map(str, node.processes()))}')
-    expected = {'lost+found', *(f'data{end}' for end in (
+    # A fault can't remove its own directory moved-away while a server still writes there.
+    expected = {'lost+found', 'moved-away', *(f'data{end}' for end in (
         '', '.log', '.guard.log', '.lock', '.pgpass'))}
     files = [path for path in node.disk.top.iterdir() if path.name not in expected]
     files += node.temporary.iterdir()
