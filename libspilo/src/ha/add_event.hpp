@@ -86,10 +86,6 @@ class AddEvent {
   bool led_by_patroni(const ClusterView& view) const;
   bool names_no_leader(const ClusterView& view) const;
   void note_outdated_term(ClusterView& view);
-  bool note_restored(const ClusterView& view);
-  void hear_of_restore(const ClusterView& view);
-  void keep_configuration(ClusterView& view, bool restored_now) const;
-  void compare_with_last_run(const ClusterMemory& kept);
   void note_late_data(const NodeView& view);  // defined in late_data.cpp
   void use_late_config();
   void note_grant(const ClusterView& view);
@@ -98,6 +94,12 @@ class AddEvent {
   bool behind_the_leader(const NodeView& view) const;
   bool stopped_by_us(const NodeView& view) const;
   bool promoted_by_hand(const NodeView& view) const;
+
+  // These functions are defined in facts_of_restore.cpp.
+  bool note_restored(const ClusterView& view);
+  void hear_of_restore(const ClusterView& view);
+  void keep_configuration(ClusterView& view, bool restored_now) const;
+  void compare_with_last_run(const ClusterMemory& kept);
 
   Identity& id_;
   Facts& f_;

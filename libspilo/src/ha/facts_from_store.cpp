@@ -7,40 +7,6 @@
 namespace spilo::ha {
 namespace {
 
-// True if `losses` has an entry that is not in `known`. Then the store has lost all keys since, and a
-// node has led again. The numbers of the grants may have begun again with 1.
-bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& known) {
-  return std::ranges::any_of(
-      view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
-}
-
-// Whether a key has an older version than before. Returns false for a missing key.
-bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept {
-  if (now == dcs::Version{} || before == dcs::Version{}) return false;
-  return now.era < before.era || (now.era == before.era && now.count < before.count);
-}
-
-bool has_older_keys(const ClusterView& view, const ClusterMemory& kept) {
-  return went_back(view.sync.version, kept.sync) || went_back(view.status_version, kept.status) ||
-         went_back(view.config_version, kept.config);
-}
-
-// Whether the leader was elected in a store that had forgotten what this node has read. The keys' own
-// versions do not show this once they are written again, because Consul's index never goes back.
-bool elected_after_restore(const Term::Election& election, const ClusterMemory& kept) {
-  if (election.number > kept.newest_grant)
-    return went_back(election.sync, kept.sync) || went_back(election.status, kept.status);
-  return !election.session.empty() && !kept.elected.empty() && election.session != kept.elected;
-}
-
-// True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This node
-// has read a grant since, and newer versions of the other keys. An emptied store has no `status`.
-bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
-  const bool imported = view.leader && view.leader->session.empty();
-  return view.term.version == dcs::Version{} && kept.newest_grant != 0 &&
-         view.status.optime != Lsn{} && (imported || has_older_keys(view, kept));
-}
-
 // Whether a person has written another name into the leader key. The holder of the last grant is then
 // still the leader. Its own agent deletes the key: see lock_renamed().
 bool is_renamed(const ClusterView& view) {
@@ -77,21 +43,6 @@ bool has_lost_position(const ClusterView& view, const ClusterView& before, bool 
 // too, and its import gives the key a new version. Only a higher position proves that the value is newer.
 bool has_left_pause(const ClusterView& view, const ClusterView& before) {
   return view.status.paused.empty() && view.status.optime > before.status.optime;
-}
-
-// Returns this node's saved configuration, with the store's settings for synchronous replication where
-// those are stricter. This node may have been down while they were changed.
-std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
-  auto config = parse_dynamic_config(saved);
-  if (!config || !view.config || !view.config->synchronous_mode) return config;
-  const auto take = [&](const char* key) {
-    if (const auto* value = view.config->document.find(key)) saved.set(key, *value);
-  };
-  if (!config->synchronous_mode) take("synchronous_mode");
-  if (view.config->synchronous_mode_strict) take("synchronous_mode_strict");
-  if (view.config->synchronous_node_count > config->synchronous_node_count)
-    take("synchronous_node_count");
-  return parse_dynamic_config(saved);
 }
 
 }  // namespace
@@ -210,9 +161,6 @@ void AddEvent::operator()(ClusterRead& event) {
   const bool restored = note_restored(view);
   keep_configuration(view, restored);
   hear_of_restore(view);
-  // The member that had read a newer `sync` was only quicker.
-  if (view.sync.version != dcs::Version{} && !went_back(view.sync.version, m_.newer_sync))
-    m_.newer_sync = dcs::Version{};
   if (view.leader && view.leader->holder != id_.node && m_.restored_at == TimePoint{})
     forget_leading();
   const bool held = f_.cluster && f_.cluster->leader && f_.cluster->leader->holder == id_.node;
@@ -404,198 +352,6 @@ void AddEvent::note_outdated_term(ClusterView& view) {
   term.conn_url.clear();
   term.lsn = term.end = Lsn{};
   term.released = false;
-}
-
-// Returns true if the store was restored from a backup, because it now shows an older state than
-// before. It has then forgotten grants of the lock and what was written under them, and also
-// everything that this node has written since the backup.
-bool AddEvent::note_restored(const ClusterView& view) {
-  const auto leader = view.leader ? view.leader->version : dcs::Version{};
-  // The age of a leader key from the backup proves nothing: it may have a longer ttl, and each restart
-  // or election of the store extends it. So its holder must also write its member key. A Patroni
-  // leader without clients writes nothing, and requests no new grant. So only its key's age is checked.
-  const auto* holder = view.leader ? view.member(view.leader->holder) : nullptr;
-  const auto* earlier =
-      holder != nullptr && f_.cluster ? f_.cluster->member(holder->name) : nullptr;
-  // A holder that can't read has not noticed the restore, so it has not corrected `sync`.
-  const bool lives =
-      earlier != nullptr && !holder->read_failed && (holder->home.empty() || *holder != *earlier);
-  // A standby leader counts only if this node knows of no promotion of this site.
-  const bool follows =
-      lives && holder->role == "standby_leader" && f_.cluster->term.follows_outside;
-  const bool leads = lives && (holder->role == "primary" || follows) &&
-                     !view.leader->session.empty() &&
-                     view.read_started >= m_.restored_at + 3 * timing(id_, f_).ttl;
-  if (leader != dcs::Version{} && (leader != m_.restored_leader || leads)) {
-    // PostgreSQL may have been configured with the values from before the restore.
-    if (m_.restored_at != TimePoint{}) m_.config_applied = dcs::Version{};
-    m_.restored_at = TimePoint{};
-  }
-  if (!f_.cluster) return false;
-  // This agent was cut off or suspended, and has missed an election. The versions of the keys may no
-  // longer show a restore, so compare as after a start: see compare_with_last_run().
-  const bool missed = view.term.election != f_.cluster->term.election &&
-                      view.read_started >= f_.cluster->read_started + timing(id_, f_).ttl;
-  const bool own_primary = view.config && !view.config->standby_cluster;
-  if (missed && own_primary && m_.remembered.newest_grant != 0 &&
-      !led_after_loss(view, m_.remembered.losses) &&
-      elected_after_restore(view.term.election, m_.remembered))
-    m_.store_went_back = true;
-  // Each new grant has a higher number than all earlier ones, even in an emptied store. So if the
-  // store shows another grant than before, and its number is not new, the grant comes from a backup.
-  const auto number = view.term.number;
-  const bool was_empty = f_.cluster->status_version == dcs::Version{};
-  const bool old_grant =
-      (number != 0 && number != f_.cluster->term.number && number <= m_.newest_grant) ||
-      (was_empty && is_from_patroni(view, m_.remembered));
-  // No agent writes a leader key without a session. It was imported, or a person has written it.
-  const bool imported = view.leader && view.leader->session.empty() &&
-                        (!f_.cluster->leader || f_.cluster->leader->version != leader);
-  if (!old_grant && !imported && !went_back(view.sync.version, f_.cluster->sync.version) &&
-      !went_back(view.status_version, f_.cluster->status_version) &&
-      !went_back(view.config_version, f_.cluster->config_version))
-    return false;
-  m_.store_went_back = true;
-  m_.published_session = SessionId{};
-  m_.status_written = ClusterStatus{};
-  m_.failsafe_offered.clear();
-  // A node was granted the lock since the restore. So the store names the right leader again, and an
-  // operator may have changed the configuration.
-  const bool lost =
-      led_after_loss(view, f_.cluster->losses) && led_after_loss(view, m_.remembered.losses);
-  if (lost) m_.newest_grant = number;
-  if (lost || number > m_.newest_grant) return true;
-  const auto ttl = std::max(timing(id_, f_).ttl, f_.cluster->term.ttl);
-  const bool again = m_.restored_at != TimePoint{};
-  m_.ttl_before_restore = again ? std::max(ttl, m_.ttl_before_restore) : ttl;
-  m_.restored_at = f_.now;
-  m_.restored_leader = leader;
-  m_.restored_config = view.config_version;
-  return true;
-}
-
-// Another member has found that the store was restored: see tell_restored(). This node has seen
-// nothing newer than the backup. So it has no configuration to write back.
-void AddEvent::hear_of_restore(const ClusterView& view) {
-  if (!view.sync.restored || view.leader || m_.restored_at != TimePoint{}) return;
-  m_.ttl_before_restore = Duration{};
-  m_.restored_at = f_.now;
-  m_.restored_leader = m_.restored_config = dcs::Version{};
-}
-
-// A restored store shows an older configuration, perhaps from before this cluster became the standby
-// of another site. With that configuration it would have a primary again, beside the other site's.
-// So the last configuration that this node has read stays in force, and is written into the store
-// again.
-void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
-  if (m_.restored_at == TimePoint{} || !f_.cluster) return;
-  const auto& before = *f_.cluster;
-  const bool emptied = before.term.version == dcs::Version{} && m_.term_before_loss.number != 0;
-  const auto& term = emptied ? m_.term_before_loss : before.term;
-  const auto& status = emptied ? m_.status_before_loss : before.status;
-  view.term.follows_outside = term.follows_outside;
-  view.term.own_history = term.own_history;
-  view.term.followed = term.followed;
-  view.term.followed_began = term.followed_began;
-  // This agent has started on the empty store. So only its data directory has the state from before
-  // the loss. An operator may have written a configuration into the empty store.
-  const bool only_empty = before.term.version == dcs::Version{} && !emptied;
-  const auto config =
-      only_empty && !before.config ? parse_dynamic_config(id_.last_config) : before.config;
-  if (only_empty) {
-    view.term.follows_outside = config && config->standby_cluster && !f_.led_itself;
-    view.term.own_history = m_.remembered.own_history;
-  }
-  // The release of an older grant does not show that the last leader has stopped its server.
-  if (view.term.number < m_.newest_grant) view.term.released = false;
-  // The backup lacks what the last leader has written since: that no lease ends its server, and
-  // how far its log reached.
-  if (!status.paused.empty()) view.status.paused = status.paused;
-  view.status.optime = std::max(view.status.optime, status.optime);
-  // An operator may have changed the configuration since the restore.
-  const bool changed = !restored_now && view.config_version != before.config_version;
-  // The change may also be from a member that missed the start of synchronous mode or the demotion of this site,
-  // and has written its own configuration back. So keep the stricter settings, and write them again.
-  if (changed && view.config && m_.restored_config != dcs::Version{}) {
-    auto document = view.config->document;
-    // A Patroni leader requests no new grant, so `standby_cluster` could never be removed.
-    const bool follows = config && view.term.follows_outside && !led_by_patroni(view);
-    const auto* order = follows ? config->document.find("standby_cluster") : nullptr;
-    if (order != nullptr && !view.config->standby_cluster) document.set("standby_cluster", *order);
-    auto stricter = with_mode_of(before, std::move(document));
-    if (stricter && stricter->document != view.config->document) {
-      view.config = std::move(stricter);
-      m_.restored_config = view.config_version;
-    }
-  }
-  if (changed || !config || id_.plant.no_config_check) return;
-  // Another member has reported the restore in `sync`. This node may have missed that synchronous mode
-  // was switched on.
-  const bool may_be_old = !before.config || (restored_now && view.sync.restored);
-  view.config = may_be_old ? with_mode_of(view, config->document) : config;
-  view.unusable_config = json::Value();
-}
-
-// Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
-// this agent has stored in the data directory which grant and which versions of `sync` and `status` it
-// read last. If the store now has an older grant or version, it was restored. A store that has lost everything
-// can also begin again with low numbers. But then `losses` has an entry that is new to this node.
-void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
-  const bool compared = m_.remembered.newest_grant != 0;  // in the first decision of this run
-  if (compared || !f_.cluster || kept.newest_grant == 0 || id_.plant.no_notes_check) return;
-  auto& view = *f_.cluster;
-  // An emptied store does not tell whether the cluster had a primary of its own. With
-  // `standby_cluster` it would then follow the external server, and lose commits that only its own
-  // nodes have.
-  if (view.term.version == dcs::Version{}) f_.led_itself = kept.led_itself;
-  const auto number = view.term.number;
-  const bool went_back_since = has_older_keys(view, kept);
-  // Keys that were exported and imported have new versions, but no session any more.
-  const bool imported = view.leader && view.leader->session.empty();
-  const bool older =
-      number < kept.newest_grant || (number == kept.newest_grant && (went_back_since || imported));
-  const auto last = parse_dynamic_config(id_.last_config);
-  const bool was_standby = last && last->standby_cluster;
-  const bool standby = view.config && view.config->standby_cluster && (was_standby || !last);
-  if (led_after_loss(view, kept.losses)) return;
-  m_.newest_grant = std::max(m_.newest_grant, kept.newest_grant);
-  // Another member may have written `standby_cluster` back already. Then `term` is still from before the demotion.
-  const bool forgot_demotion = standby && was_standby && older && f_.led_itself && !kept.led_itself;
-  if (standby && !forgot_demotion) return;
-  if (view.term.version == dcs::Version{} && !is_from_patroni(view, kept)) return;
-  if (forgot_demotion) {
-    view.term.follows_outside = true;
-    f_.led_itself = false;
-  }
-  // A standby leader takes the lock at once, so the store soon has our numbers again. But a demotion
-  // would have recorded the timeline on which this site had a primary of its own.
-  const bool forgot_promotion = kept.led_itself && view.term.follows_outside && f_.node &&
-                                f_.node->timeline > view.term.timeline;
-  m_.store_went_back = older || went_back_since || forgot_promotion ||
-                       elected_after_restore(view.term.election, kept);
-  if (!older) return;  // a node was granted the lock since the restore
-  // Replace the older configuration in the restored store, as in keep_configuration(). But keep the
-  // store's configuration if it has standby_cluster: an operator may have set that since the
-  // restore.
-  // If this site was promoted since the backup, the setting may also come from the backup. So it is
-  // only an order, and the external server is asked: see yield_to_outside().
-  const bool promoted_since = kept.led_itself && view.term.follows_outside;
-  const auto* order = view.config && view.config->standby_cluster
-                          ? view.config->document.find("standby_cluster")
-                          : nullptr;
-  if (last && (promoted_since || !(view.config && view.config->standby_cluster))) {
-    if (promoted_since) f_.led_itself = true;
-    auto document = last->document;
-    if (order != nullptr) document.set("standby_cluster", *order);
-    view.config = with_mode_of(view, std::move(document));
-    view.term.follows_outside = was_standby && f_.node && f_.node->role == NodeView::Role::replica;
-  }
-  m_.ttl_before_restore = last ? last->timing.ttl : Duration{};
-  m_.restored_at = f_.now;
-  m_.restored_leader = view.leader ? view.leader->version : dcs::Version{};
-  // A Patroni leader requests no new grant after a restore. So it may have led for long since, and
-  // operators may have changed the configuration. Do not write the old one back.
-  m_.restored_config = led_by_patroni(view) ? dcs::Version{} : view.config_version;
 }
 
 // Finds out whether the leader key shows a grant to this run of the agent: the grant that we know
