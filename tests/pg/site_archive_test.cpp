@@ -28,6 +28,38 @@ void configure_site(Node& node, json::Value standby_cluster) {
   node.controller->configure(*parse_dynamic_config(document));
 }
 
+// The other site has failed over while the standby leader was stopped.
+struct AfterFailover {
+  AfterFailover() {
+    for (auto* node : {&successor, &leader})
+      REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
+    for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
+    REQUIRE_OK(other.primary.stop());
+    REQUIRE_OK(leader.stop());
+    REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  }
+  Bench bench;
+  OtherSite other{bench};
+  Node successor{bench, "a2"};
+  Node leader{bench, "b1"};
+};
+
+// All later timelines in the archive count as another cluster's.
+void start_on_first_timeline(Node& leader) {
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.newest_timeline = TimelineId{1};
+  REQUIRE_OK(leader.perform(start));
+}
+
+void promote_site(Node& leader, TimelineId timeline_min) {
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.remote = true;
+  task.timeline_min = timeline_min;
+  REQUIRE_OK(leader.perform(task));
+}
+
 }  // namespace
 
 TEST_CASE("a replica of a standby cluster does not hide the external server's timeline") {
@@ -82,17 +114,9 @@ TEST_CASE("the promotion of a standby leader restores the rest of the other site
   CHECK_FALSE(restores());
 }
 
-TEST_CASE("the promotion of an idle standby leader restores a newer timeline from the archive") {
-  Bench bench;
-  OtherSite other(bench);
-  Node successor(bench, "a2");
-  Node leader(bench, "b1");
-  for (auto* node : {&successor, &leader})
-    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
-  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
-  REQUIRE_OK(other.primary.stop());
-  REQUIRE_OK(leader.stop());
-  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+TEST_CASE_FIXTURE(
+    AfterFailover,
+    "the promotion of an idle standby leader restores a newer timeline from the archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";
   configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
@@ -110,11 +134,7 @@ TEST_CASE("the promotion of an idle standby leader restores a newer timeline fro
     REQUIRE_OK(successor.perform(ha::TaskKind::restart));
   }
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
-  ha::Task task;
-  task.kind = ha::TaskKind::promote;
-  task.upstream.remote = true;
-  task.timeline_min = TimelineId{3};
-  REQUIRE_OK(leader.perform(task));
+  promote_site(leader, TimelineId{3});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
   CHECK(to_int(leader.observe().timeline) == 4);
 }
@@ -146,17 +166,9 @@ TEST_CASE("a standby leader restores the rest of the archive without its own rep
   CHECK(file.find("recovery_min_apply_delay") == std::string::npos);
 }
 
-TEST_CASE("the promotion of a standby leader restores a timeline that has replaced a foreign one") {
-  Bench bench;
-  OtherSite other(bench);
-  Node successor(bench, "a2");
-  Node leader(bench, "b1");
-  for (auto* node : {&successor, &leader})
-    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
-  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
-  REQUIRE_OK(other.primary.stop());
-  REQUIRE_OK(leader.stop());
-  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+TEST_CASE_FIXTURE(
+    AfterFailover,
+    "the promotion of a standby leader restores a timeline that has replaced a foreign one") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto archive = successor.options.data_dir + "/pg_wal";
   const auto history = archive + "/00000002.history";
@@ -168,39 +180,20 @@ TEST_CASE("the promotion of a standby leader restores a timeline that has replac
     rows = "1";
   }
   configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.newest_timeline = TimelineId{1};
-  REQUIRE_OK(leader.perform(start));
+  start_on_first_timeline(leader);
   REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.replays; }));
   std::ofstream(history) << real;
   configure_site(leader, json::Value());
-  ha::Task task;
-  task.kind = ha::TaskKind::promote;
-  task.upstream.remote = true;
-  task.timeline_min = TimelineId{3};
-  REQUIRE_OK(leader.perform(task));
+  promote_site(leader, TimelineId{3});
   CHECK(leader.value("SELECT count(*) FROM t") == rows);
 }
 
-TEST_CASE(
+TEST_CASE_FIXTURE(
+    AfterFailover,
     "the promotion of a standby leader restores its own hidden timeline without a history file") {
-  Bench bench;
-  OtherSite other(bench);
-  Node successor(bench, "a2");
-  Node leader(bench, "b1");
-  for (auto* node : {&successor, &leader})
-    REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
-  for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));
-  REQUIRE_OK(other.primary.stop());
-  REQUIRE_OK(leader.stop());
-  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
   const auto archive = successor.options.data_dir + "/pg_wal";
   configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.newest_timeline = TimelineId{1};
-  REQUIRE_OK(leader.perform(start));
+  start_on_first_timeline(leader);
   REQUIRE_OK(leader.perform(ha::TaskKind::follow, successor));
   REQUIRE(leader.observe_until(
       [](const NodeView& v) { return v.streaming && to_int(v.timeline) == 2; }));
@@ -209,11 +202,7 @@ TEST_CASE(
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   std::filesystem::remove(archive + "/00000002.history");
   configure_site(leader, json::Value());
-  ha::Task task;
-  task.kind = ha::TaskKind::promote;
-  task.upstream.remote = true;
-  task.timeline_min = TimelineId{4};
-  REQUIRE_OK(leader.perform(task));
+  promote_site(leader, TimelineId{4});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
@@ -235,21 +224,21 @@ TEST_CASE("the restart before a standby leader's promotion does not follow a for
   // The segments appear only after `standby_cluster` has been removed.
   const auto link = bench.directory / "link";
   std::filesystem::create_directory(link);
-  std::filesystem::copy(history, link);
+  bool known = false;
+  SUBCASE("the foreign timeline appears while the server runs") {}
+  SUBCASE("the server has found the foreign timeline at its start") {
+    known = true;
+    std::filesystem::copy(history, link);
+  }
   configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.newest_timeline = TimelineId{1};
-  REQUIRE_OK(leader.perform(start));
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.replays; }));
+  start_on_first_timeline(leader);
+  REQUIRE(leader.observe_until([known](const NodeView& v) {
+    return v.running() && v.lacks_archive == known && !v.replays;
+  }));
   configure_site(leader, json::Value());
   std::filesystem::remove_all(link);
   std::filesystem::create_directory_symlink(other.archive, link);
-  ha::Task task;
-  task.kind = ha::TaskKind::promote;
-  task.upstream.remote = true;
-  task.timeline_min = TimelineId{3};
-  REQUIRE_OK(leader.perform(task));
+  promote_site(leader, TimelineId{3});
   CHECK(leader.value("SHOW max_connections") == "150");
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
