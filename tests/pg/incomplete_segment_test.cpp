@@ -1,4 +1,4 @@
-// Tests standbys whose restore_command returns incomplete WAL segments.
+// Tests standbys whose restore_command returns incomplete or abandoned WAL segments.
 #include "pg/node.hpp"
 
 using namespace spilo;
@@ -89,4 +89,24 @@ TEST_CASE("a standby warns of a restore_command that the agent does not check") 
   b.agent();
   REQUIRE_OK(b.perform(ha::TaskKind::start, cluster.a));
   CHECK(b.observe_until(warned));
+}
+
+TEST_CASE(
+    "a standby does not restore an old primary's WAL from after the start of a new timeline") {
+  PartialArchive cluster;
+  auto& b = cluster.b;
+  Node successor(cluster.bench, "n3");
+  REQUIRE_OK(successor.perform(ha::TaskKind::clone, cluster.a));
+  cluster.insert();
+  const auto end = cluster.a.observe().flushed;
+  for (auto* node : {&b, &successor})
+    REQUIRE(node->observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  REQUIRE_OK(cluster.a.sql("INSERT INTO t SELECT generate_series(1, 100)"));
+  cluster.archive_segment();
+  std::filesystem::copy(successor.options.data_dir + "/pg_wal/00000002.history", cluster.archive);
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::start, successor));
+  CHECK(cluster.has_rows("3"));
 }

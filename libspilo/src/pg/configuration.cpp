@@ -189,8 +189,15 @@ Result<std::vector<NewFile>> Configuration::files_for(
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery) {
     if (!following || name != "restore_command" || value.empty()) continue;
-    value = following->conninfo.empty() ? checked_restore_command(value)
-                                        : restore_command_for_standby(value);
+    if (following->conninfo.empty()) {
+      value = checked_restore_command(value);
+      continue;
+    }
+    // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
+    const auto control = read_control_file(options_.data_dir);
+    if (control.has_value() && site_restore_command_.empty())
+      value = without_left_segments(value, control->wal_segment_size);
+    value = restore_command_for_standby(value);
   }
   auto text = render_postgresql_conf(used, included, following, hba, ident);
   // Outside of the data directory, postgresql.conf must set data_directory: Debian's file names the

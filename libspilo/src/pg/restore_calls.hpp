@@ -35,6 +35,12 @@ bool is_checked(std::string_view restore_command);
 // gets the history of its own cluster's next timeline from the server that it streams from.
 std::string restore_command_for_standby(const std::string& restore_command);
 
+// Returns a command that does not find the segment in which a timeline was left, if the standby has the
+// history of the next timeline. An old primary can archive this segment with WAL that the new primary
+// lacks. PostgreSQL would replay all of it, and then report its end as a position of the new timeline.
+// The standby gets the right part from its upstream.
+std::string without_left_segments(const std::string& restore_command, std::uint32_t segment_bytes);
+
 // Returns a checked command that finds no file of the timeline `first_hidden` or of a later one.
 // This limit ends when foreign_history_file is removed.
 std::string limited_restore_command(const std::string& restore_command, TimelineId first_hidden);
