@@ -125,27 +125,30 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
       "before its promotion");
   auto wanted = followed_now();
   // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
-  // keep the server's limit on the timelines. A standby leader without a limit gets one only for the
-  // start: a running standby refuses a timeline that does not continue its WAL.
-  const auto limit = fmt::format("{}/{}", options.data_dir, foreign_history_file);
-  const bool limited =
-      seen && first_hidden_by(seen->restore_command) != TimelineId{} && exists(limit);
-  const bool for_start = seen && !limited && configuration.keeps_site_restore_command();
+  // keep the server's limit on the timelines.
   std::vector<std::string> more;
-  if (limited) more.push_back("--restore_command=" + seen->restore_command);
-  if (for_start) {
-    const TimelineId next{to_int(seen->timeline) + 1};
-    more.push_back("--restore_command=" +
-                   limited_restore_command(configuration.restore_command(), next));
-    const auto written = write_file(limit, "", 0600);
-    if (written.has_error()) co_return written.error();
-  }
-  const auto restarted = co_await restart_standby(std::move(wanted), deadline, std::move(more));
-  if (for_start) {
-    ::unlink(limit.c_str());
-    wake_startup_process(startup_process_of(postmaster.pid()).pid);
-  }
-  co_return restarted;
+  if (seen && first_hidden_by(seen->restore_command) != TimelineId{})
+    more.push_back("--restore_command=" + seen->restore_command);
+  const auto own = seen ? seen->timeline : TimelineId{};
+  const auto restarted = co_await restart_standby(wanted, deadline, std::move(more));
+  const bool called_off = co_await cancelled();
+  if (restarted.has_value() || called_off || postmaster.live() || own == TimelineId{} ||
+      !configuration.keeps_site_restore_command())
+    co_return restarted;
+  // PostgreSQL refuses to start if that timeline does not continue its WAL. A standby leader still
+  // needs the rest of its own timeline from the archive.
+  log.warning("starting PostgreSQL without the archive's newer timelines: {}",
+              restarted.error().text());
+  marks.remove_above(own);
+  std::vector<NewFile> files(1);
+  files[0].path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
+  const auto written = co_await writer.write(std::move(files), deadline);
+  if (written.has_error()) co_return written.error();
+  std::vector<std::string> limited;
+  limited.push_back("--restore_command=" + limited_restore_command(configuration.restore_command(),
+                                                                   TimelineId{to_int(own) + 1}));
+  const Duration left = deadline - clock.now();
+  co_return co_await start_server(false, std::move(wanted), left, std::move(limited));
 }
 
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
