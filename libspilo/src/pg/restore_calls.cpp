@@ -35,8 +35,10 @@ std::string restore_command_for_standby(const std::string& restore_command) {
 
 std::string without_left_segments(const std::string& restore_command, std::uint32_t segment_bytes) {
   // A line of a history file begins with a timeline and its end, for example "7 0/2304A080".
+  // The mark of a skipped timeline number has the position 0/1.
   return fmt::format(
-      "set -- $(grep -hsw ^$((0x$(printf %%.8s %f))) pg_wal/*.history | tail -n 1 | tr / ' '); "
+      "set -- $(grep -hsw ^$((0x$(printf %%.8s %f))) pg_wal/*.history | grep -vw 0/1 | tail -n 1 | "
+      "tr / ' '); "
       "[ $# -gt 2 ] && [ %f = $(printf %%08X $1 0x$2 $((0x$3 / {}))) ] && exit 1; {}",
       segment_bytes,
       restore_command);
