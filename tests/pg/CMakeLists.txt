@@ -10,7 +10,7 @@ target_compile_definitions(pg_tests PRIVATE ODD_PROCESS="$<TARGET_FILE:odd_proce
 add_dependencies(pg_tests odd_process)
 # One test replaces this function of the Kerberos library, which libpq calls.
 target_link_options(pg_tests PRIVATE -Wl,--export-dynamic-symbol=gss_acquire_cred)
-set_tests_properties(pg_tests_mess PROPERTIES COST 100 TIMEOUT 1200)
+set_tests_properties(pg_tests_mess pg_tests_site_archive PROPERTIES COST 100 TIMEOUT 1200)
 set_tests_properties(pg_tests_command PROPERTIES COST 15)
 # Each of these files tests only one class, and takes less time than the others.
 foreach(part IN ITEMS config_files copier giving_way new_cluster rewinder slot_files sync_commits unarchived_wal)
