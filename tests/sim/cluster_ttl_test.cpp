@@ -4,8 +4,19 @@
 using namespace spilo;
 using namespace spilo::test;
 
+namespace {
+
+// As on etcd, Consul and ZooKeeper, another ttl opens another session. SQLite keeps the longer one.
+SimCluster::Options with_fixed_sessions(std::uint64_t seed) {
+  auto chosen = options(seed);
+  chosen.store_ttl_is_fixed = true;
+  return chosen;
+}
+
+}  // namespace
+
 TEST_CASE("cluster: the primary continues if the ttl grows to an hour and shrinks again") {
-  HealthyCluster cluster(options(31));
+  HealthyCluster cluster(with_fixed_sessions(31));
   const auto first = *cluster.leader();
   const auto& server = cluster.server(first);
   for (const std::int64_t ttl : {3600, 10}) {
@@ -20,7 +31,7 @@ TEST_CASE("cluster: the primary continues if the ttl grows to an hour and shrink
 }
 
 TEST_CASE("cluster: the replicas do not wait for an idle leader's earlier, longer lease") {
-  auto chosen = options(31);
+  auto chosen = with_fixed_sessions(31);
   chosen.commit_interval = 0s;
   HealthyCluster cluster(chosen);
   const auto first = *cluster.leader();
