@@ -175,8 +175,7 @@ Async<void> PgController::Impl::wait_until_ready(TimePoint deadline, bool only_r
     if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
     if (postmaster.child() != 0) postmaster.ended(postmaster.child());
     if (postmaster.child() == 0) {
-      refused_start = !recovers && WIFEXITED(postmaster.exit_status()) &&
-                      WEXITSTATUS(postmaster.exit_status()) == 1;
+      refused_start = !recovers && postmaster.refused();
       const Outcome ended(postmaster.exit_status(), {});
       co_return Error(errc::command_failed,
                       fmt::format("PostgreSQL ended with {} while it was starting; it said: {}",

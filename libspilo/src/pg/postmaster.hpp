@@ -2,6 +2,7 @@
 #pragma once
 
 #include <sys/types.h>
+#include <sys/wait.h>
 
 #include <functional>
 #include <optional>
@@ -86,6 +87,11 @@ class Postmaster {
   // none.
   pid_t child() const noexcept { return child_; }
   int exit_status() const noexcept { return child_status_; }  // of the last child
+  // True if the last child ended with status 1, as PostgreSQL does when it refuses to start. A server
+  // that was stopped or killed has another status.
+  bool refused() const noexcept {
+    return WIFEXITED(child_status_) && WEXITSTATUS(child_status_) == 1;
+  }
   // True if the last postmaster has ended, and a search has found no process that it left behind.
   bool left_nothing() const noexcept { return orphans_checked_; }
   // True if the agent has told the postmaster to shut down.

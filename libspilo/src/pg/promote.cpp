@@ -132,8 +132,8 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
   const auto own = seen ? seen->timeline : TimelineId{};
   const auto restarted = co_await restart_standby(wanted, deadline, std::move(more));
   const bool called_off = co_await cancelled();
-  if (restarted.has_value() || called_off || postmaster.live() || own == TimelineId{} ||
-      !configuration.keeps_site_restore_command())
+  if (restarted.has_value() || called_off || postmaster.live() || !postmaster.refused() ||
+      own == TimelineId{} || !configuration.keeps_site_restore_command())
     co_return restarted;
   // PostgreSQL refuses to start if that timeline does not continue its WAL. A standby leader still
   // needs the rest of its own timeline from the archive.

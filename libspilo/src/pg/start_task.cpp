@@ -1,6 +1,5 @@
 // Starts a replica: as it is, without an upstream, or without the archive.
 #include <fmt/format.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -275,11 +274,8 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more));
   const bool called_off = co_await cancelled();
-  if (started.has_value() || called_off || postmaster.live()) co_return started;
-  // PostgreSQL ends with status 1 if it refuses to start. If it was stopped or killed, the archive
-  // was not the reason.
-  const int status = postmaster.exit_status();
-  if (!WIFEXITED(status) || WEXITSTATUS(status) != 1) co_return started;
+  if (started.has_value() || called_off || postmaster.live() || !postmaster.refused())
+    co_return started;
   log.warning(
       "starting PostgreSQL without restore_command until its next start. Check whether another "
       "cluster uses the same WAL archive: {}",
