@@ -3,6 +3,7 @@
 
 #include <charconv>
 #include <csignal>
+#include <utility>
 
 #include "impl.hpp"
 #include "restore_calls.hpp"
@@ -97,7 +98,12 @@ Async<void> PgController::Impl::restore_newer_timelines() {
       if (resumed->empty()) {
         const auto raised = co_await raise_parameters(clock.now() + options.pg_ctl_timeout);
         if (raised.has_error()) co_return raised.error();
-        startup = startup_process_of(postmaster.pid()).pid;
+        const auto before = std::exchange(startup, startup_process_of(postmaster.pid()).pid);
+        if (startup != before) {
+          // The restarted server replays from its last restartpoint. That counts as progress.
+          replayed = Lsn{};
+          moved_at = clock.now();
+        }
       }
       busy_at = clock.now() + 1s;
     } else if (view->replays) {
