@@ -1,4 +1,4 @@
-// Simulates whole clusters whose store is restored from a backup while all machines are down.
+// Simulates whole clusters whose store is restored from a backup.
 #include <string>
 #include <vector>
 
@@ -74,6 +74,32 @@ TEST_CASE("cluster: after a restore, no node leads by itself if a member has an 
     return false;
   };
   CHECK_FALSE(world.run_until(has_primary, 3min));
+  // check_reasons() in sim_swarm.cpp looks for these words.
+  std::string said;
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    said += cluster.board(host).get()->summary;
+  CHECK_MESSAGE(said.find("has not reported its WAL position") != std::string::npos, said);
+  CHECK_MESSAGE(said.find("its data directory is empty") != std::string::npos, said);
+  check_clean(cluster);
+}
+
+TEST_CASE("cluster: a leader that was replaced before a restore is rewound without an operator") {
+  auto chosen = options(23);
+  chosen.synchronous_mode = "quorum";
+  HealthyCluster cluster(chosen);
+  auto& world = cluster.world();
+  world.run_for(20s);
+  const auto backup = cluster.dcs().back_up();
+  world.run_for(1min);
+  const auto first = *cluster.leader();
+  isolate(cluster, first);
+  cluster.dcs().link(cluster.node(first)).cut = true;
+  REQUIRE(new_leader(cluster, first, 1min));
+  world.run_for(5s);
+  cluster.dcs().restore(*backup);
+  world.run_for(5s);
+  cluster.heal();
+  CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
   check_clean(cluster);
 }
 

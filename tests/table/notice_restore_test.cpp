@@ -563,6 +563,38 @@ TEST_CASE("machine: an agent that was cut off during the next grant recognises t
   CHECK(machine.memory().store_went_back == restored);
 }
 
+TEST_CASE(
+    "machine: a leader that was cut off keeps its data unless an ordinary failover replaced it") {
+  auto c = healthy();
+  c.i_lead();
+  auto& term = c.cluster().term;
+  c.cluster().sync.version = {5, 20};
+  c.cluster().status_version = {6, 30};
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+  const auto next = term.number + 1;
+  c.lead("n2", "b");
+  term.number = next + 2;
+  term.election = {next, "b", {5, 20}, {6, 30}};
+  c.cluster().status_version = {6, 25};
+  bool keeps = true;
+  SUBCASE("the election was before the restore") {
+    keeps = false;
+  }
+  SUBCASE("it has found an older status") {
+    term.election.status = {6, 25};
+  }
+  SUBCASE("it has found another sync") {
+    term.election.sync = {5, 21};
+  }
+  SUBCASE("another grant was in between") {
+    ++term.election.number;
+  }
+  c.cluster().read_started = t0 + 1min;
+  machine.step(t0 + 1min, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(machine.memory().store_went_back == keeps);
+}
+
 TEST_CASE("machine: a node keeps the leader's position until an emptied store has another one") {
   auto c = healthy();
   c.cluster().status.optime = Lsn{50'000'000};

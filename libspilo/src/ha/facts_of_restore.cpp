@@ -33,6 +33,14 @@ bool elected_after_restore(const Term::Election& election, const ClusterMemory& 
   return !election.session.empty() && !kept.elected.empty() && election.session != kept.elected;
 }
 
+// Whether this election came directly after the grant in `before`, and found the same `sync` and no
+// older `status`. It was then an ordinary failover, even if the store was restored afterwards.
+bool succeeds(const Term::Election& election, const ClusterView& before) {
+  return election.number == before.term.number + 1 && election.sync == before.sync.version &&
+         election.status != dcs::Version{} && election.status.era == before.status_version.era &&
+         !went_back(election.status, before.status_version);
+}
+
 // True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This node
 // has read a grant since, and newer versions of the other keys. An emptied store has no `status`.
 bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
@@ -107,7 +115,10 @@ bool AddEvent::note_restored(const ClusterView& view) {
       !went_back(view.status_version, f_.cluster->status_version) &&
       !went_back(view.config_version, f_.cluster->config_version))
     return false;
-  m_.store_went_back = true;
+  // A leader that was cut off is rewound as after any failover if its successor has taken the lock back.
+  const bool replaced = own_primary && f_.cluster->term.holder == id_.node &&
+                        number > m_.newest_grant && succeeds(view.term.election, *f_.cluster);
+  if (!replaced) m_.store_went_back = true;
   m_.published_session = SessionId{};
   m_.status_written = ClusterStatus{};
   m_.failsafe_offered.clear();

@@ -385,6 +385,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   const bool leads_on = !after_leader && term.holder == id.node && term.election.number != 0 &&
                         (writable || mem.last_term.number != 0);
   election = leads_on ? term.election : Term::Election{order.next.number, f.session.str()};
+  if (outlives_grant()) election = mem.last_term.election;  // the backup has an earlier election
   if (after_leader) {
     election.sync = cluster->sync.version;
     election.status = cluster->status_version;
