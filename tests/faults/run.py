@@ -7,6 +7,7 @@ import shutil
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
 import report
@@ -20,7 +21,7 @@ from journal import Journal, now
 from report import Figures
 from rounds import Rounds
 from schedule import KINDS
-from setups import SETUPS
+from setups import SETUPS, includes
 from stores import STORES
 
 HERE = Path(__file__).resolve().parent
@@ -118,6 +119,14 @@ def newest_postgres() -> Path:
     return found[-1].parent
 
 
+def has_setup(cluster: Cluster, name: str) -> bool:
+    """Whether the agents report this setup, and the servers show its effect."""
+    setup, last = SETUPS[name], cluster.nodes[-1]
+    return (includes(last.status('config'), setup.cluster)
+            and includes(last.status().get('tags', {}), setup.last_node.get('tags', {}))
+            and any(query(node.address, setup.effect) for node in cluster.nodes))
+
+
 def play(options: argparse.Namespace, folder: Path, journal: Journal) -> Figures:
     settings = Settings(options.nodes, options.mode, options.strict, options.ttl,
                         options.start_timeout, tuple(options.setup))
@@ -137,6 +146,8 @@ def play(options: argparse.Namespace, folder: Path, journal: Journal) -> Figures
             clients.all.append(workload.Workload(addresses, options.seed))
         clients.start()
         wait_until(lambda: clients.count() > 10, 60, 'clients can write')
+        for name in options.setup:
+            wait_until(partial(has_setup, cluster, name), 120, f'the setup {name} takes effect')
         journal.say(f'{cluster.last_leader.name} leads a new cluster')
         end = time.monotonic() + options.minutes * 60
         number = options.first
