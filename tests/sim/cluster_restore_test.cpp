@@ -96,7 +96,7 @@ TEST_CASE("cluster: a leader that was replaced before a restore is rewound witho
   cluster.dcs().link(cluster.node(first)).cut = true;
   REQUIRE(new_leader(cluster, first, 1min));
   world.run_for(5s);
-  cluster.dcs().restore(*backup);
+  cluster.restore_store(*backup);
   world.run_for(5s);
   cluster.heal();
   CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());

@@ -95,26 +95,7 @@ void Nemesis::replace_store() {
 
 void Nemesis::put_back(const SimDcs::Backup& backup) {
   say("puts a backup in the store's place");
-  auto& truth = cluster_.truth();
-  truth.store_was_set_back = true;
-  const auto lock = cluster_.dcs().peek(cluster_.scope(), keys::leader);
-  // The restored store does not know the present leader, whose lease is still valid. So remember
-  // this leader for the checkers. If the present lock itself comes from an earlier backup, keep
-  // the leader that was remembered when that backup was restored.
-  if (lock && !truth.lock_is_old())
-    truth.deleted_lock = {
-        .holder = truth.holder(),
-        .session = lock->owner,
-        .lease_ends = cluster_.dcs().session_expires(lock->owner).value_or(world_.now())};
-  cluster_.dcs().restore(backup);
-  // A backup from before the first grant of the lock is like an empty store.
-  if (!cluster_.dcs().peek(cluster_.scope(), keys::term)) truth.store_was_emptied = true;
-  const auto old = cluster_.dcs().peek(cluster_.scope(), keys::leader);
-  truth.old_lock = old ? old->version : dcs::Version{};
-  // The replicas ask only the last leader that they know whether its server has outlived agent and guard.
-  const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
-  for (const auto& orphan : truth.orphans)
-    if (orphan != view.term.holder.str()) truth.unfenced.insert(orphan);
+  cluster_.restore_store(backup);
 }
 
 void Nemesis::restore_store() {

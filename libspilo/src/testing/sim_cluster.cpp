@@ -406,6 +406,27 @@ void SimCluster::check_health(std::size_t host) {
       world_.executor(at.node), at.agent->supervisor.refresh(milliseconds(10), deadline), rethrow);
 }
 
+void SimCluster::restore_store(const SimDcs::Backup& backup) {
+  truth_.store_was_set_back = true;
+  const auto lock = dcs_.peek(scope(), keys::leader);
+  // The restored store does not know the present leader, whose lease is still valid. So remember
+  // this leader for the checkers. If the present lock itself comes from an earlier backup, keep
+  // the leader that was remembered when that backup was restored.
+  if (lock && !truth_.lock_is_old())
+    truth_.deleted_lock = {.holder = truth_.holder(),
+                           .session = lock->owner,
+                           .lease_ends = dcs_.session_expires(lock->owner).value_or(world_.now())};
+  dcs_.restore(backup);
+  // A backup from before the first grant of the lock is like an empty store.
+  if (!dcs_.peek(scope(), keys::term)) truth_.store_was_emptied = true;
+  const auto old = dcs_.peek(scope(), keys::leader);
+  truth_.old_lock = old ? old->version : dcs::Version{};
+  // The replicas ask only the last leader that they know whether its server has outlived agent and guard.
+  const auto view = parse_cluster(dcs_.snapshot(scope()), TimePoint{});
+  for (const auto& orphan : truth_.orphans)
+    if (orphan != view.term.holder.str()) truth_.unfenced.insert(orphan);
+}
+
 void SimCluster::request_switchover(const std::string& leader, const std::string& candidate) {
   FailoverRequest request;
   request.leader = NodeName(leader);

@@ -119,6 +119,8 @@ class SimCluster {
   // Changes the tags in the node's file, and lets its agent read them. std::nullopt: the node gets
   // the tags in the options of the cluster again.
   void set_tags(std::size_t host, std::optional<Tags> tags);
+  // Restores the store, and tells the checkers which leader the store has forgotten.
+  void restore_store(const SimDcs::Backup& backup);
 
   // ---- state ----
   // The host that holds the lock and has a writable server.
