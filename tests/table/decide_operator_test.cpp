@@ -227,6 +227,50 @@ TEST_CASE("decide: after the death of its leader a switchover request names no c
   });
 }
 
+TEST_CASE("decide: the members wait for the slow candidate of a switchover") {
+  const auto handed_over = [](Case& c) {
+    c.nobody_leads();
+    c.request("n2", "n3");
+    c.cluster().term.released = true;
+    c.cluster().term.end = c.node().last_lsn();
+    c.memory.unlocked_since = t0 - 1500ms;
+    c.unreachable("n2");
+  };
+  check({
+      {"a replica leaves the lock to a candidate that has not answered for 1.5 s",
+       [&](Case& c) {
+         handed_over(c);
+         c.facts.asked[NodeName("n3")] = c.memory.unlocked_since;
+       },
+       "race-by-request",
+       {}},
+      {"a replica leaves the lock to a candidate whose server has not told its position yet",
+       [&](Case& c) {
+         handed_over(c);
+         auto& peer = c.answered("n3", 0);
+         peer.reachable = false;
+         peer.late = true;
+       },
+       "race-by-request",
+       {}},
+      {"a replica takes the lock if the candidate answers that its server is down",
+       [&](Case& c) {
+         handed_over(c);
+         c.answered("n3", 0).reachable = false;
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
+      {"a replica takes the lock if the candidate has not answered for 10 s",
+       [&](Case& c) {
+         handed_over(c);
+         c.memory.unlocked_since = t0 - 10s;
+         c.unreachable("n3");
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
+  });
+}
+
 TEST_CASE("decide: a candidate that could not be promoted leaves the lock to others") {
   check({{"a candidate whose promotion has just failed does not take the lock",
           [](Case& c) {

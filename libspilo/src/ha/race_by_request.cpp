@@ -76,6 +76,20 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
+// Whether the leader has handed over in a switchover, and the candidate has not told its state since.
+// The candidate answered that leader a moment ago, so it is probably only slow.
+bool candidate_is_slow(Plan& plan) {
+  const auto& request = plan.request;
+  const auto* member = plan.cluster->member(request.candidate);
+  if (member == nullptr || request.leader.empty() ||
+      !plan.cluster->term.released_by(request.leader) || lacks_handover(plan))
+    return false;
+  const auto probes = probe(plan, {member}, plan.mem.unlocked_since);
+  return std::ranges::none_of(probes.answers, [](const PeerStatus* peer) {
+    return peer->reachable || peer->no_data || (peer->answered && !peer->late);
+  });
+}
+
 }  // namespace
 
 bool lacks_handover(const Plan& plan) {
@@ -183,7 +197,8 @@ bool race_by_request(Plan& plan) {
     const auto patience = since + times::candidate(plan.t.loop_wait);
     const auto asked = waits ? round_began(plan) : plan.mem.unlocked_since;
     const auto candidates = find_candidate(plan, request.candidate, handed_over_at(plan), asked);
-    if (plan.now < patience && (candidates.best != nullptr || !candidates.waiting_for.empty())) {
+    if (plan.now < patience && (candidates.best != nullptr || !candidates.waiting_for.empty() ||
+                                candidate_is_slow(plan))) {
       plan.wake_at(patience);
       return plan.say("leaving the lock to {}, which was named to lead", request.candidate.str());
     }
