@@ -121,6 +121,25 @@ TEST_CASE("decide: switchover") {
        },
        "switchover",
        {"probe n3"}},
+      {"a switchover first reads a store that has not answered for 2 s",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.answered("n3", 1000);
+         c.facts.store_answered_at = t0 - 2s;
+       },
+       "switchover",
+       {"read-cluster"}},
+      {"a switchover does not stop the primary while the store does not answer",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.answered("n3", 1000);
+         c.facts.store_answers = false;
+         c.facts.session_valid_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
+       },
+       "switchover",
+       {}},
       {"a switchover request that names another leader is refused",
        [](Case& c) {
          c.i_lead();

@@ -30,6 +30,18 @@ bool due(Plan& plan, bool& decided) {
   return false;
 }
 
+// Returns true if a handover must wait, because the store has not answered within the last second.
+// Without the store, a stopped primary can't release its lock, and the cluster has no primary.
+bool waits_for_store(Plan& plan, const NodeName& candidate) {
+  if (!plan.f.store_answers)
+    return plan.say("not handing the lock over to {}: the store does not answer: {}",
+                    candidate.str(),
+                    plan.f.store_problem);
+  if (plan.now < plan.f.store_answered_at + 1s) return false;
+  plan.emit_once(InFlight::read_cluster, ReadCluster{});
+  return plan.say("reading the store before handing the lock over to {}", candidate.str());
+}
+
 // Stops the server, so that the lock can be handed over to `candidate`. If the request names no
 // candidate (`named` is empty), any other member that has the complete log can take the lock.
 void hand_over(Plan& plan, const NodeName& named, const PeerStatus& candidate) {
@@ -138,6 +150,7 @@ bool switchover(Plan& plan) {
         candidates.best->node.str(),
         in_seconds(bound - plan.now));
   }
+  if (waits_for_store(plan, candidates.best->node)) return true;
   hand_over(plan, request.candidate, *candidates.best);
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
@@ -194,6 +207,7 @@ bool unguarded(Plan& plan) {
         candidates.waiting_for.empty()
             ? "no other node can lead: " + candidates.problems
             : fmt::format("asking {} whether it can lead", candidates.waiting_for.str()));
+  if (waits_for_store(plan, candidates.best->node)) return true;
   hand_over(plan, {}, *candidates.best);
   return plan.say("demoting myself, no guard can be started here ({}); {} can lead",
                   plan.f.guard_problem,
@@ -338,6 +352,7 @@ bool disk_full(Plan& plan) {
     const auto candidates =
         find_candidate(plan, member.name, plan.node->flushed, plan.node->observed_at);
     if (candidates.best != nullptr) {
+      if (waits_for_store(plan, member.name)) return true;
       plan.mem.disk_full_left_at = plan.now;
       hand_over(plan, member.name, *candidates.best);
       return plan.say("demoting myself, the disk is full; {} has room and can lead",
@@ -394,6 +409,7 @@ bool unconfirmed(Plan& plan) {
   const bool may_leave = last == TimePoint{} || plan.now >= last + pause_between;
   const auto* candidate = plan.paused || !may_leave ? nullptr : leads_without_us(plan);
   if (candidate == nullptr) return !retries_demotion(plan) && plan.say("{}", plan.mem.sync_problem);
+  if (waits_for_store(plan, candidate->name)) return true;
   plan.mem.unconfirmed_left_at = plan.now;
   plan.mem.handover =
       Handover{.candidate = candidate->name, .started = plan.now, .unconfirmed = true};
