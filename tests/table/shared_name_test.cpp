@@ -39,6 +39,28 @@ TEST_CASE("decide: a name stays shared while another server uses the member's sl
   CHECK_FALSE(shared());
 }
 
+TEST_CASE("decide: a member may stream without its slot for a ttl after use_slots was enabled") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  streams(c, "n3");
+  auto& sender = streams(c, "n2");
+  sender.slot.clear();
+  c.config().use_slots = false;
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.config().use_slots = true;
+  const auto shared = [&c] {
+    return ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n2"));
+  };
+  CHECK_FALSE(shared());
+  SUBCASE("the connection uses another slot") {
+    sender.slot = "site_b";
+  }
+  SUBCASE("the ttl has passed") {
+    c.memory.slots_optional_until = t0;
+  }
+  CHECK(shared());
+}
+
 TEST_CASE("decide: the server of a replaced machine is noticed once it confirms new WAL") {
   auto c = healthy();
   leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");

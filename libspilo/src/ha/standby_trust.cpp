@@ -42,7 +42,9 @@ bool uses_slot(const WalSender& sender) {
 // True if a connection without a slot can still be the member itself. After an operator has enabled
 // `use_slots`, the members use their slots only from their next connection on.
 bool has_no_slot_yet(const Plan& plan, const WalSender& sender, const Member& member) {
-  return sender.slot.empty() && member.replication_state == "streaming" && !plan.mem.slots_used;
+  if (!sender.slot.empty()) return false;
+  return plan.now < plan.mem.slots_optional_until ||
+         (member.replication_state == "streaming" && !plan.mem.slots_used);
 }
 
 // Whether another replica's name differs only in case or after 63 bytes. PostgreSQL can't tell the two
@@ -245,6 +247,7 @@ bool is_silent(const Plan& plan, const WalSender& sender) {
 void watch_standbys(Plan& plan) {
   plan.mem.sync_problem.clear();
   plan.mem.unconfirmed = false;
+  if (!plan.config.use_slots) plan.mem.slots_optional_until = plan.now + plan.t.ttl;
   if (plan.leader_other) plan.mem.other_wal.clear();  // this node may get that member's WAL now
   if (!has_standbys(plan)) {
     plan.mem.shared_names.clear();

@@ -661,6 +661,8 @@ struct StandbyTrustMemory {
   std::map<NodeName, std::string> other_wal;
   // True once a member has streamed from here through its slot, while `use_slots` is on.
   bool slots_used = false;
+  // One ttl after `use_slots` was last off. Until then a member may stream without its slot.
+  TimePoint slots_optional_until{};
   std::string sync_problem;      // as Member::sync_problem
   bool unconfirmed = false;      // as Member::unconfirmed
   TimePoint no_standby_since{};  // since when commits wait, and no synchronous standby is connected
