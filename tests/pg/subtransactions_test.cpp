@@ -99,6 +99,28 @@ TEST_CASE("a replica that needs a primary before it accepts connections can be p
   CHECK(b.value("SELECT count(*) FROM t") == "1");
 }
 
+TEST_CASE("a replica reports its stream before it accepts connections") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  for (auto* node : {&a, &b}) node->controller->configure(with_prepared_transactions());
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  open_many_subtransactions(a);
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (0)"));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = a.as_upstream();
+  start.timeout = 3s;
+  REQUIRE(b.perform(start).has_error());
+  CHECK(b.observe_until(
+      [](const NodeView& view) { return view.waits_for_primary && view.streaming; }));
+}
+
 TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
   Bench bench;
   Node a(bench, "n1");

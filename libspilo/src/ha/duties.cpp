@@ -131,7 +131,8 @@ Member member_of(const Plan& plan) {
     if (node.role == NodeView::Role::replica) {
       me.receive_lsn = node.received;
       me.replay_lsn = node.replayed;
-      if (node.streaming)
+      // `spiloctl list` must not show "streaming" before the server has finished its start.
+      if (node.streaming && (node.running() || node.server_version != 0))
         me.replication_state = "streaming";
       else if (!node.restore_command.empty())
         me.replication_state = "in archive recovery";

@@ -86,6 +86,9 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
   if (!*end || earlier || !consistent) co_return Result<void>{};
   view->received = replayed_end = **end;
+  // A standby that streams can confirm more WAL than `received`, such as a part of the next record.
+  // The leader must not take this standby for another server.
+  view->streaming = has_streaming_receiver(view->postmaster_pid);
   replayed_log_end = near;
   view->timeline = replayed_timeline = line;
   view->history = timelines.history(line);
@@ -109,8 +112,6 @@ Async<void> PgController::Impl::look_for_lock(NodeView* view,
   *view = std::move(waiting);
   view->process = NodeView::Process::starting;
   view->server_version = programs.major() * 10'000;  // the server has finished its start
-  // Commits of a primary that still runs go on waiting for this standby.
-  view->streaming = has_streaming_receiver(file.pid);
   // PostgreSQL connects to its primary again only after the replay. If a query holds up the replay,
   // perhaps for hours, no commit can wait for this standby meanwhile.
   if (!view->streaming && dynamic.synchronous_mode && !options.nosync)
