@@ -75,7 +75,14 @@ TEST_CASE("the new primary lacks rows of the old one, and of a replica that cras
   CHECK(std::filesystem::exists(rescued + "/" + old_segment));
 }
 
-TEST_CASE("a backup without WAL from before a failover joins the new primary") {
+TEST_CASE("a backup from before a failover joins the new primary") {
+  std::string wal_method;
+  SUBCASE("without WAL") {
+    wal_method = "none";
+  }
+  SUBCASE("with its WAL") {
+    wal_method = "stream";
+  }
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
@@ -87,11 +94,12 @@ TEST_CASE("a backup without WAL from before a failover joins the new primary") {
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   const auto backup = fmt::format(
-      "PGPASSWORD='{}' {}/pg_basebackup -h 127.0.0.1 -p {} -U {} -c fast -X none -N -D {} 2>&1",
+      "PGPASSWORD='{}' {}/pg_basebackup -h 127.0.0.1 -p {} -U {} -c fast -X {} -N -D {} 2>&1",
       a.options.replication.password,
       programs_directory(),
       a.options.port,
       a.options.replication.username,
+      wal_method,
       c.options.data_dir);
   REQUIRE(std::system((backup + " >/dev/null").c_str()) == 0);
   REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS i"));

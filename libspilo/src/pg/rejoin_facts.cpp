@@ -70,6 +70,11 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   if (was_primary && !control->clean()) {
     auto end = co_await own_log.find_end(*control, clock.now() + 10s);
     if (end.has_value()) facts.local_wal_end = *end;
+    // The WAL of a backup usually ends with a complete segment, so find_end() has no result. A crash
+    // recovery would find the end, but would also write WAL that the upstream lacks.
+    if (!facts.local_wal_end && facts.is_backup && !facts.lacks_wal)
+      facts.local_wal_end =
+          std::max(checkpoint_record_end(*control), log_end(options.data_dir, *control));
   }
   const auto history =
       read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(line)));
