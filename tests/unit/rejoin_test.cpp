@@ -525,9 +525,17 @@ TEST_CASE("timeline 1 is compared with an external server that has left it after
   CHECK(common_log(facts)->at == Lsn{0x3000});
 }
 
+TEST_CASE(
+    "timeline 1 of a former primary is compared, even if the upstream has left it at our end") {
+  auto facts = healthy();
+  REQUIRE(common_log(facts));
+  CHECK(common_log(facts)->at == Lsn{0x1078});
+  facts.begun_twice = true;
+  CHECK(decide_rejoin(facts).step == RejoinStep::full_copy);
+}
+
 TEST_CASE("the position up to which two logs of the same timelines must be equal") {
   auto facts = healthy();
-  CHECK_FALSE(common_log(facts));  // timeline 1 did not begin with a promotion
   facts.local.timeline = TimelineId{2};
   facts.local_history = {{TimelineId{1}, Lsn{0x800}}};
   facts.upstream_history = facts.local_history;

@@ -235,9 +235,10 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
   if (!common || !end.known) return std::nullopt;
   // No promotion has begun timeline 1. But a standby that became a primary without a promotion may
   // have continued it. The same applies to a backup that has led since a loss of the store, and to an
-  // external server that was restored from a snapshot.
+  // external server that was restored from a snapshot. Equal positions prove nothing for a former
+  // primary: with archive_mode, every shutdown checkpoint is at the beginning of a segment.
   const bool external = facts.removable && !facts.upstream_in_recovery;
-  if (common->timeline <= TimelineId{1} && !external && !goes_on_elsewhere(facts, end, *common) &&
+  if (common->timeline <= TimelineId{1} && !external && !end.as_primary &&
       !(facts.from_before_loss && lost_on(facts, common->timeline)))
     return std::nullopt;
   if (common->timeline == end.timeline) common->at = std::min(common->at, end.end);
