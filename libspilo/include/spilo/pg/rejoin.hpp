@@ -138,8 +138,9 @@ bool needs_proof(const RejoinFacts& facts);
 
 // The position up to which both servers should have the same log, according to their timeline
 // histories. The caller must compare the logs just before this position: two promotions might have
-// begun different timelines with the same number. Returns nothing if the last common timeline is 1,
-// which no promotion began, or if the end of our log is unknown.
+// begun different timelines with the same number. Returns nothing if the end of our log is unknown, or
+// if our data are a backup. Also returns nothing for a replica on timeline 1, unless its upstream is an
+// external primary or the store was lost on that timeline.
 std::optional<Divergence> common_log(const RejoinFacts& facts);
 
 RejoinDecision decide_rejoin(const RejoinFacts& facts);
