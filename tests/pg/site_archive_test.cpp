@@ -242,3 +242,29 @@ TEST_CASE("the restart before a standby leader's promotion does not follow a for
   CHECK(leader.value("SHOW max_connections") == "150");
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
+
+TEST_CASE("a standby leader is promoted although the archive's WAL raises a parameter twice") {
+  Bench bench;
+  OtherSite other(bench);
+  Node leader(bench, "b1");
+  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(leader.stop());
+  const auto link = bench.directory / "link";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  REQUIRE_OK(leader.sql("SELECT pg_wal_replay_pause()"));
+  for (const char* text : {R"({"postgresql":{"parameters":{"max_connections":150}}})",
+                           R"({"postgresql":{"parameters":{"max_connections":200}}})"}) {
+    DynamicConfig more;
+    more.document = *json::parse(text);
+    other.primary.controller->configure(more);
+    REQUIRE_OK(other.primary.perform(ha::TaskKind::restart));
+  }
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.stop());
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.replay_paused; }));
+  std::filesystem::create_directory_symlink(other.archive, link);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}

@@ -149,7 +149,7 @@ struct PgController::Impl {
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);
   Async<void> receive_rest(ha::Task task);
-  Async<void> restore_newer_timelines();
+  Async<void> restore_rest();
   Async<void> raise_parameters(TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);
   Async<void> restart_standby(std::optional<Following> wanted,

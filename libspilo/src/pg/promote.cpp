@@ -58,8 +58,9 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
 
 // Lets this standby restore the newer timelines in the other site's archive, which a promotion would
 // ignore. PostgreSQL looks for them only every few seconds, and never while it waits for a silent
-// upstream. Returns once the standby has been idle for a second.
-Async<void> PgController::Impl::restore_newer_timelines() {
+// upstream. Also restores the rest of the present timeline, because a promotion fails if this WAL
+// raises a parameter: see raise_parameters(). Returns once the standby has been idle for a second.
+Async<void> PgController::Impl::restore_rest() {
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
   const auto own = seen->timeline;
   const auto hidden = first_hidden_by(seen->restore_command);
@@ -67,12 +68,12 @@ Async<void> PgController::Impl::restore_newer_timelines() {
   bool has_newer = false;
   if (hidden != TimelineId{}) has_newer = co_await unhide_timelines(hidden, own);
   if (!has_newer) has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
-  if (!has_newer) co_return Result<void>{};
+  if (!has_newer && archive_hangs) co_return Result<void>{};
   ha::Task alone;
   alone.kind = ha::TaskKind::follow;
   const auto left = co_await follow(alone);
   if (left.has_error()) co_return left.error();
-  say("restoring a newer timeline from the archive");
+  say("restoring the rest of the archive");
   auto startup = startup_process_of(postmaster.pid()).pid;
   wake_startup_process(startup);
   Lsn replayed{};
@@ -205,7 +206,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
                   received.error().text());
   }
   if (may_lack_wal) {
-    const auto restored = co_await restore_newer_timelines();
+    const auto restored = co_await restore_rest();
     if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
     if (restored.has_error())
       log.warning("the archive may have commits that this server lacks: {}",
