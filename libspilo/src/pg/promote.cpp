@@ -78,17 +78,20 @@ Async<void> PgController::Impl::restore_rest() {
   wake_startup_process(startup);
   Lsn replayed{};
   auto moved_at = clock.now();
-  auto busy_at = moved_at;
+  // An idle standby asks the archive twice a second. So add up the idle time between these calls.
+  constexpr Duration step = 100ms;
+  Duration idle_needed = 1s;
   for (;;) {
     const auto view = co_await observe_now(answer_due(5s));
     if (view.has_error()) co_return view.error();
     const auto now = clock.now();
     if (view->replayed > replayed) {
       replayed = view->replayed;
-      moved_at = busy_at = now;
+      moved_at = now;
+      idle_needed = 1s;
     }
     // The only child of a startup process is restore_command.
-    if (view->makes_progress || (startup > 0 && !children_of(startup).empty())) busy_at = now;
+    const bool busy = view->makes_progress || (startup > 0 && !children_of(startup).empty());
     // The promotion would also end a pause and the queries that hold up the replay, but too late.
     if (view->replay_paused) {
       const auto lacks = lacks_parameters();  // then PostgreSQL would end: see raise_parameters()
@@ -106,15 +109,16 @@ Async<void> PgController::Impl::restore_rest() {
           moved_at = clock.now();
         }
       }
-      busy_at = clock.now() + 1s;
+      idle_needed = 2s;
     } else if (view->replays) {
       const auto freed = co_await free_replay();
       // The startup process can need a second to notice the end of a session.
-      if (freed.has_value() && *freed) busy_at = clock.now() + 1s;
+      if (freed.has_value() && *freed) idle_needed = 2s;
     }
-    if (now >= busy_at + 1s) co_return Result<void>{};
+    if (!busy) idle_needed -= step;
+    if (idle_needed < Duration{}) co_return Result<void>{};
     if (now >= moved_at + 30s) co_return Error(errc::timed_out, "the replay stands still");
-    if (!co_await sleep_until(clock, now + 100ms)) co_return Error(errc::cancelled);
+    if (!co_await sleep_until(clock, now + step)) co_return Error(errc::cancelled);
   }
 }
 
