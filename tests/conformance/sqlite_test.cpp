@@ -171,6 +171,30 @@ TEST_CASE("sqlite: containers with boot ids of their own see each other's sessio
   CHECK(renew(subject, one).has_value());
 }
 
+TEST_CASE("sqlite: a lower ttl opens another session, and the old one keeps its keys") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  auto& store = subject.client(Scope("demo"), "boot one");
+  const auto longer = renew(subject, store, 1h);
+  REQUIRE(longer.has_value());
+  REQUIRE(put(subject, store, "leader", dcs::Binding::session).has_value());
+  const auto shorter = renew(subject, store, 60s);
+  REQUIRE(shorter.has_value());
+  CHECK(shorter->session.str() != longer->session.str());
+  const auto again = renew(subject, store, 60s);
+  REQUIRE(again.has_value());
+  CHECK(again->session.str() == shorter->session.str());
+  const auto owner = [&] {
+    const auto seen = read(subject, store);
+    REQUIRE(seen.has_value());
+    REQUIRE(seen->find("leader") != nullptr);
+    return std::string(seen->find("leader")->owner.str());
+  };
+  CHECK(owner() == longer->session.str());
+  REQUIRE(put(subject, store, "leader", dcs::Binding::session).has_value());
+  CHECK(owner() == shorter->session.str());
+}
+
 TEST_CASE("sqlite: a store that can't be written does not answer reads") {
   TempDir folder;
   SqliteSubject subject(folder);

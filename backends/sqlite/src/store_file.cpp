@@ -502,9 +502,22 @@ Attempt<dcs::Lease> StoreFile::renew(const std::string& session, Duration ttl) {
     WriteTransaction write(tables_->database);
     if (!write.begin()) return {};
     const TimePoint now = clock_.now();
-    auto expires = to_ns(now + ttl);
+    const auto lost = [&] {
+      return Error(errc::session_lost,
+                   fmt::format("{}: renew: session {} has expired", file_, session));
+    };
+    std::int64_t old_expires = 0;
+    if (!session.empty()) {
+      auto row = tables_->get_session->use();
+      row.text(1, session).text(2, boot_id_).integer(3, to_ns(now));
+      if (!row.step()) return Result<dcs::Lease>(lost());
+      old_expires = row.integer_at(0);
+    }
+    const auto expires = to_ns(now + ttl);
     dcs::Lease lease(SessionId(session), before + ttl);
-    if (session.empty()) {
+    // A lower ttl must not shorten the session, because a guard may rely on the longer lease. So
+    // open another session. The old one is no longer renewed and expires.
+    if (session.empty() || expires < old_expires) {
       lease.session = SessionId(new_session_id());
       tables_->add_session->use()
           .text(1, lease.session.str())
@@ -516,24 +529,9 @@ Attempt<dcs::Lease> StoreFile::renew(const std::string& session, Duration ttl) {
       finish(write, false);
       return Result<dcs::Lease>(std::move(lease));
     }
-    const auto lost = [&] {
-      return Error(errc::session_lost,
-                   fmt::format("{}: renew: session {} has expired", file_, session));
-    };
-    std::int64_t old_expires = 0;  // a guard may rely on it, and may never learn of this renewal
-    {
-      auto row = tables_->get_session->use();
-      row.text(1, session).text(2, boot_id_).integer(3, to_ns(now));
-      if (!row.step()) return Result<dcs::Lease>(lost());
-      old_expires = row.integer_at(0);
-    }
-    expires = std::max(expires, old_expires);
-    // alive() computes the time of this renewal as expires_ns - ttl_ns. So the stored ttl must be
-    // the time from now until the session expires. If the ttl was lowered, this time is longer than
-    // the new ttl.
     tables_->extend_session->use()
         .text(1, session)
-        .integer(2, expires - to_ns(now))
+        .integer(2, ttl.count())
         .integer(3, expires)
         .run();
     // If this process was frozen before this point, other clients may have seen the session expire.

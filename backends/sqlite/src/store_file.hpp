@@ -47,7 +47,8 @@ class StoreFile {
 
   Attempt<dcs::Snapshot> read();
   Attempt<Written> commit(const dcs::Transaction& transaction, const std::string& session);
-  // If `session` is empty, this opens a new session. Error session_lost: `session` has expired.
+  // Opens a new session if `session` is empty, or if `ttl` would shorten it.
+  // Error session_lost: `session` has expired.
   Attempt<dcs::Lease> renew(const std::string& session, Duration ttl);
   Attempt<bool> end_session(const std::string& session);  // true when keys were deleted with it
   Attempt<Position> position();
