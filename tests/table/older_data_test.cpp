@@ -339,3 +339,14 @@ TEST_CASE("decide: data that a demoted site has rewound do not count as a backup
   c.cluster().term.follows_outside = true;
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "promote");
 }
+
+TEST_CASE(
+    "decide: a primary continues if a restored `status` has more WAL of an earlier timeline") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().history->back().new_leader = "n1";
+  c.cluster().status.optime = Lsn{9'000'000};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "older-data");
+  c.node().timeline = c.cluster().term.timeline = c.cluster().term.reserved = TimelineId{4};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule != "older-data");
+}

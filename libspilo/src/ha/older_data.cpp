@@ -24,8 +24,10 @@ LogPosition last_led(const Plan& plan) {
   const bool was_promoted = history && !history->empty()
                                 ? history->back().new_leader == plan.id.node.str() || on_last
                                 : plan.node->timeline == TimelineId{1} && first;
-  const LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}),
-                           cluster.status.optime};
+  LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}), cluster.status.optime};
+  // After a restore of the store, a new grant can name a timeline that `history` lacks. The position
+  // in `status` is then from an earlier timeline, and a failover may have lost that WAL.
+  if (stored.timeline > std::max(cluster.timeline(), TimelineId{1})) stored.lsn = Lsn{};
   return was_promoted && is_older(seen, stored, false) ? stored : seen;
 }
 
