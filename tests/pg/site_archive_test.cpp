@@ -31,9 +31,6 @@ void configure_site(Node& node, json::Value standby_cluster) {
 // The other site has failed over while the standby leader was stopped.
 struct AfterFailover {
   AfterFailover() {
-    // The promotion waits for a second without a call of restore_command.
-    leader.options.parameters.set("wal_retrieve_retry_interval", "5s");
-    leader.agent();
     for (auto* node : {&successor, &leader})
       REQUIRE_OK(node->perform(ha::TaskKind::clone, other.primary));
     for (auto* node : {&successor, &leader}) REQUIRE(node->observe_until(Node::streams));

@@ -59,7 +59,7 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
 // Lets this standby restore the newer timelines in the other site's archive, which a promotion would
 // ignore. PostgreSQL looks for them only every few seconds, and never while it waits for a silent
 // upstream. Also restores the rest of the present timeline, because a promotion fails if this WAL
-// raises a parameter: see raise_parameters(). Returns once the standby has been idle for a second.
+// raises a parameter: see raise_parameters(). Returns once the standby finds no more WAL.
 Async<void> PgController::Impl::restore_rest() {
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
   const auto own = seen->timeline;
@@ -81,6 +81,7 @@ Async<void> PgController::Impl::restore_rest() {
   // An idle standby asks the archive twice a second. So add up the idle time between these calls.
   constexpr Duration step = 100ms;
   Duration idle_needed = 1s;
+  RepeatedCalls calls;
   for (;;) {
     const auto view = co_await observe_now(answer_due(5s));
     if (view.has_error()) co_return view.error();
@@ -89,6 +90,7 @@ Async<void> PgController::Impl::restore_rest() {
       replayed = view->replayed;
       moved_at = now;
       idle_needed = 1s;
+      calls = {};
     }
     // The only child of a startup process is restore_command.
     const bool busy = view->makes_progress || (startup > 0 && !children_of(startup).empty());
@@ -110,13 +112,15 @@ Async<void> PgController::Impl::restore_rest() {
         }
       }
       idle_needed = 2s;
+      calls = {};
     } else if (view->replays) {
       const auto freed = co_await free_replay();
       // The startup process can need a second to notice the end of a session.
       if (freed.has_value() && *freed) idle_needed = 2s;
     }
     if (!busy) idle_needed -= step;
-    if (idle_needed < Duration{}) co_return Result<void>{};
+    if (idle_needed < Duration{} || (startup > 0 && calls.asks_again(startup)))
+      co_return Result<void>{};
     if (now >= moved_at + 30s) co_return Error(errc::timed_out, "the replay stands still");
     if (!co_await sleep_until(clock, now + step)) co_return Error(errc::cancelled);
   }

@@ -4,6 +4,7 @@
 
 #include <charconv>
 
+#include "files.hpp"
 #include "postmaster.hpp"
 #include "spilo/pg/command.hpp"
 
@@ -75,6 +76,18 @@ bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {
     }
   }
   return ended;
+}
+
+bool RepeatedCalls::asks_again(pid_t startup_process) {
+  for (const auto shell : children_of(startup_process)) {
+    // For a segment, %p is RECOVERYXLOG. PostgreSQL also repeats a successful call for a history file.
+    const auto words = read_file(fmt::format("/proc/{}/cmdline", shell));
+    if (words.has_error() || words->find("RECOVERYXLOG") == std::string::npos) continue;
+    auto& shells = shells_[*words];
+    shells.insert(shell);
+    if (shells.size() >= 4) return true;
+  }
+  return false;
 }
 
 }  // namespace spilo::pg

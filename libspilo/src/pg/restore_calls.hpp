@@ -3,6 +3,8 @@
 
 #include <sys/types.h>
 
+#include <map>
+#include <set>
 #include <string>
 
 #include "spilo/core/time.hpp"
@@ -51,5 +53,16 @@ TimelineId first_hidden_by(std::string_view restore_command);
 // archive does not answer, a standby can neither stream nor be promoted. Returns true if it has ended
 // a program.
 bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now);
+
+// Recognises that a standby has reached the end of a slow archive. Such a standby is never idle: it
+// asks for the next segment and for newer timelines in turn.
+class RepeatedCalls {
+ public:
+  // Notes the call that runs now. True: this is at least the fourth call for its segment.
+  bool asks_again(pid_t startup_process);
+
+ private:
+  std::map<std::string, std::set<pid_t>> shells_;  // by command line
+};
 
 }  // namespace spilo::pg
