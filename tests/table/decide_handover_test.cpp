@@ -121,15 +121,16 @@ TEST_CASE("decide: switchover") {
        },
        "switchover",
        {"probe n3"}},
-      {"a switchover first reads a store that has not answered for 2 s",
+      {"a switchover waits if the last write to the store was 2 s ago",
        [](Case& c) {
          c.i_lead();
          c.request("n1", "n3");
          c.answered("n3", 1000);
-         c.facts.store_answered_at = t0 - 2s;
+         c.memory.published_session = c.facts.session;
+         c.memory.published_at = t0 - 2s;
        },
        "switchover",
-       {"read-cluster"}},
+       {}},
       {"a switchover does not stop the primary while the store does not answer",
        [](Case& c) {
          c.i_lead();
@@ -137,6 +138,16 @@ TEST_CASE("decide: switchover") {
          c.answered("n3", 1000);
          c.facts.store_answers = false;
          c.facts.session_valid_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
+       },
+       "switchover",
+       {}},
+      {"a switchover does not stop the primary while the store refuses writes",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.answered("n3", 1000);
+         c.memory.publish_failed_session = c.facts.session;
+         c.memory.published_at = t0 - 100ms;
        },
        "switchover",
        {}},

@@ -30,16 +30,19 @@ bool due(Plan& plan, bool& decided) {
   return false;
 }
 
-// Returns true if a handover must wait, because the store has not answered within the last second.
+// Returns true if a handover must wait, because the store has not taken a write within the last second.
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate) {
   if (!plan.f.store_answers)
     return plan.say("not handing the lock over to {}: the store does not answer: {}",
                     candidate.str(),
                     plan.f.store_problem);
-  if (plan.now < plan.f.store_answered_at + 1s) return false;
-  plan.emit_once(InFlight::read_cluster, ReadCluster{});
-  return plan.say("reading the store before handing the lock over to {}", candidate.str());
+  auto& mem = plan.mem;
+  if (mem.published_at == TimePoint{}) return false;  // this agent has only just taken the lock
+  if (mem.published_session == plan.f.session && plan.now < mem.published_at + 1s) return false;
+  mem.published_session = SessionId{};  // publish() writes the member key again
+  return plan.say("checking that the store takes writes, before handing the lock over to {}",
+                  candidate.str());
 }
 
 // Stops the server, so that the lock can be handed over to `candidate`. If the request names no
