@@ -151,6 +151,25 @@ TEST_CASE("decide: switchover") {
        },
        "switchover",
        {}},
+      {"a switchover first reads the store if the last read was a minute ago",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.answered("n3", 1000);
+         c.cluster().read_started = t0 - 1min;
+       },
+       "switchover",
+       {"read-cluster"}},
+      {"a switchover does not stop the primary while the reads of the store fail",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.answered("n3", 1000);
+         c.facts.read_failed_at = t0 - 10ms;
+         c.facts.session_valid_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
+       },
+       "switchover",
+       {}},
       {"a switchover request that names another leader is refused",
        [](Case& c) {
          c.i_lead();

@@ -30,13 +30,20 @@ bool due(Plan& plan, bool& decided) {
   return false;
 }
 
-// Returns true if a handover must wait, because the store has not taken a write within the last second.
+// Returns true if a handover must wait, because this node has not both read and written the store just now.
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate) {
   if (!plan.f.store_answers)
     return plan.say("not handing the lock over to {}: the store does not answer: {}",
                     candidate.str(),
                     plan.f.store_problem);
+  // If the network drops large packets, only the reads fail. A slow read can take retry_timeout.
+  const bool read_fails = plan.f.read_failed_at != TimePoint{};
+  if (read_fails || plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
+    // gather() repeats a read that has failed.
+    if (!read_fails) plan.emit_once(InFlight::read_cluster, ReadCluster{});
+    return plan.say("reading the store before handing the lock over to {}", candidate.str());
+  }
   auto& mem = plan.mem;
   if (mem.published_at == TimePoint{}) return false;  // this agent has only just taken the lock
   if (mem.published_session == plan.f.session && plan.now < mem.published_at + 1s) return false;
