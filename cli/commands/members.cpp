@@ -511,15 +511,16 @@ Exit flush_switchover(Cluster& cluster, const ClusterView& view) {
   bool in_doubt = false;  // a member that did not answer may have deleted it
   for (const auto& member : members) {
     const auto answer = request(cluster, member, "DELETE", "/switchover", {}, 10s);
-    in_doubt = in_doubt || (answer.has_error() && !is_certain(answer.error()));
-    if (answer.has_error()) continue;
+    const bool lacks_store = answer.has_value() && answer->status == 503;
+    in_doubt = in_doubt || lacks_store || (answer.has_error() && !is_certain(answer.error()));
+    if (answer.has_error() || lacks_store) continue;
     if (answer->ok() || (answer->status == 404 && in_doubt)) {
       app.say("Success: scheduled switchover deleted");
       return Exit::done;
     }
     return declined(app, "flush scheduled switchover", member, *answer);
   }
-  // No member answers, so delete the request in the store. This fails if the request has changed
+  // No member could delete the request, so delete it in the store. This fails if the request has changed
   // since it was read.
   const auto cleared = app.wait(cluster.store().write(
       keys::failover, "{}", view.failover.version, std::nullopt, app.in(10s)));

@@ -167,6 +167,15 @@ TEST_CASE("a change whose answer was lost is recognised, and not reported as ref
   }
 }
 
+TEST_CASE("flush deletes a scheduled switchover although no node reaches the store") {
+  CliWorld world;
+  StubApi api(answers(503, "the store does not answer"));
+  world.put_cluster(api.url(), api.url());
+  world.put("failover", R"({"leader":"n1","scheduled_at":"2099-05-06T07:08:09+00:00"})");
+  CHECK(world.ctl({"flush", "demo", "switchover", "--force"}).code == 0);
+  CHECK(*world.get("failover") == "{}");
+}
+
 TEST_CASE("a node's reason is printed on its own line, but not with --compat") {
   CliWorld world;
   StubApi api(answers(503, "Switchover failed"), "X-Spilo-Reason: n2 is 5 MB behind");
