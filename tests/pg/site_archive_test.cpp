@@ -139,6 +139,20 @@ TEST_CASE_FIXTURE(
   CHECK(to_int(leader.observe().timeline) == 4);
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  const auto link = bench.directory / "link";
+  const auto slow = fmt::format("[ -e {0} ] && sleep 0.5 && cp {0}/%f %p", link);
+  configure_site(leader, json::Value::object().set("restore_command", slow));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running(); }));
+  std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+  CHECK(leader.logged.find("the replay stands still") == std::string::npos);
+}
+
 TEST_CASE("a standby leader restores the rest of the archive without its own replay delay") {
   Bench bench;
   OtherSite other(bench);
