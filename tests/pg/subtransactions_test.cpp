@@ -121,6 +121,39 @@ TEST_CASE("a replica reports its stream before it accepts connections") {
       [](const NodeView& view) { return view.waits_for_primary && view.streaming; }));
 }
 
+TEST_CASE("a replica that accepts no connections is copied again if its next WAL was removed") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  for (auto* node : {&a, &b}) node->controller->configure(with_prepared_transactions());
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  open_many_subtransactions(a);
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.stop());
+  REQUIRE(a.observe_until([](const NodeView& view) { return view.wal_senders.empty(); }));
+  REQUIRE_OK(a.sql("COMMIT PREPARED 'open'"));
+  REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
+  REQUIRE_OK(a.sql("ALTER SYSTEM SET wal_keep_size = 0"));
+  REQUIRE_OK(a.sql("SELECT pg_reload_conf()"));
+  for (int i = 0; i < 4; ++i) {
+    REQUIRE_OK(a.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
+    REQUIRE_OK(a.sql("CHECKPOINT"));
+  }
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = a.as_upstream();
+  start.timeout = 3s;
+  REQUIRE(b.perform(start).has_error());
+  CHECK(b.observe_until([&](const NodeView& view) {
+    return view.has_started() && b.perform(ha::TaskKind::rejoin, a).has_value();
+  }));
+  CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
+  CHECK(b.observe_until(Node::streams));
+}
+
 TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
   Bench bench;
   Node a(bench, "n1");

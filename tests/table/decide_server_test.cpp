@@ -206,6 +206,14 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "start-lacks-wal",
        {"start-task rejoin upstream=n2"}},
+      {"a replica that waits for WAL with consistent data is checked if it does not stream",
+       [&](Case& c) {
+         waits(c);
+         c.node().streaming = false;
+         c.node().server_version = 0;
+       },
+       "start-lacks-wal",
+       {"start-task rejoin upstream=n2"}},
       {"the start of a replica that waits for WAL is cancelled once another node leads",
        [&](Case& c) {
          waits(c);

@@ -406,14 +406,16 @@ bool started_alone(Plan& plan) {
                   plan.cluster->leader->holder.str());
 }
 
-// A replica without consistent data waits for ever if its upstream has removed the next WAL. A rejoin
+// A replica that needs more WAL to start waits for ever if its upstream has removed this WAL. A rejoin
 // checks this, and stops the server only for a copy.
 bool start_lacks_wal(Plan& plan) {
   constexpr Duration pause = 30s;
   if (!plan.leader_other || plan.paused || !plan.node->waits_for_primary) return false;
   const auto upstream = upstream_of(plan);
-  if (plan.node->has_started() || upstream.conn_url.empty() || !follows(plan, upstream))
+  // A server with a version has accepted connections, and now waits for a lock.
+  if (plan.node->has_started() && (plan.node->streaming || plan.node->server_version != 0))
     return false;
+  if (upstream.conn_url.empty() || !follows(plan, upstream)) return false;
   const auto& last = plan.f.last_task;
   const auto at = (last ? last->finished : plan.mem.started_at) + pause;
   if (plan.now < at) {

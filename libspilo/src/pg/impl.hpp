@@ -226,7 +226,7 @@ struct PgController::Impl {
   // Fails if a copy of the external server would lose data that the operator has not given up.
   Async<void> may_copy_outside(ha::Task task);
   bool wal_is_gone() const;
-  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream);
+  boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
 
   // ---- crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true);

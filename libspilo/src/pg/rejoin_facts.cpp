@@ -173,9 +173,11 @@ bool PgController::Impl::wal_is_gone() const {
   return server_log.last_words_of_receiver().find("has already been removed") != std::string::npos;
 }
 
-// Whether this standby can't become consistent, because its upstream has removed WAL that it lacks.
+// Whether this standby can't finish its start, because its upstream has removed WAL that it lacks.
 // Such a server accepts no connections, so only its files tell the position.
-boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream) {
+// `end`: the position at which a standby with consistent data waits; otherwise 0.
+boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream,
+                                                                    Lsn end) {
   if (!wal_is_mounted(options.data_dir)) co_return false;
   auto gap = gap_before_start(options.data_dir);
   // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
@@ -183,6 +185,7 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   const auto control = read_control_file(options.data_dir);
   if (!gap && control.has_value() && control->backup_start != Lsn{} && postmaster.live())
     gap = log_end(options.data_dir, *control);
+  if (end != Lsn{}) gap = end;
   if (!gap || *gap == Lsn{}) co_return false;
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
   NodeView position;

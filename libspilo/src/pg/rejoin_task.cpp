@@ -266,12 +266,14 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       }
       seen = co_await observe_now(answer_due());
       if (seen.has_value() && seen->running()) live = &*seen;
-      const bool starting =
-          seen.has_value() && seen->process == NodeView::Process::starting && !seen->has_started();
+      const bool starting = seen.has_value() && seen->process == NodeView::Process::starting;
       if (starting && !task.force && !task.upstream.remote && follows(task.upstream)) {
-        wal_gone = co_await lacks_wal_to_start(task.upstream);
-        if (!wal_gone)
-          co_return Error(errc::unavailable, "rejoin: this server needs more WAL to start");
+        wal_gone = co_await lacks_wal_to_start(task.upstream, seen->received);
+        if (!wal_gone) {
+          auto why = server_log.last_words_of_receiver();
+          if (!why.empty()) why.insert(0, ". Its WAL receiver last said: ");
+          co_return Error(errc::unavailable, "rejoin: this server needs more WAL to start" + why);
+        }
       }
       // Read the server's log before the server is stopped. Afterwards its last lines are about the
       // shutdown.
@@ -312,7 +314,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   const auto present = read_control_file(options.data_dir);
   if (present.has_error() && present.error().is(errc::not_found)) co_return co_await clone(task);
   if (!wal_gone && !task.force && !task.upstream.remote)
-    wal_gone = co_await lacks_wal_to_start(task.upstream);
+    wal_gone = co_await lacks_wal_to_start(task.upstream, Lsn{});
   for (int round = 0; round < 3; ++round) {
     if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
     say("comparing our history with " + task.upstream.name.str());

@@ -67,7 +67,10 @@ NodeView SimServer::view() const {
   v.role = standby ? NodeView::Role::replica : NodeView::Role::primary;
   read_disk(standby, down());
   v.waits_for_primary = waits_for_primary_ && !hung_;
-  if (v.waits_for_primary) v.received = data_.end();
+  if (v.waits_for_primary) {
+    v.received = data_.end();
+    v.streaming = streaming_;
+  }
   if (!running() || hung_) return v;
   v.server_version = 150004;
   v.start_time = fmt::format("2026-01-01 00:00:00.{:06}+00", pid_);
