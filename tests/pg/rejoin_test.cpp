@@ -112,6 +112,53 @@ TEST_CASE("a backup from before a failover joins the new primary") {
   CHECK(c.logged.find("rejoin n2: follow") != std::string::npos);
 }
 
+TEST_CASE("a former primary's WAL is compared with the archive if the upstream has removed it") {
+  namespace fs = std::filesystem;
+  bool restored = false;
+  SUBCASE("it has its own data") {}
+  SUBCASE("it has older data that end at the same position") {
+    restored = true;
+  }
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  const auto archive = bench.directory / "archive";
+  const auto snapshot = bench.directory / "snapshot";
+  fs::create_directory(archive);
+  a.options.parameters.set("archive_mode", "on").set("archive_command", "exit 0");
+  a.options.recovery_conf.set("restore_command", "cp " + archive + "/%f %p");
+  a.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(a.stop());
+  fs::copy(a.options.data_dir, snapshot, fs::copy_options::recursive);
+  REQUIRE_OK(a.start_as_primary());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE(
+      b.observe_until([&](const NodeView&) { return b.value("SELECT count(*) FROM t") == "1"; }));
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.sql("SELECT pg_switch_wal()"));
+  REQUIRE_OK(b.sql("CHECKPOINT"));
+  const auto first = b.value("SELECT min(name) FROM pg_ls_waldir() WHERE name LIKE '000000020%'");
+  const auto wal = b.options.data_dir + "/pg_wal/";
+  fs::rename(wal + first, archive + "/" + first);
+  fs::remove(wal + "00000001" + first.substr(8));
+  fs::copy(wal + "00000002.history", archive);
+  if (restored) {
+    fs::remove_all(a.options.data_dir);
+    fs::rename(snapshot, a.options.data_dir);
+    a.agent();
+    REQUIRE_OK(a.start_as_primary());
+    REQUIRE_OK(a.stop());
+  }
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.logged.find(restored ? "rejoin n2: full copy" : "rejoin n2: follow") !=
+        std::string::npos);
+  CHECK(a.observe_until([&](const NodeView&) { return a.value("SELECT count(*) FROM t") == "1"; }));
+}
+
 TEST_CASE("pg_rewind runs restore_command in the data directory") {
   Bench bench;
   Node a(bench, "n1");

@@ -18,6 +18,18 @@ bool wal_is_mounted(const std::string& data_dir) {
   return exists(wal + "/archive_status") && missing_mount_of(wal).empty();
 }
 
+// Returns the name of the upstream's complete segment with the WAL just before `end`. If a timeline
+// ends within a segment, only a later timeline completes that segment.
+std::string complete_segment(const RejoinFacts& facts, Lsn end) {
+  const std::uint64_t size = facts.local.wal_segment_size;
+  const auto last = to_int(end) - 1;
+  const auto& history = facts.upstream_history;
+  const auto found = std::ranges::find_if(
+      history, [&](const TimelineEnd& line) { return to_int(line.end) / size > last / size; });
+  const auto timeline = found != history.end() ? found->timeline : facts.upstream_timeline;
+  return fmt::format("{:08X}{}", to_int(timeline), segment_with(Lsn{last}, size));
+}
+
 }  // namespace
 
 Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeView* live) {
@@ -163,6 +175,15 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const bool leaves = step == RejoinStep::keep && task.upstream.remote;
   if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
   facts.begun_twice = same.has_value() && !*same;
+  // If the upstream has removed this WAL, a former primary continues with the archive's segment.
+  // PostgreSQL would not notice that this segment has another shutdown checkpoint at our position.
+  if (was_primary && !compared && !facts.begun_twice && !task.upstream.remote &&
+      configuration.restores() && control->wal_segment_size != 0) {
+    const auto file = complete_segment(facts, common->at);
+    const auto segment = co_await archived_file(file, 30s);
+    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    facts.begun_twice = segment && upstream_log.differs_from(*segment, *control, common->at);
+  }
   // If the server can't replay the received WAL, that WAL may have overwritten its own.
   // Equal bytes then prove nothing.
   facts.same_log = same.has_value() && *same && compared && !facts.cannot_replay;

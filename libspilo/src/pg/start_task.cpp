@@ -101,11 +101,10 @@ Async<void> PgController::Impl::recover_for_standby() {
   co_return co_await recover_single_user(false);
 }
 
-// Returns the history file of this timeline from the WAL archive. If the archive does not answer
+// Returns the content of a file in the WAL archive. If the archive does not answer
 // within `limit`, the file counts as missing.
-boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_history(
-    TimelineId timeline, Duration limit) {
-  const auto file = fmt::format("{:08X}.history", to_int(timeline));
+boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_file(
+    std::string file, Duration limit) {
   const auto place = "pg_wal/spilo." + file;
   const auto path = options.data_dir + "/" + place;
   ::unlink(path.c_str());
@@ -120,6 +119,11 @@ boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_
   std::optional<std::string> found;
   if (outcome.has_value() && outcome->ok() && text.has_value()) found = *text;
   co_return found;
+}
+
+boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_history(
+    TimelineId timeline, Duration limit) {
+  return archived_file(fmt::format("{:08X}.history", to_int(timeline)), limit);
 }
 
 boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline, Duration limit) {

@@ -7,6 +7,7 @@
 #include <chrono>
 #include <cstring>
 #include <fstream>
+#include <optional>
 #include <utility>
 
 #include "answer_due.hpp"
@@ -46,6 +47,42 @@ bool is_written(const std::string& hex, std::uint64_t begin, std::uint64_t page_
     if (hex.compare(2 * (page + address), 2 * bytes.size(), to_hex(bytes)) != 0) return false;
   }
   return !hex.empty();
+}
+
+struct WalPages {
+  std::uint64_t begin = 0;
+  std::uint64_t length = 0;
+  std::string hex;
+};
+
+// Returns the last page or two before `end` in our WAL. Empty: pg_wal lacks these pages.
+std::optional<WalPages> pages_before(const std::string& data_dir,
+                                     const ControlData& control,
+                                     Lsn end) {
+  const std::uint64_t size = control.wal_segment_size;
+  const std::uint64_t page = control.wal_block_size;
+  if (size == 0 || page == 0 || end == Lsn{}) return std::nullopt;
+  auto last = to_int(end) - 1;
+  const auto segment = segment_with(Lsn{last}, size);
+  // Several timelines can have this segment. Read the newest file: it begins with a copy of the
+  // older timeline's segment.
+  std::string newest;
+  for (const auto& name : names_in(data_dir + "/pg_wal"))
+    if (name.size() == 24 && name.ends_with(segment)) newest = std::max(newest, name);
+  if (newest.empty()) return std::nullopt;
+  const auto path = data_dir + "/pg_wal/" + newest;
+  // A segment that was switched early ends with empty pages. Compare the pages before them.
+  const auto is_empty = [&](std::uint64_t at) {
+    return !is_written(hex_of(path, at % size, 16), at, page);
+  };
+  if (to_int(end) % size == 0)
+    while (last % size >= page && is_empty(last + 1 - page)) last -= page;
+  const auto last_page = last / page * page;
+  const auto begin = last_page % size == 0 ? last_page : last_page - page;
+  const auto length = last + 1 - begin;
+  const auto ours = hex_of(path, begin % size, length);
+  if (!is_written(ours, begin, page)) return std::nullopt;
+  return WalPages{begin, length, ours};
 }
 
 }  // namespace
@@ -94,45 +131,37 @@ Async<bool> UpstreamLog::is_same(ha::Upstream upstream, Divergence end, bool* co
   if (control.has_error()) co_return control.error();
   const std::uint64_t size = control->wal_segment_size;
   const std::uint64_t page = control->wal_block_size;
-  if (size == 0 || page == 0 || end.at == Lsn{}) co_return true;
-  auto last = to_int(end.at) - 1;
-  const auto segment = segment_with(Lsn{last}, size);
-  // Several timelines can have this segment. Read the newest file: it begins with a copy of the
-  // older timeline's segment.
-  std::string newest;
-  for (const auto& name : names_in(places_.data_dir() + "/pg_wal"))
-    if (name.size() == 24 && name.ends_with(segment)) newest = std::max(newest, name);
-  if (newest.empty()) co_return true;
-  const auto path = places_.data_dir() + "/pg_wal/" + newest;
-  // A segment that was switched early ends with empty pages. Compare the pages before them.
-  const auto is_empty = [&](std::uint64_t at) {
-    return !is_written(hex_of(path, at % size, 16), at, page);
-  };
-  if (to_int(end.at) % size == 0)
-    while (last % size >= page && is_empty(last + 1 - page)) last -= page;
-  const auto last_page = last / page * page;
-  const auto begin = last_page % size == 0 ? last_page : last_page - page;
-  const auto length = last + 1 - begin;
-  const auto ours = hex_of(path, begin % size, length);
-  if (!is_written(ours, begin, page)) co_return true;
+  const auto pages = pages_before(places_.data_dir(), *control, end.at);
+  if (!pages) co_return true;
+  const auto begin = pages->begin;
+  const auto segment = segment_with(Lsn{begin}, size);
   const auto file = fmt::format(
       "(SELECT max(f COLLATE \"C\") FROM pg_ls_dir('pg_wal', true, false) AS f "
       "WHERE f ~ '^[0-9A-F]{{8}}{}$')",
       segment);
-  const auto theirs = co_await read_there(upstream, file, begin % size, length);
+  const auto theirs = co_await read_there(upstream, file, begin % size, pages->length);
   // The account can't log in to the upstream, so the WAL can't be compared. Continue as if it were
   // the same: pg_rewind would fail with this account, too, and a full copy uses another one.
   if (theirs.has_error() && theirs.error().is(errc::denied)) co_return true;
   if (theirs.has_error()) co_return theirs.error();
   if (compared != nullptr) *compared = is_written(*theirs, begin, page);
   if (theirs->empty()) co_return true;
-  if (is_written(*theirs, begin, page)) co_return *theirs == ours;
+  if (is_written(*theirs, begin, page)) co_return *theirs == pages->hex;
   // If a primary has this segment, but not these pages, it has switched segments earlier. So its WAL differs.
   // A standby may still be receiving these pages.
   const auto on_primary = fmt::format("(CASE WHEN NOT pg_is_in_recovery() THEN {} END)", file);
   const auto first_page = co_await read_there(upstream, on_primary, 0, 16);
   if (first_page.has_error()) co_return first_page.error();
   co_return !is_written(*first_page, begin / size * size, page);
+}
+
+bool UpstreamLog::differs_from(std::string_view segment,
+                               const ControlData& control,
+                               Lsn end) const {
+  const auto pages = pages_before(places_.data_dir(), control, end);
+  if (!pages || segment.size() != control.wal_segment_size) return false;
+  const auto theirs = to_hex(segment.substr(pages->begin % segment.size(), pages->length));
+  return is_written(theirs, pages->begin, control.wal_block_size) && theirs != pages->hex;
 }
 
 Async<bool> UpstreamLog::has_our_end(ha::Upstream upstream, Divergence end) {
