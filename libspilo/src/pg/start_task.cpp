@@ -114,10 +114,10 @@ boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_
   command.is_server = true;
   const auto outcome = co_await run_program(clock, command, clock.now() + limit);
   archive_hangs = outcome.has_error() && outcome.error().is(errc::timed_out);
-  const auto text = read_file(path);
+  auto text = read_file(path);
   ::unlink(path.c_str());
   std::optional<std::string> found;
-  if (outcome.has_value() && outcome->ok() && text.has_value()) found = *text;
+  if (outcome.has_value() && outcome->ok() && text.has_value()) found = std::move(*text);
   co_return found;
 }
 
