@@ -97,6 +97,11 @@ TEST_CASE("the service registration follows the state of the node" *
   proxy.pass();
   CHECK(becomes(R"(["blue","replica"])"));
 
+  // If Consul has lost the service, the client registers it again.
+  consul_call(consul[0], "PUT", "/v1/agent/service/deregister/batman/n1");
+  CHECK_FALSE(listed(consul[0]));
+  CHECK(becomes(R"(["blue","replica"])"));
+
   registration.show(node("replica", "stopped"));
   CHECK(becomes(""));
   registration.show(node("replica", "running"));

@@ -19,6 +19,7 @@ using namespace std::chrono_literals;
 namespace {
 constexpr Duration patience = 5s;  // for one call
 constexpr Duration pause_max = 30s;
+constexpr Duration check_every = 10s;  // whether Consul still has the service
 }  // namespace
 
 struct ServiceRegistration::Impl {
@@ -34,19 +35,23 @@ struct ServiceRegistration::Impl {
     return out;
   }
 
+  Async<net::HttpResponse> send(net::HttpRequest request, TimePoint deadline) {
+    if (!options.token.empty()) request.header("X-Consul-Token", options.token);
+    const auto url = options.agent;
+    co_return co_await http.request(url, std::move(request), deadline);
+  }
+
   // `absent`: the service is to be removed, so status 404 counts as success.
   Async<void> put(std::string target, std::string body, bool absent, TimePoint deadline) {
     net::HttpRequest request("PUT", target, std::move(body));
     request.effect(net::Effect::repeatable_write);
-    if (!options.token.empty()) request.header("X-Consul-Token", options.token);
-    const auto url = options.agent;
-    const auto answer = co_await http.request(url, std::move(request), deadline);
+    const auto answer = co_await send(std::move(request), deadline);
     if (answer.has_error()) co_return answer.error().in("consul");
     if (answer->ok() || (absent && answer->status() == 404))
       co_return boost::system::in_place_value;
     co_return Error(wire::meaning(answer->status(), wire::Kind::session),
                     fmt::format("consul {}: {}: status {}: {}",
-                                url.origin(),
+                                options.agent.origin(),
                                 target,
                                 answer->status(),
                                 answer->body().substr(0, 200)));
@@ -81,6 +86,15 @@ struct ServiceRegistration::Impl {
                           wire::service_name(options.scope.str()));
     }
     co_return done;
+  }
+
+  // Whether Consul's agent answers that it does not know the service. That agent may have lost its
+  // data. It also removes a service whose check has failed for five ttls.
+  Async<bool> is_missing() {
+    net::HttpRequest request("GET", "/v1/agent/service/" + net::escaped(wire::service_id(options)));
+    const auto answer = co_await send(std::move(request), clock.now() + patience);
+    if (answer.has_error()) co_return answer.error();
+    co_return answer->status() == 404;
   }
 
   bool up_to_date() const {
@@ -128,8 +142,14 @@ asio::awaitable<void> ServiceRegistration::run() {
     const auto state = co_await asio::this_coro::cancellation_state;
     if (state.cancelled() != asio::cancellation_type::none) co_return;
     if (impl.up_to_date()) {
-      const bool woken = co_await impl.changed.wait();
-      if (!woken) co_return;
+      auto change = impl.news();
+      const auto due = impl.clock.now() + check_every;
+      const auto woken = co_await with_deadline(impl.clock, due, std::move(change));
+      if (woken.has_error() && woken.error().is(errc::cancelled)) co_return;
+      if (woken.has_value() || !impl.may_be_listed || !impl.up_to_date()) continue;
+      // Register only a missing service again, so that tags which an operator has changed remain.
+      const auto missing = co_await impl.is_missing();
+      if (missing.has_value() && *missing) impl.told.reset();
       continue;
     }
     const auto done = co_await impl.bring_up_to_date();
