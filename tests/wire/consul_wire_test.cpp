@@ -433,6 +433,14 @@ TEST_CASE("answers cut short or changed anywhere are an error or a value, never 
   }
 }
 
+TEST_CASE("a service with the tag of another role is recognised") {
+  CHECK(wire::has_other_role(R"({"Tags":["blue","primary","master"]})", "replica"));
+  CHECK(wire::has_other_role(R"({"Tags":["replica"]})", "standby_leader"));
+  CHECK_FALSE(wire::has_other_role(R"({"Tags":["replica","standby-leader"]})", "standby_leader"));
+  CHECK_FALSE(wire::has_other_role(R"({"Tags":["drained"]})", "replica"));
+  CHECK_FALSE(wire::has_other_role("Permission denied", "replica"));
+}
+
 TEST_CASE("service names and registrations") {
   CHECK(wire::service_name("batman") == "batman");
   CHECK(wire::service_name("My.App_1 x") == "my-app-1-x");

@@ -88,13 +88,14 @@ struct ServiceRegistration::Impl {
     co_return done;
   }
 
-  // Whether Consul's agent answers that it does not know the service. That agent may have lost its
-  // data. It also removes a service whose check has failed for five ttls.
-  Async<bool> is_missing() {
+  // Whether Consul's agent lacks the service, or lists it with another role. That agent can lose its
+  // data, and removes a service whose check has failed for five ttls. It also takes the tags from
+  // the catalogue (EnableTagOverride), which has old tags after a restore.
+  Async<bool> is_outdated() {
     net::HttpRequest request("GET", "/v1/agent/service/" + net::escaped(wire::service_id(options)));
     const auto answer = co_await send(std::move(request), clock.now() + patience);
     if (answer.has_error()) co_return answer.error();
-    co_return answer->status() == 404;
+    co_return answer->status() == 404 || wire::has_other_role(answer->body(), wanted->role);
   }
 
   bool up_to_date() const {
@@ -147,9 +148,9 @@ asio::awaitable<void> ServiceRegistration::run() {
       const auto woken = co_await with_deadline(impl.clock, due, std::move(change));
       if (woken.has_error() && woken.error().is(errc::cancelled)) co_return;
       if (woken.has_value() || !impl.may_be_listed || !impl.up_to_date()) continue;
-      // Register only a missing service again, so that tags which an operator has changed remain.
-      const auto missing = co_await impl.is_missing();
-      if (missing.has_value() && *missing) impl.told.reset();
+      // Register again only if necessary, because a registration resets an operator's tags.
+      const auto outdated = co_await impl.is_outdated();
+      if (outdated.has_value() && *outdated) impl.told.reset();
       continue;
     }
     const auto done = co_await impl.bring_up_to_date();

@@ -82,4 +82,17 @@ Result<std::string> service_request(const RegistrationOptions& options, const Se
   return json::dump(request);
 }
 
+bool has_other_role(std::string_view service, std::string role) {
+  const auto document = json::parse(service);
+  const auto* tags = document.has_value() ? document->find("Tags") : nullptr;
+  if (tags == nullptr || tags->as_array() == nullptr) return false;
+  const auto has = [&](std::string_view name) {
+    return std::ranges::any_of(*tags->as_array(), [&](const json::Value& tag) {
+      return tag.as_string() != nullptr && *tag.as_string() == name;
+    });
+  };
+  std::ranges::replace(role, '_', '-');
+  return !has(role) && (has("primary") || has("replica") || has("standby-leader"));
+}
+
 }  // namespace spilo::consul::wire

@@ -17,5 +17,7 @@ std::string service_id(const RegistrationOptions& options);
 // Returns the body of the request that registers the service. Error invalid_argument: the node's
 // conn_url or api_url can't be understood.
 Result<std::string> service_request(const RegistrationOptions& options, const ServedNode& node);
+// Whether the service in this answer of Consul's agent has another role as its tag instead of `role`.
+bool has_other_role(std::string_view service, std::string role);
 
 }  // namespace spilo::consul::wire
