@@ -153,6 +153,26 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow arc
   CHECK(leader.logged.find("the replay stands still") == std::string::npos);
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader restores WAL that an external standby lacks") {
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.perform(ha::TaskKind::start));  // as a standby without an upstream
+  const auto link = bench.directory / "link";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
+  ha::Task task;
+  task.kind = ha::TaskKind::promote;
+  task.upstream.name = NodeName("127.0.0.1");
+  task.upstream.conn_url =
+      fmt::format("postgres://127.0.0.1:{}/postgres", other.primary.options.port);
+  task.upstream.remote = true;
+  task.timeline_min = TimelineId{3};
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE("a standby leader restores the rest of the archive without its own replay delay") {
   Bench bench;
   OtherSite other(bench);

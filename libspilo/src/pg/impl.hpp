@@ -148,7 +148,7 @@ struct PgController::Impl {
 
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);
-  Async<void> receive_rest(ha::Task task);
+  Async<bool> receive_rest(ha::Task task);
   Async<void> restore_rest();
   Async<void> raise_parameters(TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);

@@ -23,8 +23,9 @@ pid_t to_pid(std::string_view text) {
 
 // Gets the WAL that this server lacks from the external server that the cluster has followed. The
 // previous leader may have failed before it passed this WAL on. The time is limited, because the
-// other site may be lost, or may still accept writes.
-Async<void> PgController::Impl::receive_rest(ha::Task task) {
+// other site may be lost, or may still accept writes. True: the external server is a primary, so the
+// archive has no more WAL. A standby may have lost its own upstream.
+Async<bool> PgController::Impl::receive_rest(ha::Task task) {
   auto source = co_await others.furthest_host(task.upstream, seen_system_id, clock.now() + 3s);
   if (source.has_error()) co_return source.error();
   task.upstream = std::move(*source);
@@ -39,7 +40,7 @@ Async<void> PgController::Impl::receive_rest(ha::Task task) {
   for (bool asked = false;; asked = true) {
     const auto complete = co_await session.ask(question, limit);
     if (complete.has_error()) co_return complete.error();
-    if (complete->is_true(0, 0)) co_return Result<void>{};
+    if (complete->is_true(0, 0)) co_return !state->in_recovery;
     if (!asked) {
       const auto followed = co_await follow(task);
       if (followed.has_error()) co_return followed.error();
@@ -206,7 +207,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   bool may_lack_wal = task.upstream.remote;
   if (!task.upstream.conn_url.empty()) {
     const auto received = co_await receive_rest(task);
-    if (received.has_value()) may_lack_wal = false;
+    if (received.has_value() && *received) may_lack_wal = false;
     if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
     if (received.has_error())
       log.warning("{} may have commits that this server lacks: {}",
