@@ -36,6 +36,7 @@ struct RegistrationOptions {
 //
 // The service has all tags in `tags`, and the node's role as another tag, with "-" instead of "_".
 // A primary also has the tag "master". Operators may change the tags by hand (EnableTagOverride).
+// The service is registered again if it is missing, or if its tags name another role.
 // If the node vanishes, the agent removes the service after its check has failed for five ttls, but
 // at least for a minute.
 class ServiceRegistration final : public ServiceRegistry {
