@@ -179,6 +179,16 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "switchover",
        {"release-lock "}},
+      {"a switchover of a standby cluster first reads the store if the last read was a minute ago",
+       [](Case& c) {
+         i_lead_it(c);
+         c.request("n1", "n3");
+         c.node().observed_at = c.memory.request_seen_at;
+         c.answered("n3", 1000);
+         c.cluster().read_started = t0 - 1min;
+       },
+       "switchover",
+       {"read-cluster"}},
       {"the candidate takes the lock that a running standby leader has released",
        [](Case& c) {
          standby(c);

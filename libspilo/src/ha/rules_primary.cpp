@@ -81,6 +81,7 @@ bool hand_standby_over(Plan& plan) {
   const auto candidates = find_candidate(
       plan, plan.cluster->failover.candidate, plan.node->last_lsn(), plan.node->observed_at);
   if (candidates.best != nullptr) {
+    if (waits_for_store(plan, candidates.best->node)) return true;
     plan.release();
     return plan.say("switchover: giving the lock of the standby leader away, {} can lead",
                     candidates.best->node.str());
