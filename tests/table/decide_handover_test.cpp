@@ -121,6 +121,15 @@ TEST_CASE("decide: switchover") {
        },
        "switchover",
        {"probe n3"}},
+      {"a switchover that has waited for 10 s asks the candidate again",
+       [](Case& c) {
+         c.i_lead();
+         c.request("n1", "n3");
+         c.memory.request_seen_at = t0 - 10s;
+         c.answered("n3", 1000, t0 - 9s);
+       },
+       "switchover",
+       {"probe n3"}},
       {"a switchover waits if the last write to the store was 2 s ago",
        [](Case& c) {
          c.i_lead();

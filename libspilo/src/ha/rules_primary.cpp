@@ -128,8 +128,10 @@ bool switchover(Plan& plan) {
     return refuse(plan, "paused, and no candidate is named");
 
   const auto since = std::max(due_since(plan), plan.mem.started_at);
+  // The candidate can fail while the switchover waits, so ask it again in each round.
+  const auto round = times::round_start(since, times::least_round, plan.now);
   const auto candidates =
-      find_candidate(plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), since);
+      find_candidate(plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), round);
   if (candidates.best == nullptr) {
     if (!candidates.waiting_for.empty())
       return plan.say("switchover: asking {} whether it can lead", candidates.waiting_for.str());
