@@ -173,6 +173,37 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader restores WAL that an external
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
+TEST_CASE("a standby leader does not wait for the end of a running site's archive") {
+  Bench bench;
+  OtherSite other(bench);
+  Node leader(bench, "b1");
+  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE_OK(leader.stop());
+  // The other site commits when the agent itself asks the archive, at the start of the promotion.
+  const auto once = bench.directory / "once";
+  const auto link = bench.directory / "link";
+  const auto& source = other.primary.options;
+  const auto command = fmt::format(
+      "case %p in pg_wal/RECOVERY*) ;; *) rmdir {0} && PGPASSWORD=$(cat {0}.password) {1}/psql "
+      "-wXq -U {2} "
+      "-c 'INSERT INTO t VALUES (1)' {3} && ln -s {4}/pg_wal {5};; esac; cp {5}/%f %p",
+      once,
+      programs_directory(),
+      source.superuser.username,
+      other.primary.as_upstream().conn_url,
+      source.data_dir,
+      link);
+  std::ofstream(once + ".password") << source.superuser.password;
+  configure_site(leader, json::Value::object().set("restore_command", command));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::filesystem::create_directory(once);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+  CHECK(leader.logged.find("the other site still accepts writes") != std::string::npos);
+}
+
 TEST_CASE("a standby leader restores the rest of the archive without its own replay delay") {
   Bench bench;
   OtherSite other(bench);

@@ -63,6 +63,7 @@ Async<bool> PgController::Impl::receive_rest(ha::Task task) {
 // raises a parameter: see raise_parameters(). Returns once the standby finds no more WAL.
 Async<void> PgController::Impl::restore_rest() {
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
+  const auto began = clock.now();
   const auto own = seen->timeline;
   const auto hidden = first_hidden_by(seen->restore_command);
   // The server's start may have hidden the other site's later timelines together with a foreign one.
@@ -88,6 +89,14 @@ Async<void> PgController::Impl::restore_rest() {
     if (view.has_error()) co_return view.error();
     const auto now = clock.now();
     if (view->replayed > replayed) {
+      // The archive of a running site has no end. So stop at a commit that was made during this call.
+      // A commit in the future only shows that the clocks differ.
+      const auto is_recent = fmt::format(
+          "SELECT pg_last_xact_replay_timestamp() BETWEEN now() - interval '{:.3f} s' AND now()",
+          in_seconds(now - began));
+      const auto recent = co_await session.ask(is_recent, answer_due(5s));
+      if (recent.has_value() && recent->is_true(0, 0))
+        co_return Error(errc::conflict, "the other site still accepts writes");
       replayed = view->replayed;
       moved_at = now;
       idle_needed = 1s;
