@@ -87,6 +87,21 @@ TEST_CASE("authentication: a refused password is not tried again at once" * no_e
   CHECK(wait_until([&] { return w.read(store).has_value(); }, 30s));
 }
 
+// A restored etcd does not answer a request whose token is newer than the backup.
+TEST_CASE("authentication: the client logs in again if its reads get no answer") {
+  EtcdWorld w;
+  FakeEtcd restored{w.io};
+  restored.more = R"(,"token":"t")";
+  auto& store = w.store({restored.url()}, as_root());
+  REQUIRE(w.read(store).has_value());
+  restored.held.push_back("/kv/");
+  restored.on_request = [&](const std::string& line) {
+    if (line.find("/auth/authenticate") != std::string::npos) restored.held.clear();
+  };
+  CHECK(w.read(store, 500ms).has_error());
+  CHECK(wait_until([&] { return w.read(store, 1s).has_value(); }, 30s));
+}
+
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {
   EtcdWorld w;
   FakeEtcd outdated{w.io};  // it has missed the last change of the password

@@ -377,11 +377,25 @@ Async<Answer> Members::attempt(MemberPtr member,
   }
 }
 
+// A simple token contains the Raft index of its login, and etcd answers only when it has reached that
+// index. After a restore this can take months. So log in again if the reads have failed for a ttl.
+// An earlier login could delay a renewal that would still save the lease.
+void Members::forget_unanswered_token() {
+  const auto now = clock_.now();
+  if (log_in_again_at_ != TimePoint{}) {
+    if (now < log_in_again_at_) return;
+    token_.clear();
+  }
+  log_in_again_at_ = now + std::max(ttl_, password_pause);
+}
+
 Async<Answer> Members::call(
     std::string path, std::string body, Kind kind, bool linearizable, TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (options_.endpoints.empty() && options_.srv.empty())
     co_return Error(errc::invalid_argument, "etcd: no endpoint is configured");
+  const bool reads = linearizable && kind == Kind::read;
+  if (reads) forget_unanswered_token();
   Error last(errc::unavailable,
              fmt::format("etcd: {}: not sent, because the deadline had passed", path));
   bool tried = false;
@@ -422,7 +436,10 @@ Async<Answer> Members::call(
         member->id = answer->header.member_id;
         member->reached = true;
         if (linearizable) member->reported = false;
-        if (linearizable && kind == Kind::read) told_stale_ = false;
+        if (reads) {
+          told_stale_ = false;
+          log_in_again_at_ = TimePoint{};
+        }
         // From now on all calls go to the member that answered. Move the watch there, too. If it
         // stayed at another member and that member fell silent, no call would notice it.
         const auto before = std::exchange(current_, member);

@@ -123,6 +123,7 @@ class Members {
   Async<void> greet(MemberPtr member, TimePoint deadline);
   Async<void> authenticate(MemberPtr member, TimePoint deadline);
   net::HttpRequest request(const Member& member, std::string_view path, std::string body) const;
+  void forget_unanswered_token();
   void learn_soon() noexcept;
   Round in_turn() const;  // all members: first the current one, learners last
 
@@ -157,6 +158,7 @@ class Members {
   Round members_;
   MemberPtr current_;  // the member to ask first; null: none is known
   std::string token_;
+  TimePoint log_in_again_at_{};  // unless a read succeeds first; 0: the last read has succeeded
   bool authentication_off_ = false;
   bool no_v2_cluster_ = false;  // the members have no cluster in API v2
   wire::Header seen_;           // the cluster, and the greatest revision and term that it showed
