@@ -147,9 +147,8 @@ TEST_CASE("a replica that accepts no connections is copied again if its next WAL
   start.upstream = a.as_upstream();
   start.timeout = 3s;
   REQUIRE(b.perform(start).has_error());
-  CHECK(b.observe_until([&](const NodeView& view) {
-    return view.has_started() && b.perform(ha::TaskKind::rejoin, a).has_value();
-  }));
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
   CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
   CHECK(b.observe_until(Node::streams));
 }

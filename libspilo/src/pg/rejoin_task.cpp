@@ -249,6 +249,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   const NodeView* live = nullptr;
   if (postmaster.live()) {
     if (postmaster.is_standby()) {
+      const auto earlier = this->seen;
       // Do not stop a standby if its upstream can't be reached: there would be no server to compare
       // with or to copy from. Clients read from the standby, and it might soon have to become the
       // leader.
@@ -266,6 +267,12 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       }
       seen = co_await observe_now(answer_due());
       if (seen.has_value() && seen->running()) live = &*seen;
+      // A standby that waits for WAL asks for it twice a second. An observation at such a moment
+      // misses the wait, so use the observation from before this task.
+      if (seen.has_value() && live == nullptr && !seen->has_started() && earlier &&
+          earlier->waits_for_primary && earlier->postmaster_pid == seen->postmaster_pid &&
+          !has_streaming_receiver(seen->postmaster_pid))
+        *seen = *earlier;
       const bool starting = seen.has_value() && seen->process == NodeView::Process::starting;
       if (starting && !task.force && !task.upstream.remote && follows(task.upstream)) {
         wal_gone = co_await lacks_wal_to_start(task.upstream, seen->received);
