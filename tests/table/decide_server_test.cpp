@@ -214,6 +214,14 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "start-lacks-wal",
        {"start-task rejoin upstream=n2"}},
+      {"a replica whose replay has locked a system catalogue is checked if it does not stream",
+       [&](Case& c) {
+         waits(c);
+         c.node().streaming = false;
+         c.node().server_version = 150000;
+       },
+       "start-lacks-wal",
+       {"start-task rejoin upstream=n2"}},
       {"the start of a replica that waits for WAL is cancelled once another node leads",
        [&](Case& c) {
          waits(c);

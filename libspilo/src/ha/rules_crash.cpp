@@ -412,9 +412,7 @@ bool start_lacks_wal(Plan& plan) {
   constexpr Duration pause = 30s;
   if (!plan.leader_other || plan.paused || !plan.node->waits_for_primary) return false;
   const auto upstream = upstream_of(plan);
-  // A server with a version has accepted connections, and now waits for a lock.
-  if (plan.node->has_started() && (plan.node->streaming || plan.node->server_version != 0))
-    return false;
+  if (plan.node->has_started() && plan.node->streaming) return false;
   if (upstream.conn_url.empty() || !follows(plan, upstream)) return false;
   const auto& last = plan.f.last_task;
   const auto at = (last ? last->finished : plan.mem.started_at) + pause;
