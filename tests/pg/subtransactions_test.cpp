@@ -67,6 +67,11 @@ TEST_CASE("a replica that needs a primary before it accepts connections can be p
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
+  SUBCASE("without an archive") {}
+  SUBCASE("with a slow archive") {
+    b.options.recovery_conf.set("restore_command", "sleep 0.4; false");
+    b.agent();
+  }
   const auto dynamic = with_prepared_transactions();
   a.controller->configure(dynamic);
   b.controller->configure(dynamic);

@@ -35,6 +35,7 @@
 #include "probe.hpp"
 #include "programs.hpp"
 #include "replay_watch.hpp"
+#include "restore_calls.hpp"
 #include "rewinder.hpp"
 #include "server_log.hpp"
 #include "settings.hpp"
@@ -335,6 +336,7 @@ struct PgController::Impl {
 
   std::optional<NodeView> seen;  // the last observation that was completed
   Lsn end_when_silent{};  // the end of the log of a standby that did not answer the last question
+  RepeatedCalls archive_calls;  // of a standby that accepts no connections
   // The timeline on which a standby that accepts no connections has replayed all its WAL.
   TimelineId replayed_timeline{};
   Lsn replayed_end{};      // the end of that standby's last record

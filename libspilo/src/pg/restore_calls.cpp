@@ -79,15 +79,18 @@ bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {
 }
 
 bool RepeatedCalls::asks_again(pid_t startup_process) {
-  for (const auto shell : children_of(startup_process)) {
+  if (startup_process != startup_process_) *this = RepeatedCalls();
+  startup_process_ = startup_process;
+  const auto running = children_of(startup_process);
+  for (const auto shell : running) {
     // For a segment, %p is RECOVERYXLOG. PostgreSQL also repeats a successful call for a history file.
     const auto words = read_file(fmt::format("/proc/{}/cmdline", shell));
     if (words.has_error() || words->find("RECOVERYXLOG") == std::string::npos) continue;
     auto& shells = shells_[*words];
-    shells.insert(shell);
-    if (shells.size() >= 4) return true;
+    if (shells.size() < 4) shells.insert(shell);
+    repeats_ = shells.size() >= 4;
   }
-  return false;
+  return repeats_ && !running.empty();
 }
 
 }  // namespace spilo::pg

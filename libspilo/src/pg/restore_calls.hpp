@@ -59,9 +59,12 @@ bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now);
 class RepeatedCalls {
  public:
   // Notes the call that runs now. True: this is at least the fourth call for its segment.
+  // During a call for a history file, the result for the last segment applies.
   bool asks_again(pid_t startup_process);
 
  private:
+  pid_t startup_process_ = 0;
+  bool repeats_ = false;
   std::map<std::string, std::set<pid_t>> shells_;  // by command line
 };
 

@@ -55,7 +55,12 @@ bool is_on_earlier_segment(std::string_view title, Lsn end, std::uint64_t segmen
 
 Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline) {
   const auto before = read_postmaster_file(options.data_dir);
-  const auto title = co_await sleeping_startup_process(clock, view->postmaster_pid);
+  auto title = co_await sleeping_startup_process(clock, view->postmaster_pid);
+  // At the end of a slow archive the process never sleeps between its calls of restore_command.
+  if (title.empty()) {
+    const auto startup = startup_process_of(view->postmaster_pid);
+    if (startup.pid != 0 && archive_calls.asks_again(startup.pid)) title = startup.title;
+  }
   const auto after = read_postmaster_file(options.data_dir);
   // The server may have begun to accept connections meanwhile.
   const bool goes_on = before && after && before->status == after->status;
