@@ -79,7 +79,8 @@ bool end_long_restore(pid_t startup_process, Duration limit, TimePoint now) {
 }
 
 bool RepeatedCalls::asks_again(pid_t startup_process) {
-  if (startup_process != startup_process_) *this = RepeatedCalls();
+  // A long replay asks for many segments, so limit the memory.
+  if (startup_process != startup_process_ || shells_.size() > 1000) *this = RepeatedCalls();
   startup_process_ = startup_process;
   const auto running = children_of(startup_process);
   for (const auto shell : running) {
