@@ -150,6 +150,7 @@ struct PgController::Impl {
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);
   Async<bool> receive_rest(ha::Task task);
+  boost::asio::awaitable<bool> has_replayed_timeline();
   Async<void> restore_rest();
   Async<void> raise_parameters(TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);

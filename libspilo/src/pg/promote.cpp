@@ -7,6 +7,7 @@
 
 #include "impl.hpp"
 #include "restore_calls.hpp"
+#include "wal_files.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -57,6 +58,20 @@ Async<bool> PgController::Impl::receive_rest(ha::Task task) {
   }
 }
 
+// Whether this standby has replayed all its WAL, and the archive lacks the segment with the next record.
+// In a planned swap of sites, this one question saves many calls of a slow archive.
+boost::asio::awaitable<bool> PgController::Impl::has_replayed_timeline() {
+  const auto view = co_await observe_now(answer_due(5s));
+  const auto control = read_control_file(options.data_dir);
+  if (view.has_error() || control.has_error() || !view->running() || !view->problem.empty() ||
+      view->replays || view->replay_paused || view->replayed < view->received)
+    co_return false;
+  const auto file = fmt::format(
+      "{:08X}{}", to_int(view->timeline), segment_with(view->replayed, control->wal_segment_size));
+  const auto segment = co_await archived_file(file, 10s);
+  co_return !segment && !archive_hangs;
+}
+
 // Lets this standby restore the newer timelines in the other site's archive, which a promotion would
 // ignore. PostgreSQL looks for them only every few seconds, and never while it waits for a silent
 // upstream. Also restores the rest of the present timeline, because a promotion fails if this WAL
@@ -70,7 +85,10 @@ Async<void> PgController::Impl::restore_rest() {
   bool has_newer = false;
   if (hidden != TimelineId{}) has_newer = co_await unhide_timelines(hidden, own);
   if (!has_newer) has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
-  if (!has_newer && archive_hangs) co_return Result<void>{};
+  if (!has_newer) {
+    if (archive_hangs) co_return Result<void>{};
+    if (co_await has_replayed_timeline()) co_return Result<void>{};
+  }
   ha::Task alone;
   alone.kind = ha::TaskKind::follow;
   const auto left = co_await follow(alone);
