@@ -297,7 +297,7 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // would take them for one timeline, so only a full copy helps.
   if (facts.begun_twice) {
     auto why = fmt::format(
-        "the upstream and this node have begun different timelines with the same number {}: here "
+        "the upstream and this node have different WAL on timelines with the same number {}: here "
         "{}",
         to_int(parted->timeline),
         describe(end.timeline, end.end));
