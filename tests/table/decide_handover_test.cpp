@@ -501,3 +501,20 @@ TEST_CASE("decide: a failed handover does not cancel a scheduled switchover") {
   c.cluster().failover.scheduled_at.reset();
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.served_request == c.cluster().failover.version);
 }
+
+TEST_CASE("decide: a switchover keeps one message while the store refuses writes") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "n3");
+  c.memory.published_session = SessionId{};
+  c.memory.publish_failed_session = c.facts.session;
+  c.memory.published_at = t0 - 100ms;
+  const auto summary = [&] { return ha::decide(c.id, c.facts, c.memory).summary; };
+  const auto first = summary();
+  CHECK(first.starts_with("waiting until the store takes a write"));
+  c.answered("n3", 1000);
+  CHECK(summary() == first);
+  c.facts.store_answers = false;
+  c.facts.store_problem = "database space exceeded";
+  CHECK(summary() == first);
+}

@@ -33,22 +33,25 @@ bool due(Plan& plan, bool& decided) {
 // Returns true if a handover must wait, because this node has not both read and written the store just now.
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate) {
-  if (!plan.f.store_answers)
+  const bool read_fails = plan.f.read_failed_at != TimePoint{};
+  if (read_fails && !plan.f.store_answers)
     return plan.say("not handing the lock over to {}: the store does not answer: {}",
                     candidate.str(),
                     plan.f.store_problem);
   // If the network drops large packets, only the reads fail. A slow read can take retry_timeout.
-  const bool read_fails = plan.f.read_failed_at != TimePoint{};
   if (read_fails || plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
     // gather() repeats a read that has failed.
     if (!read_fails) plan.emit_once(InFlight::read_cluster, ReadCluster{});
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
   auto& mem = plan.mem;
-  if (mem.published_at == TimePoint{}) return false;  // this agent has only just taken the lock
-  if (mem.published_session == plan.f.session && plan.now < mem.published_at + 1s) return false;
+  const bool just_locked = mem.published_at == TimePoint{};
+  const bool published =
+      mem.published_session == plan.f.session && plan.now < mem.published_at + 1s;
+  if (plan.f.store_answers && (just_locked || published)) return false;
   mem.published_session = SessionId{};  // publish() writes the member key again
-  return plan.say("checking that the store takes writes, before handing the lock over to {}",
+  // Each read clears `store_problem`, so the message omits it. warn_if_refused() logs the error.
+  return plan.say("waiting until the store takes a write, before handing the lock over to {}",
                   candidate.str());
 }
 
@@ -133,9 +136,11 @@ bool switchover(Plan& plan) {
   const auto candidates =
       find_candidate(plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), round);
   if (candidates.best == nullptr) {
-    if (!candidates.waiting_for.empty())
-      return plan.say("switchover: asking {} whether it can lead", candidates.waiting_for.str());
-    return refuse(plan, candidates.problems);
+    if (candidates.waiting_for.empty()) return refuse(plan, candidates.problems);
+    // While the store refuses the member key, do not log the question of each round.
+    if (plan.mem.published_session.empty() && waits_for_store(plan, candidates.waiting_for))
+      return true;
+    return plan.say("switchover: asking {} whether it can lead", candidates.waiting_for.str());
   }
   // The orderly stop would hang. A manual failover is left to the rule makes-room, except in pause.
   if (plan.disk_hangs() && (plan.paused || !request.leader.empty()))

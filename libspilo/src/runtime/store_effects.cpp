@@ -38,8 +38,14 @@ void StoreEffects::warn_if_refused(const Error& error) {
   const auto now = ports.clock.now();
   const auto& facts = machine.facts();
   const bool denied = error.is(errc::denied);
-  const bool repeated = std::ranges::any_of(
-      facts.failed_writes, [](const auto& one) { return one.second.in_a_row >= 2; });
+  // `failed_writes` does not count the writes of the member key.
+  const auto& memory = machine.memory();
+  const bool unpublished = !error.is(errc::session_lost) && !facts.session.empty() &&
+                           memory.publish_failed_session == facts.session &&
+                           memory.published_session.empty();
+  const bool repeated =
+      unpublished || std::ranges::any_of(facts.failed_writes,
+                                         [](const auto& one) { return one.second.in_a_row >= 2; });
   const bool lasts = !error.is(errc::conflict) && repeated && facts.read_failed_at == TimePoint{};
   if ((!denied && !lasts) || now < warn_again_) return;
   warn_again_ = now + 10min;
