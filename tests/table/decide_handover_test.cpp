@@ -518,3 +518,12 @@ TEST_CASE("decide: a switchover keeps one message while the store refuses writes
   c.facts.store_problem = "database space exceeded";
   CHECK(summary() == first);
 }
+
+TEST_CASE("decide: a refused switchover says that the candidate has not answered") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "n3");
+  c.facts.asked[NodeName("n3")] = c.memory.request_seen_at = t0 - 1500ms;
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary ==
+        "switchover refused: n3 has not answered in time");
+}

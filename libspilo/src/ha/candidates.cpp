@@ -129,7 +129,8 @@ Candidates find_candidate(Plan& plan, const NodeName& only, Lsn required, TimePo
     candidates.best = nullptr;
   }
   if (candidates.best == nullptr && candidates.waiting_for.empty() && candidates.problems.empty())
-    candidates.problems = only.empty() ? "no other member may lead"
+    candidates.problems = !who.empty()   ? who.front()->name.str() + " has not answered in time"
+                          : only.empty() ? "no other member may lead"
                           : has_all_commits(plan, only)
                               ? only.str() + " is no member"
                               : only.str() + " is no synchronous standby, and may lack commits";
