@@ -279,6 +279,20 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   e.agent();
   REQUIRE_OK(e.perform(ha::TaskKind::bootstrap));
   CHECK(to_int(e.observe().timeline) == 2);
+  // With keep_existing_recovery_conf, both recovery_conf and the program's settings apply.
+  Node f(bench, "n7");
+  const std::string asked = bench.directory / "asked";
+  const std::string ended = bench.directory / "ended";
+  const auto keeping = "cp -a " + backup + " $datadir\necho \"recovery_end_command = 'touch " +
+                       ended + "'\" >> $datadir/postgresql.auto.conf";
+  f.options.bootstrap_method = method("restore", script(bench, "keep.sh", keeping));
+  f.options.bootstrap_method.keep_existing_recovery_conf = true;
+  f.options.bootstrap_method.recovery_conf = json::Value::object();
+  f.options.bootstrap_method.recovery_conf.set("restore_command", "touch " + asked + "; false");
+  f.agent();
+  REQUIRE_OK(f.perform(ha::TaskKind::bootstrap));
+  CHECK(std::filesystem::exists(asked));
+  CHECK(std::filesystem::exists(ended));
   // Here the user has restored the directory by hand. The agent first completes the recovery.
   ha::Task recovery;
   recovery.kind = ha::TaskKind::start;

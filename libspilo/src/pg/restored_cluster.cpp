@@ -152,9 +152,11 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   if (!method.keep_existing_recovery_conf) {
     auto signalled = set_standby_signal(options.data_dir, false);
     if (signalled.has_error()) co_return signalled.error();
-    if (const auto* recovery = method.recovery_conf.as_object(); recovery && !recovery->empty()) {
-      auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
-      if (asked.has_error()) co_return asked.error();
+  }
+  if (const auto* recovery = method.recovery_conf.as_object(); recovery && !recovery->empty()) {
+    auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
+    if (asked.has_error()) co_return asked.error();
+    if (!method.keep_existing_recovery_conf) {
       // The backup's files may have the target of an earlier restore. Reset all targets first:
       // PostgreSQL refuses even an empty target after another one was set.
       for (const auto& [name, value] : standby_targets())
@@ -163,10 +165,10 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
       // Also use the recovery settings of the cluster's configuration, for example restore_command.
       for (const auto& [name, value] : configuration.settings().recovery)
         recovery_settings += conf_line(name, value);
-      for (const auto& [name, value] : *recovery)
-        if (const auto text = parameter_text(value); text && is_recovery_parameter(name))
-          recovery_settings += conf_line(name, *text);
     }
+    for (const auto& [name, value] : *recovery)
+      if (const auto text = parameter_text(value); text && is_recovery_parameter(name))
+        recovery_settings += conf_line(name, *text);
   }
   // Without recovery.signal the new cluster would continue the timeline of the backup. Members with
   // newer data of this timeline would then lose them when they join.
@@ -245,16 +247,15 @@ void PgController::Impl::end_abandoned_recovery() {
   postmaster.ended(file->pid);
 }
 
-// True if the recovery is to pause at its target. If existing recovery settings are kept, the
-// answer is in postgresql.auto.conf: an administrator or a backup tool wrote it for this recovery.
+// True if the recovery is to pause at its target. If existing recovery settings are kept,
+// postgresql.auto.conf takes precedence: an administrator or a backup tool wrote it for this recovery.
 bool PgController::Impl::pauses_at_target(const DirectoryMethod& method) const {
   constexpr std::string_view name = "recovery_target_action";
-  if (!method.keep_existing_recovery_conf)
-    return lower_case(method.recovery_conf.get_string(name)) == "pause";
   const auto text = read_file(options.data_dir + "/postgresql.auto.conf");
   const auto at = text.has_value() ? text->rfind(name) : std::string::npos;
-  return at != std::string::npos &&
-         lower_case(text->substr(at, text->find('\n', at) - at)).find("pause") != std::string::npos;
+  if (!method.keep_existing_recovery_conf || at == std::string::npos)
+    return lower_case(method.recovery_conf.get_string(name)) == "pause";
+  return lower_case(text->substr(at, text->find('\n', at) - at)).find("pause") != std::string::npos;
 }
 
 // Runs the recovery of an existing cluster whose data directory has recovery.signal. An
