@@ -230,8 +230,8 @@ Async<void> PgController::Impl::perform(ha::Task task) {
   }
   task_running = false;
   progress.clear();
-  if (done.has_error() && co_await cancelled())
-    co_return Error(errc::cancelled, done.error().text());
+  if (done.has_value() || done.error().is(errc::cancelled)) co_return done;
+  if (co_await cancelled()) co_return Error(errc::cancelled, done.error().text());
   co_return done;
 }
 
