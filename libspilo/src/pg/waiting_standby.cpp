@@ -54,6 +54,8 @@ bool is_on_earlier_segment(std::string_view title, Lsn end, std::uint64_t segmen
 }  // namespace
 
 Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline) {
+  // The server of recover_restored() needs no primary. It may sleep until a checkpoint is complete.
+  if (session.is_private()) co_return Result<void>{};
   const auto before = read_postmaster_file(options.data_dir);
   auto title = co_await sleeping_startup_process(clock, view->postmaster_pid);
   // At the end of a slow archive the process never sleeps between its calls of restore_command.
