@@ -67,9 +67,17 @@ TEST_CASE("a replica that needs a primary before it accepts connections can be p
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
+  bool hangs = false;
   SUBCASE("without an archive") {}
   SUBCASE("with a slow archive") {
     b.options.recovery_conf.set("restore_command", "sleep 0.4; false");
+    b.agent();
+  }
+  SUBCASE("with an archive that hangs") {
+    hangs = true;
+    b.options.recovery_conf.set("restore_command",
+                                "case %f in *.history) exit 1;; esac; "
+                                "[ -e hang ] && rm -f hang && sleep 1000; false");
     b.agent();
   }
   const auto dynamic = with_prepared_transactions();
@@ -90,6 +98,14 @@ TEST_CASE("a replica that needs a primary before it accepts connections can be p
   CHECK(b.perform(start).error().is(errc::timed_out));
   b.agent();
   b.controller->configure(dynamic);
+  if (hangs) {
+    REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
+    const auto mark = b.options.data_dir + "/hang";
+    std::ofstream(mark).close();
+    REQUIRE(b.observe_until([&](const NodeView&) { return !std::filesystem::exists(mark); }));
+    b.agent();  // the new agent has not seen the earlier calls
+    b.controller->configure(dynamic);
+  }
   REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
   CHECK(b.last.process == NodeView::Process::starting);
   const auto received = b.last.received;

@@ -51,6 +51,12 @@ bool is_on_earlier_segment(std::string_view title, Lsn end, std::uint64_t segmen
          name.substr(timeline_digits) < segment_with(Lsn{to_int(end) - 1}, segment_size);
 }
 
+// Whether a call of restore_command has run for so long that a promotion would end it.
+bool waits_for_archive(pid_t startup_process, TimePoint now) {
+  const auto shells = children_of(startup_process);
+  return !shells.empty() && start_of(shells.front()) < now - 30s;
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline) {
@@ -58,10 +64,13 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   if (session.is_private()) co_return Result<void>{};
   const auto before = read_postmaster_file(options.data_dir);
   auto title = co_await sleeping_startup_process(clock, view->postmaster_pid);
+  bool call_hangs = false;
   // At the end of a slow archive the process never sleeps between its calls of restore_command.
   if (title.empty()) {
     const auto startup = startup_process_of(view->postmaster_pid);
-    if (startup.pid != 0 && archive_calls.asks_again(startup.pid)) title = startup.title;
+    if (startup.pid == 0) co_return Result<void>{};
+    call_hangs = waits_for_archive(startup.pid, clock.now());
+    if (archive_calls.asks_again(startup.pid) || call_hangs) title = startup.title;
   }
   const auto after = read_postmaster_file(options.data_dir);
   // The server may have begun to accept connections meanwhile.
@@ -86,12 +95,15 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   // If pg_wal has a gap, the server waits there and never reaches the last segment.
   const bool earlier = *end && is_on_earlier_segment(title, **end, control->wal_segment_size);
   if (earlier && !gap_before_start(options.data_dir)) co_return Result<void>{};
+  // Before its data are consistent, PostgreSQL would end instead of being promoted.
+  const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
+  const bool can_lead = *end && !earlier && consistent;
+  // A restored backup may need each segment from a slow archive. The rules must not restart it.
+  if (call_hangs && !can_lead) co_return Result<void>{};
   view->waits_for_primary = true;
   seen_conninfo = configuration.last_conninfo();
   view->upstream = host_and_port(seen_conninfo);
-  // Before its data are consistent, PostgreSQL would end instead of being promoted.
-  const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
-  if (!*end || earlier || !consistent) co_return Result<void>{};
+  if (!can_lead) co_return Result<void>{};
   view->received = replayed_end = **end;
   // A standby that streams can confirm more WAL than `received`, such as a part of the next record.
   // The leader must not take this standby for another server.
