@@ -219,3 +219,19 @@ TEST_CASE("servers that are too old, or not etcd, are refused") {
   CHECK(other.error().detail().find("is this an etcd server?") != std::string::npos);
   CHECK(w.read(w.store({}), 1s).error().is(errc::invalid_argument));
 }
+
+TEST_CASE("a request for a watch is repeated if it gets no answer") {
+  EtcdWorld w;
+  FakeEtcd hung(w.io);
+  etcd::Options options;
+  options.use_proxies = true;
+  auto& store = w.store({hung.url()}, options);
+  REQUIRE(w.read(store).has_value());
+  hung.held.push_back("/watch");
+  int watches = 0;
+  hung.on_request = [&](const std::string& line) {
+    if (line.find("/watch") != std::string::npos) ++watches;
+  };
+  CHECK(w.changed(store, dcs::Index{100}, 9s).has_error());
+  CHECK(watches == 2);
+}

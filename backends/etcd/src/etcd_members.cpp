@@ -524,7 +524,12 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
     if (members_.empty()) co_return Error(errc::unavailable, "etcd: no member is known yet");
   }
   member = current_;
-  const auto share = net::ServerChoice::share_of(clock_.now(), deadline, members_.size());
+  // The caller may wait an hour for a change, and notices none until the watch is open. So leave a
+  // silent member much sooner. Half a ttl is longer than `retry_timeout`.
+  const auto now = clock_.now();
+  const auto share =
+      std::min<TimePoint>(net::ServerChoice::share_of(now, deadline, members_.size()),
+                          now + std::max<Duration>(ttl_ / 2, 5s));
   const auto prepared = co_await prepare(member, share);
   if (prepared.has_error()) co_return prepared.error();
   // etcd 3.3 refuses fields that it does not know, such as `fragment`.
