@@ -264,6 +264,15 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "note-timeline",
        {"acquire-lock rebind term=3"}},
+      {"a leader takes a new grant if the key term is damaged",
+       [](Case& c) {
+         c.i_lead();
+         c.memory.newest_grant = c.cluster().term.number;
+         c.cluster().term = Term{};
+         c.cluster().term.version = {12, 60};
+       },
+       "note-timeline",
+       {"acquire-lock rebind term=0"}},
       {"a leader takes a new grant if a person has deleted the key term",
        [](Case& c) {
          c.i_lead();

@@ -335,7 +335,8 @@ bool note_timeline(Plan& plan) {
   // a power failure.
   const auto address = conn_url(plan.id, plan.f);
   const bool moved = !term.conn_url.empty() && term.conn_url != address;
-  const bool deleted = term.version == dcs::Version{} && plan.mem.last_term.number != 0;
+  // A damaged `term` has no number, and counts as deleted.
+  const bool deleted = term.number == 0 && plan.mem.last_term.number != 0;
   // Record a new address, a deleted `term` and a promotion during a pause, too. The next election needs them.
   const bool can_wait = !moved && !deleted && !term.follows_outside;
   if (can_wait && term.beside.empty() && !skipped_numbers(plan)) return false;
