@@ -139,6 +139,26 @@ TEST_CASE_FIXTURE(
   CHECK(to_int(leader.observe().timeline) == 4);
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader finds a newer timeline after a failed call") {
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  // The archive has only the newer timeline, and works only after the agent's first call.
+  const auto once = bench.directory / "once";
+  const auto link = bench.directory / "link";
+  const auto command = fmt::format(
+      "case %p in pg_wal/RECOVERY*) ;; *) rmdir {0} && ln -s {1}/pg_wal {2} && exit 1;; esac; "
+      "case %f in 00000001*) exit 1;; esac; cp {2}/%f %p",
+      once,
+      successor.options.data_dir,
+      link);
+  configure_site(leader, json::Value::object().set("restore_command", command));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::filesystem::create_directory(once);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";

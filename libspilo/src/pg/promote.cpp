@@ -87,7 +87,12 @@ Async<void> PgController::Impl::restore_rest() {
   if (!has_newer) has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
   if (!has_newer) {
     if (archive_hangs) co_return Result<void>{};
-    if (co_await has_replayed_timeline()) co_return Result<void>{};
+    if (co_await has_replayed_timeline()) {
+      // A failed call looks like a missing file, so ask for the newer timeline again.
+      if (!co_await sleep_until(clock, began + 1s)) co_return Error(errc::cancelled);
+      has_newer = co_await is_archived(TimelineId{to_int(own) + 1});
+      if (!has_newer) co_return Result<void>{};
+    }
   }
   ha::Task alone;
   alone.kind = ha::TaskKind::follow;
