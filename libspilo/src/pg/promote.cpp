@@ -118,8 +118,11 @@ Async<void> PgController::Impl::restore_rest() {
           "SELECT pg_last_xact_replay_timestamp() BETWEEN now() - interval '{:.3f} s' AND now()",
           in_seconds(now - began));
       const auto recent = co_await session.ask(is_recent, answer_due(5s));
-      if (recent.has_value() && recent->is_true(0, 0))
-        co_return Error(errc::conflict, "the other site still accepts writes");
+      if (recent.has_value() && recent->is_true(0, 0)) {
+        // The clock of a lost site may have been ahead. A promotion restores only the present timeline.
+        has_newer = co_await is_archived(TimelineId{to_int(view->timeline) + 1});
+        if (!has_newer) co_return Error(errc::conflict, "the other site still accepts writes");
+      }
       replayed = view->replayed;
       moved_at = now;
       idle_needed = 1s;
