@@ -525,7 +525,7 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
   }
   member = current_;
   // The caller may wait an hour for a change, and notices none until the watch is open. So leave a
-  // silent member much sooner. Half a ttl is longer than `retry_timeout`.
+  // silent member much sooner.
   const auto now = clock_.now();
   const auto share =
       std::min<TimePoint>(net::ServerChoice::share_of(now, deadline, members_.size()),
