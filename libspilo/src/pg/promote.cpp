@@ -154,9 +154,15 @@ Async<void> PgController::Impl::restore_rest() {
       // The startup process can need a second to notice the end of a session.
       if (freed.has_value() && *freed) idle_needed = 2s;
     }
+    const auto segments = calls.segments();
+    if (startup > 0 && calls.asks_again(startup)) co_return Result<void>{};
+    // PostgreSQL reads ahead, so it can restore many short segments before it replays the first one.
+    if (calls.segments() > segments) {
+      moved_at = clock.now();
+      idle_needed = std::max<Duration>(idle_needed, 1s);
+    }
     if (!busy) idle_needed -= step;
-    if (idle_needed < Duration{} || (startup > 0 && calls.asks_again(startup)))
-      co_return Result<void>{};
+    if (idle_needed < Duration{}) co_return Result<void>{};
     if (now >= moved_at + 30s) co_return Error(errc::timed_out, "the replay stands still");
     if (!co_await sleep_until(clock, now + step)) co_return Error(errc::cancelled);
   }

@@ -61,6 +61,8 @@ class RepeatedCalls {
   // Notes the call that runs now. True: this is at least the fourth call for its segment.
   // During a call for a history file, the result for the last segment applies.
   bool asks_again(pid_t startup_process);
+  // The number of different segments in the noted calls.
+  std::size_t segments() const noexcept { return shells_.size(); }
 
  private:
   pid_t startup_process_ = 0;
