@@ -4,6 +4,7 @@
 
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
+#include "spilo/runtime/with_deadline.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
@@ -232,6 +233,8 @@ TEST_CASE("a request for a watch is repeated if it gets no answer") {
   hung.on_request = [&](const std::string& line) {
     if (line.find("/watch") != std::string::npos) ++watches;
   };
-  CHECK(w.changed(store, dcs::Index{100}, 9s).has_error());
-  CHECK(watches == 2);
+  // An agent waits for a change for an hour.
+  auto change = store.changed_since(dcs::Index{100}, w.in(1h));
+  CHECK(run(w.io, with_deadline(w.clock, w.in(15s), std::move(change))).has_error());
+  CHECK(watches >= 2);
 }
