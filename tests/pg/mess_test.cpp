@@ -293,7 +293,7 @@ TEST_CASE("a timeline that two servers have begun under one number is no common 
   REQUIRE_OK(b.stop());
   REQUIRE_OK(b.perform(ha::TaskKind::rejoin, c));
   CHECK(b.logged.find(
-            "rejoin n3: full copy: the upstream and this node have begun different timelines "
+            "rejoin n3: full copy: the upstream and this node have different WAL on timelines "
             "with the same number 2") != std::string::npos);
   CHECK(b.observe_until(
       [&](const NodeView& v) { return v.streaming && b.value("SELECT sum(i) FROM t") == "200"; }));
