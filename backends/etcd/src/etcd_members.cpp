@@ -524,8 +524,8 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
     if (members_.empty()) co_return Error(errc::unavailable, "etcd: no member is known yet");
   }
   member = current_;
-  // The caller may wait an hour for a change, and notices none until the watch is open. So leave a
-  // silent member much sooner.
+  // Limit the wait for a silent member. `deadline` can be an hour away, and the caller notices no
+  // change until the watch is open.
   const auto now = clock_.now();
   const auto share =
       std::min<TimePoint>(net::ServerChoice::share_of(now, deadline, members_.size()),

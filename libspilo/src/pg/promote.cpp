@@ -119,7 +119,8 @@ Async<void> PgController::Impl::restore_rest() {
           in_seconds(now - began));
       const auto recent = co_await session.ask(is_recent, answer_due(5s));
       if (recent.has_value() && recent->is_true(0, 0)) {
-        // The clock of a lost site may have been ahead. A promotion restores only the present timeline.
+        // A commit of a lost site also looks recent if that site's clock was ahead. So continue if the
+        // archive has a newer timeline, which a promotion would not restore.
         has_newer = co_await is_archived(TimelineId{to_int(view->timeline) + 1});
         if (!has_newer) co_return Error(errc::conflict, "the other site still accepts writes");
       }
@@ -156,7 +157,8 @@ Async<void> PgController::Impl::restore_rest() {
     }
     const auto segments = calls.segments();
     if (startup > 0 && calls.asks_again(startup)) co_return Result<void>{};
-    // PostgreSQL reads ahead, so it can restore many short segments before it replays the first one.
+    // A call for a new segment counts as progress. PostgreSQL reads ahead, so it can restore many
+    // nearly empty segments before it replays the first one.
     if (calls.segments() > segments) {
       moved_at = clock.now();
       idle_needed = std::max<Duration>(idle_needed, 1s);

@@ -1,7 +1,8 @@
 // Recognises a standby that accepts no connections before it gets more WAL from a primary.
 //
 // Such a server tells nothing about itself. But if its startup process sleeps on the last segment of
-// the log, it has replayed all WAL on disk. The WAL files show where the log ends.
+// the log, it has replayed all WAL on disk. A process that waits there for a slow or hung archive
+// counts as sleeping. The WAL files show where the log ends.
 #include <fmt/format.h>
 
 #include <algorithm>
