@@ -28,6 +28,8 @@ TEST_CASE("a standby whose connection hangs connects again, and keeps its data")
   REQUIRE(b.observe_until([&](const NodeView&) { return proxy.connections() > before; }));
   proxy.strand("");
   proxy.pass();
+  // Otherwise the first connection would hold the slot until wal_sender_timeout.
+  REQUIRE_OK(a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication"));
 
   for (const auto later : {10s, 61s}) {
     bench.clock.ahead += later;
