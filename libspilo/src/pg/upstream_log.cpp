@@ -177,21 +177,22 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   if (control.has_error()) co_return control.error();
   const auto state = co_await others_.ask(upstream, answer_due(clock_, options_, 5s));
   if (state.has_error()) co_return state.error();
+  const std::uint64_t size = control->wal_segment_size;
+  // Use the upstream's position from before the list of files. A primary creates a segment only when it
+  // writes to that segment, and it may do so at any moment.
+  if (to_int(state->flush) <= to_int(position) / size * size) co_return false;
   const auto params = others_.params_for(upstream, others_.rewind_account());
   auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
   if (opened.has_error()) co_return opened.error();
   const auto connection = std::move(*opened);
-  const std::uint64_t size = control->wal_segment_size;
-  // The file is missing although the upstream has a later one, or is a primary that has written to
-  // this one. A person may have deleted even the newest files.
+  // The file is missing although the upstream has a later one, or is a primary. A person may have
+  // deleted even the newest files.
   const auto statement = fmt::format(
-      "SELECT NOT coalesce(bool_or(f LIKE '%{2}'), false) AND "
-      "(coalesce(bool_or(right(f, 16) COLLATE \"C\" > '{0}'), false) OR "
-      "CASE WHEN pg_is_in_recovery() THEN false ELSE pg_current_wal_flush_lsn() > '{1}' END) "
+      "SELECT NOT coalesce(bool_or(f LIKE '%{}'), false) AND "
+      "(coalesce(bool_or(right(f, 16) COLLATE \"C\" > '{}'), false) OR NOT pg_is_in_recovery()) "
       "FROM pg_ls_dir('pg_wal', true, false) AS f WHERE f ~ '^[0-9A-F]{{24}}$'",
-      segment_with(position, size),
-      to_text(Lsn{to_int(position) / size * size}),
-      sent_file(position, size, state->history));
+      sent_file(position, size, state->history),
+      segment_with(position, size));
   const auto answer = co_await connection->query(statement, answer_due(clock_, options_, 5s));
   if (answer.has_error()) co_return answer.error();
   co_return answer->is_true(0, 0);

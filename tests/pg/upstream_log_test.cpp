@@ -1,0 +1,33 @@
+// Tests what a standby concludes from the files in its upstream's pg_wal.
+#include "pg/node.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+TEST_CASE("a segment that the upstream creates during the check does not count as removed") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  a.options.parameters.set("wal_writer_delay", "10s");
+  a.agent();
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  // The primary writes WAL right after it has listed its files.
+  REQUIRE_OK(a.sql(R"(
+    CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
+    BEGIN
+      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3);
+      PERFORM pg_create_restore_point('listed'), pg_switch_wal();
+    END $$ LANGUAGE plpgsql)"));
+  REQUIRE_OK(a.sql("ALTER ROLE rewinder SET search_path = public, pg_catalog"));
+  // A copy ends with a complete segment, and an idle primary has no file for the next one.
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.streaming && !view.replays; }));
+  const auto server = b.last.postmaster_pid;
+  // The standby can't stream without its slot.
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
+  REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
+  REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming && !view.replays; }));
+
+  std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  CHECK(b.observe().postmaster_pid == server);
+}
