@@ -5,6 +5,8 @@
 #include <sys/types.h>
 
 #include <functional>
+#include <istream>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -184,8 +186,8 @@ struct PgController::Impl {
   // ---- start_task.cpp ----
   Async<void> start(ha::Task task);
   Async<void> recover_for_standby();
-  boost::asio::awaitable<std::optional<std::string>> archived_file(std::string file,
-                                                                   Duration limit);
+  boost::asio::awaitable<std::unique_ptr<std::istream>> archived_file(std::string file,
+                                                                      Duration limit);
   boost::asio::awaitable<std::optional<std::string>> archived_history(TimelineId timeline,
                                                                       Duration limit);
   boost::asio::awaitable<std::string> newest_archived_history(TimelineId first);

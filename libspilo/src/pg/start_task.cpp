@@ -3,6 +3,8 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <fstream>
+#include <sstream>
 
 #include "impl.hpp"
 #include "log_end.hpp"
@@ -101,9 +103,9 @@ Async<void> PgController::Impl::recover_for_standby() {
   co_return co_await recover_single_user(false);
 }
 
-// Returns the content of a file in the WAL archive. If the archive does not answer
-// within `limit`, the file counts as missing.
-boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_file(
+// Opens a copy of a file in the WAL archive. Null: the file is missing, or the archive does not answer
+// within `limit`. Read only the part that you need, because a segment can have 1 GB.
+boost::asio::awaitable<std::unique_ptr<std::istream>> PgController::Impl::archived_file(
     std::string file, Duration limit) {
   const auto place = "pg_wal/spilo." + file;
   const auto path = options.data_dir + "/" + place;
@@ -114,16 +116,19 @@ boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_
   command.is_server = true;
   const auto outcome = co_await run_program(clock, command, clock.now() + limit);
   archive_hangs = outcome.has_error() && outcome.error().is(errc::timed_out);
-  auto text = read_file(path);
+  std::unique_ptr<std::istream> found = std::make_unique<std::ifstream>(path, std::ios::binary);
   ::unlink(path.c_str());
-  std::optional<std::string> found;
-  if (outcome.has_value() && outcome->ok() && text.has_value()) found = std::move(*text);
+  if (outcome.has_error() || !outcome->ok() || found->fail()) found.reset();
   co_return found;
 }
 
 boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_history(
     TimelineId timeline, Duration limit) {
-  return archived_file(fmt::format("{:08X}.history", to_int(timeline)), limit);
+  const auto name = fmt::format("{:08X}.history", to_int(timeline));
+  const auto file = co_await archived_file(name, limit);
+  std::optional<std::string> history;
+  if (file) history = (std::ostringstream() << file->rdbuf()).str();
+  co_return history;
 }
 
 boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline, Duration limit) {

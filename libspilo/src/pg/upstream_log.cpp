@@ -27,12 +27,16 @@ std::string to_hex(std::string_view bytes) {
 }
 
 // Returns a part of a file as hexadecimal text. Empty if it can't be read.
-std::string hex_of(const std::string& path, std::uint64_t offset, std::uint64_t length) {
+std::string hex_of(std::istream& file, std::uint64_t offset, std::uint64_t length) {
   std::string bytes(length, '\0');
-  std::ifstream file(path, std::ios::binary);
   file.seekg(static_cast<std::streamoff>(offset));
   if (!file.read(bytes.data(), static_cast<std::streamsize>(length))) return {};
   return to_hex(bytes);
+}
+
+std::string hex_of(const std::string& path, std::uint64_t offset, std::uint64_t length) {
+  std::ifstream file(path, std::ios::binary);
+  return hex_of(file, offset, length);
 }
 
 // True if PostgreSQL has written all pages in this part of the WAL, which begins with a whole page.
@@ -155,12 +159,11 @@ Async<bool> UpstreamLog::is_same(ha::Upstream upstream, Divergence end, bool* co
   co_return !is_written(*first_page, begin / size * size, page);
 }
 
-bool UpstreamLog::differs_from(std::string_view segment,
-                               const ControlData& control,
-                               Lsn end) const {
+bool UpstreamLog::differs_from(std::istream& segment, const ControlData& control, Lsn end) const {
   const auto pages = pages_before(places_.data_dir(), control, end);
-  if (!pages || segment.size() != control.wal_segment_size) return false;
-  const auto theirs = to_hex(segment.substr(pages->begin % segment.size(), pages->length));
+  const std::streamoff size = segment.seekg(0, std::ios::end).tellg();
+  if (!pages || size != control.wal_segment_size) return false;
+  const auto theirs = hex_of(segment, pages->begin % control.wal_segment_size, pages->length);
   return is_written(theirs, pages->begin, control.wal_block_size) && theirs != pages->hex;
 }
 

@@ -1,8 +1,8 @@
 // Compares the WAL of another server with that in our data directory.
 #pragma once
 
+#include <istream>
 #include <string>
-#include <string_view>
 
 #include "other_servers.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -28,7 +28,7 @@ class UpstreamLog {
   // a difference. `compared` is true if both servers had the pages. The upstream's WAL must reach `end`.
   Async<bool> is_same(ha::Upstream upstream, Divergence end, bool* compared = nullptr);
   // Compares the same pages with an archived segment. False if that segment or our WAL lacks them.
-  bool differs_from(std::string_view segment, const ControlData& control, Lsn end) const;
+  bool differs_from(std::istream& segment, const ControlData& control, Lsn end) const;
   // True only if both servers still have the last written pages before `end`, and these are the same.
   Async<bool> has_our_end(ha::Upstream upstream, Divergence end);
   // True if the upstream has removed the WAL at this position. Then it has later segments, but not
