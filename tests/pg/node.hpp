@@ -100,8 +100,10 @@ class Node {
     controller.reset();
     end_postgres(options.data_dir);
     if (FailureListener::failed)
-      std::printf(
-          "--- log of %s\n%s\n", options.name.str().c_str(), slurp(options.log_file).c_str());
+      std::printf("--- logs of %s\n%s\n%s\n",
+                  options.name.str().c_str(),
+                  logged.c_str(),
+                  slurp(options.log_file).c_str());
   }
   Node(const Node&) = delete;
   Node& operator=(const Node&) = delete;
