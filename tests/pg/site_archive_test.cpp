@@ -28,6 +28,17 @@ void configure_site(Node& node, json::Value standby_cluster) {
   node.controller->configure(*parse_dynamic_config(document));
 }
 
+// The standby leader is a stopped copy of the other site's primary.
+struct StoppedCopy {
+  StoppedCopy() {
+    REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
+    REQUIRE_OK(leader.stop());
+  }
+  Bench bench;
+  OtherSite other{bench};
+  Node leader{bench, "b1"};
+};
+
 // The other site has failed over while the standby leader was stopped.
 struct AfterFailover {
   AfterFailover() {
@@ -50,6 +61,23 @@ void start_on_first_timeline(Node& leader) {
   start.kind = ha::TaskKind::start;
   start.newest_timeline = TimelineId{1};
   REQUIRE_OK(leader.perform(start));
+}
+
+// Starts the standby leader, and lets it replay its WAL. Then removes `standby_cluster`, as
+// promote-cluster does.
+void start_for_promotion(Node& leader, const std::string& restore_command) {
+  configure_site(leader, json::Value::object().set("restore_command", restore_command));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  configure_site(leader, json::Value());
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+}
+
+void restart_with_connections(Node& primary, int max_connections) {
+  DynamicConfig more;
+  more.document = *json::parse(fmt::format(
+      R"({{"postgresql":{{"parameters":{{"max_connections":{}}}}}}})", max_connections));
+  primary.controller->configure(more);
+  REQUIRE_OK(primary.perform(ha::TaskKind::restart));
 }
 
 void promote_site(Node& leader, TimelineId timeline_min) {
@@ -84,12 +112,9 @@ TEST_CASE("a replica of a standby cluster does not hide the external server's ti
   CHECK_FALSE(replica.observe().lacks_archive);
 }
 
-TEST_CASE("the promotion of a standby leader restores the rest of the other site's archive") {
-  Bench bench;
-  OtherSite other(bench);
-  Node leader(bench, "b1");
-  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
-  REQUIRE_OK(leader.stop());
+TEST_CASE_FIXTURE(
+    StoppedCopy,
+    "the promotion of a standby leader restores the rest of the other site's archive") {
   REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(other.primary.stop());
   // The link to the archive works only after `standby_cluster` has been removed.
@@ -119,19 +144,13 @@ TEST_CASE_FIXTURE(
     "the promotion of an idle standby leader restores a newer timeline from the archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";
-  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
-  REQUIRE_OK(leader.perform(ha::TaskKind::start));
-  configure_site(leader, json::Value());
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  start_for_promotion(leader, "cp " + link + "/%f %p");
   SUBCASE("its replay runs") {}
   SUBCASE("its replay is paused") {
     REQUIRE_OK(leader.sql("SELECT pg_wal_replay_pause()"));
   }
   SUBCASE("the other site has raised max_connections") {
-    DynamicConfig more;
-    more.document = *json::parse(R"({"postgresql":{"parameters":{"max_connections":150}}})");
-    successor.controller->configure(more);
-    REQUIRE_OK(successor.perform(ha::TaskKind::restart));
+    restart_with_connections(successor, 150);
   }
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
   promote_site(leader, TimelineId{3});
@@ -150,10 +169,7 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader finds a newer timeline after 
       once,
       successor.options.data_dir,
       link);
-  configure_site(leader, json::Value::object().set("restore_command", command));
-  REQUIRE_OK(leader.perform(ha::TaskKind::start));
-  configure_site(leader, json::Value());
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  start_for_promotion(leader, command);
   std::filesystem::create_directory(once);
   promote_site(leader, TimelineId{3});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
@@ -163,10 +179,7 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow arc
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";
   const auto slow = fmt::format("[ -e {0} ] && sleep 0.5 && cp {0}/%f %p", link);
-  configure_site(leader, json::Value::object().set("restore_command", slow));
-  REQUIRE_OK(leader.perform(ha::TaskKind::start));
-  configure_site(leader, json::Value());
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running(); }));
+  start_for_promotion(leader, slow);
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
   promote_site(leader, TimelineId{3});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
@@ -177,10 +190,7 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader restores WAL that an external
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(other.primary.perform(ha::TaskKind::start));  // as a standby without an upstream
   const auto link = bench.directory / "link";
-  configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
-  REQUIRE_OK(leader.perform(ha::TaskKind::start));
-  configure_site(leader, json::Value());
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  start_for_promotion(leader, "cp " + link + "/%f %p");
   std::filesystem::create_directory_symlink(successor.options.data_dir + "/pg_wal", link);
   ha::Task task;
   task.kind = ha::TaskKind::promote;
@@ -193,12 +203,8 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader restores WAL that an external
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
-TEST_CASE("a standby leader does not wait for the end of a running site's archive") {
-  Bench bench;
-  OtherSite other(bench);
-  Node leader(bench, "b1");
-  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
-  REQUIRE_OK(leader.stop());
+TEST_CASE_FIXTURE(StoppedCopy,
+                  "a standby leader does not wait for the end of a running site's archive") {
   // The other site commits when the agent itself asks the archive, at the start of the promotion.
   const auto once = bench.directory / "once";
   const auto link = bench.directory / "link";
@@ -214,14 +220,21 @@ TEST_CASE("a standby leader does not wait for the end of a running site's archiv
       source.data_dir,
       link);
   std::ofstream(once + ".password") << source.superuser.password;
-  configure_site(leader, json::Value::object().set("restore_command", command));
-  REQUIRE_OK(leader.perform(ha::TaskKind::start));
-  configure_site(leader, json::Value());
-  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::string newer;
+  SUBCASE("the archive has no newer timeline") {}
+  SUBCASE("the agent finds a newer timeline only at its second call after this commit") {
+    newer = fmt::format(
+        "[ -e {0} ] && [ %p = pg_wal/spilo.00000002.history ] && ! mkdir {0}.asked && touch %p && "
+        "exit; ",
+        link);
+  }
+  start_for_promotion(leader, newer + command);
   std::filesystem::create_directory(once);
   promote_site(leader, TimelineId{3});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
-  CHECK(leader.logged.find("the other site still accepts writes") != std::string::npos);
+  const bool ended_early =
+      leader.logged.find("the other site still accepts writes") != std::string::npos;
+  CHECK(ended_early == newer.empty());
 }
 
 TEST_CASE("a standby leader restores the rest of the archive without its own replay delay") {
@@ -291,16 +304,10 @@ TEST_CASE_FIXTURE(
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
-TEST_CASE("the restart before a standby leader's promotion does not follow a foreign timeline") {
-  Bench bench;
-  OtherSite other(bench);
-  Node leader(bench, "b1");
-  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
-  REQUIRE_OK(leader.stop());
-  DynamicConfig more;
-  more.document = *json::parse(R"({"postgresql":{"parameters":{"max_connections":150}}})");
-  other.primary.controller->configure(more);
-  REQUIRE_OK(other.primary.perform(ha::TaskKind::restart));
+TEST_CASE_FIXTURE(
+    StoppedCopy,
+    "the restart before a standby leader's promotion does not follow a foreign timeline") {
+  restart_with_connections(other.primary, 150);
   REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(other.primary.stop());
   // PostgreSQL refuses to start if it finds this history.
@@ -328,23 +335,14 @@ TEST_CASE("the restart before a standby leader's promotion does not follow a for
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
-TEST_CASE("a standby leader is promoted although the archive's WAL raises a parameter twice") {
-  Bench bench;
-  OtherSite other(bench);
-  Node leader(bench, "b1");
-  REQUIRE_OK(leader.perform(ha::TaskKind::clone, other.primary));
-  REQUIRE_OK(leader.stop());
+TEST_CASE_FIXTURE(
+    StoppedCopy,
+    "a standby leader is promoted although the archive's WAL raises a parameter twice") {
   const auto link = bench.directory / "link";
   configure_site(leader, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
   REQUIRE_OK(leader.perform(ha::TaskKind::start));
   REQUIRE_OK(leader.sql("SELECT pg_wal_replay_pause()"));
-  for (const char* text : {R"({"postgresql":{"parameters":{"max_connections":150}}})",
-                           R"({"postgresql":{"parameters":{"max_connections":200}}})"}) {
-    DynamicConfig more;
-    more.document = *json::parse(text);
-    other.primary.controller->configure(more);
-    REQUIRE_OK(other.primary.perform(ha::TaskKind::restart));
-  }
+  for (const int connections : {150, 200}) restart_with_connections(other.primary, connections);
   REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(other.primary.stop());
   configure_site(leader, json::Value());

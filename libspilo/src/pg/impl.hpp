@@ -149,11 +149,17 @@ struct PgController::Impl {
   Async<void> stop(ha::Task task);
   Async<void> archive_shutdown_checkpoint();
 
+  // ---- rest_of_site.cpp ----
+  Async<bool> receive_rest(ha::Task task);
+  Async<void> restore_rest();
+  boost::asio::awaitable<bool> archive_may_have_more();
+  boost::asio::awaitable<bool> has_replayed_timeline();
+  boost::asio::awaitable<bool> has_reached_present(TimelineId own, WallTime began);
+  boost::asio::awaitable<bool> is_archived_after_all(TimelineId timeline, TimePoint asked_at);
+  Async<bool> continue_replay(const NodeView* view);
+
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);
-  Async<bool> receive_rest(ha::Task task);
-  boost::asio::awaitable<bool> has_replayed_timeline();
-  Async<void> restore_rest();
   Async<void> raise_parameters(TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);
   Async<void> restart_standby(std::optional<Following> wanted,

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <charconv>
 
 #include "files.hpp"
@@ -9,6 +10,7 @@
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
+using namespace std::chrono_literals;
 
 std::string checked_restore_command(const std::string& restore_command) {
   // cmp prints "A B differ: char N, line L", or nothing if it finds no difference up to the end of a
@@ -84,14 +86,39 @@ bool RepeatedCalls::asks_again(pid_t startup_process) {
   startup_process_ = startup_process;
   const auto running = children_of(startup_process);
   for (const auto shell : running) {
-    // For a segment, %p is RECOVERYXLOG. PostgreSQL also repeats a successful call for a history file.
+    // %p is RECOVERYXLOG for a segment, and RECOVERYHISTORY for a history file.
     const auto words = read_file(fmt::format("/proc/{}/cmdline", shell));
-    if (words.has_error() || words->find("RECOVERYXLOG") == std::string::npos) continue;
+    if (words.has_error() || words->find("/RECOVERY") == std::string::npos) continue;
     auto& shells = shells_[*words];
+    // PostgreSQL also repeats a successful call for a history file.
+    if (words->find("RECOVERYXLOG") == std::string::npos) continue;
     if (shells.size() < 4) shells.insert(shell);
     repeats_ = shells.size() >= 4;
   }
   return repeats_ && !running.empty();
+}
+
+bool ArchiveEnd::is_reached(pid_t startup_process, bool replays, TimePoint now) {
+  const auto files = calls_.files();
+  const bool repeats = calls_.asks_again(startup_process);
+  // A call for another file counts as progress. PostgreSQL reads ahead, so it can restore many nearly
+  // empty segments before it replays the first one. It also asks for the history of each newer timeline.
+  if (calls_.files() > files) {
+    moved_at_ = std::max(moved_at_, now);
+    idle_needed_ = std::max<Duration>(idle_needed_, 1s);
+  }
+  // The only child of a startup process is restore_command.
+  if (!replays && children_of(startup_process).empty()) idle_needed_ -= step;
+  return repeats || idle_needed_ < Duration{};
+}
+
+void ArchiveEnd::expect_replay() {
+  idle_needed_ = 2s;  // the startup process can need a second to notice the end of a session
+  calls_ = {};
+}
+
+bool ArchiveEnd::stands_still(TimePoint now) const noexcept {
+  return now >= moved_at_ + 30s;
 }
 
 }  // namespace spilo::pg

@@ -61,13 +61,35 @@ class RepeatedCalls {
   // Notes the call that runs now. True: this is at least the fourth call for its segment.
   // During a call for a history file, the result for the last segment applies.
   bool asks_again(pid_t startup_process);
-  // The number of different segments in the noted calls.
-  std::size_t segments() const noexcept { return shells_.size(); }
+  // The number of different segments and history files in the noted calls.
+  std::size_t files() const noexcept { return shells_.size(); }
 
  private:
   pid_t startup_process_ = 0;
   bool repeats_ = false;
   std::map<std::string, std::set<pid_t>> shells_;  // by command line
+};
+
+// Recognises that a standby finds no more WAL in the archive. Begin with a new object whenever the
+// replay has moved.
+class ArchiveEnd {
+ public:
+  static constexpr Duration step = std::chrono::milliseconds(100);
+
+  explicit ArchiveEnd(TimePoint now) : moved_at_(now) {}
+  // Call this once in each `step`. True: the standby was idle for a second, or repeats its calls of
+  // a slow archive. `replays`: the standby works on WAL that it already has.
+  bool is_reached(pid_t startup_process, bool replays, TimePoint now);
+  // Something has held up the replay until now.
+  void expect_replay();
+  // True if the standby has neither replayed WAL nor asked for another file for 30 s.
+  bool stands_still(TimePoint now) const noexcept;
+
+ private:
+  TimePoint moved_at_;
+  // An idle standby asks the archive twice a second. So the idle times between these calls are added up.
+  Duration idle_needed_ = std::chrono::seconds(1);
+  RepeatedCalls calls_;
 };
 
 }  // namespace spilo::pg
