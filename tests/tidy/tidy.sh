@@ -51,6 +51,14 @@ if [ -n "$unskipped" ]; then
   printf 'co_await after && or || is the last operand of an `if` or an assignment (g++ 12 does not skip it elsewhere):\n%s\n\n' "$unskipped"
   bad=1
 fi
+# Finds a function whose outermost block has such a condition, but no line that looks like a declaration.
+awaiting_condition='(?: .*\n)*?  (?:if|while|switch) \((?:.*[&|] )?!?co_await'
+no_declaration='(?!  (?:const |auto |bool |int |[A-Z]|\w+::)) .*\n'
+crashing=$(grep -lPzo "\n(?:Async|[\w:]*awaitable)<[^;{]*\{\n(?=$awaiting_condition)(?:$no_declaration)+\}" "${all[@]}")
+if [ -n "$crashing" ]; then
+  printf 'a coroutine with co_await in a condition has a local variable (otherwise it crashes with g++ 12):\n%s\n\n' "$crashing"
+  bad=1
+fi
 rule "comments name their subject: a replica, the old primary, the operator" \
   '//(.*[^`])?\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b|//(.*[.:])? Who [a-z]|//.*\bheirs?\b' "${all[@]}"
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
