@@ -527,3 +527,16 @@ TEST_CASE("decide: a refused switchover says that the candidate has not answered
   CHECK(ha::decide(c.id, c.facts, c.memory).summary ==
         "switchover refused: n3 has not answered in time");
 }
+
+TEST_CASE("decide: a switchover asks a Patroni node again only after its promise has expired") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "n3");
+  c.memory.request_seen_at = t0 - 10s;
+  c.answered("n3", 1000, t0 - 9s);
+  const auto summary = [&] { return ha::decide(c.id, c.facts, c.memory).summary; };
+  c.memory.patroni_bound_until = t0 + 5s;
+  CHECK(summary().starts_with("switchover: n3 runs Patroni"));
+  c.memory.patroni_bound_until = t0;
+  CHECK(summary() == "switchover: asking n3 whether it can lead");
+}

@@ -117,6 +117,18 @@ std::string cannot_receive(const Plan& plan, const PeerStatus& candidate) {
                      candidate.node.str());
 }
 
+// Returns true if the candidate runs Patroni, and would not take the lock yet.
+bool waits_for_promise(Plan& plan, const PeerStatus& candidate) {
+  const auto bound = plan.mem.patroni_bound_until;
+  if (!candidate.home.empty() || plan.now >= bound) return false;
+  plan.wake_at(bound);
+  return plan.say(
+      "switchover: {} runs Patroni, and keeps its failsafe promise to this leader for another "
+      "{:.1f}s",
+      candidate.node.str(),
+      in_seconds(bound - plan.now));
+}
+
 bool switchover(Plan& plan) {
   const auto& request = plan.cluster->failover;
   const bool leads = plan.node->accepts_writes() || (plan.leads_standby && plan.node->running());
@@ -131,6 +143,11 @@ bool switchover(Plan& plan) {
     return refuse(plan, "paused, and no candidate is named");
 
   const auto since = std::max(due_since(plan), plan.mem.started_at);
+  // Ask a Patroni node only once during its promise, because one slow answer ends the switchover.
+  if (plan.now < plan.mem.patroni_bound_until && !plan.leads_standby && !plan.disk_hangs()) {
+    const auto first = find_candidate(plan, request.candidate, Lsn{}, since);
+    if (first.best != nullptr && waits_for_promise(plan, *first.best)) return true;
+  }
   // The candidate can fail while the switchover waits, so ask it again in each round.
   const auto round = times::round_start(since, times::least_round, plan.now);
   const auto candidates =
@@ -159,15 +176,7 @@ bool switchover(Plan& plan) {
     ask_again(plan, candidates.best->node, times::observe_changes);
     return plan.say("switchover: waiting for the candidate: {}", why);
   }
-  const auto bound = plan.mem.patroni_bound_until;
-  if (candidates.best->home.empty() && plan.now < bound) {
-    plan.wake_at(bound);
-    return plan.say(
-        "switchover: {} runs Patroni, and keeps its failsafe promise to this leader for another "
-        "{:.1f}s",
-        candidates.best->node.str(),
-        in_seconds(bound - plan.now));
-  }
+  if (waits_for_promise(plan, *candidates.best)) return true;
   if (waits_for_store(plan, candidates.best->node)) return true;
   hand_over(plan, request.candidate, *candidates.best);
   return plan.say("{}: demoting myself, {} can lead",
