@@ -540,3 +540,19 @@ TEST_CASE("decide: a switchover asks a Patroni node again only after its promise
   c.memory.patroni_bound_until = t0;
   CHECK(summary() == "switchover: asking n3 whether it can lead");
 }
+
+TEST_CASE("decide: a switchover keeps one message while the reads of the store fail") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "n3");
+  c.memory.published_session = c.facts.session;
+  c.memory.published_at = t0 - 100ms;
+  c.facts.read_failed_at = t0 - 10ms;
+  const auto summary = [&] { return ha::decide(c.id, c.facts, c.memory).summary; };
+  const auto first = summary();
+  CHECK(first == "not handing the lock over to n3: this node can't read the store");
+  c.answered("n3", 1000);
+  CHECK(summary() == first);
+  c.facts.store_answers = false;
+  CHECK(summary() == first);
+}

@@ -33,15 +33,15 @@ bool due(Plan& plan, bool& decided) {
 // Returns true if a handover must wait, because this node has not both read and written the store just now.
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate) {
-  const bool read_fails = plan.f.read_failed_at != TimePoint{};
-  if (read_fails && !plan.f.store_answers)
-    return plan.say("not handing the lock over to {}: the store does not answer: {}",
+  // If the network drops large packets, only the reads fail, and each renewal clears `store_problem`.
+  if (plan.f.read_failed_at != TimePoint{})
+    return plan.say("not handing the lock over to {}: this node can't read the store{}{}",
                     candidate.str(),
+                    plan.f.store_problem.empty() ? "" : ": ",
                     plan.f.store_problem);
-  // If the network drops large packets, only the reads fail. A slow read can take retry_timeout.
-  if (read_fails || plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
-    // gather() repeats a read that has failed.
-    if (!read_fails) plan.emit_once(InFlight::read_cluster, ReadCluster{});
+  // A slow read can take retry_timeout.
+  if (plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
+    plan.emit_once(InFlight::read_cluster, ReadCluster{});
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
   auto& mem = plan.mem;
@@ -152,13 +152,14 @@ bool switchover(Plan& plan) {
   const auto round = times::round_start(since, times::least_round, plan.now);
   const auto candidates =
       find_candidate(plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), round);
-  if (candidates.best == nullptr) {
-    if (candidates.waiting_for.empty()) return refuse(plan, candidates.problems);
-    // While the store refuses the member key, do not log the question of each round.
-    if (plan.mem.published_session.empty() && waits_for_store(plan, candidates.waiting_for))
-      return true;
-    return plan.say("switchover: asking {} whether it can lead", candidates.waiting_for.str());
-  }
+  const auto& name = candidates.best != nullptr ? candidates.best->node : candidates.waiting_for;
+  if (name.empty()) return refuse(plan, candidates.problems);
+  // While the store fails or hangs, do not log the steps of each round.
+  const bool store_in_doubt = plan.f.read_failed_at != TimePoint{} ||
+                              plan.mem.published_session.empty() || plan.busy(InFlight::publish);
+  if (store_in_doubt && waits_for_store(plan, name)) return true;
+  if (candidates.best == nullptr)
+    return plan.say("switchover: asking {} whether it can lead", name.str());
   // The orderly stop would hang. A manual failover is left to the rule makes-room, except in pause.
   if (plan.disk_hangs() && (plan.paused || !request.leader.empty()))
     return refuse(plan,
