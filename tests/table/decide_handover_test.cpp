@@ -556,3 +556,17 @@ TEST_CASE("decide: a switchover keeps one message while the reads of the store f
   c.facts.store_answers = false;
   CHECK(summary() == first);
 }
+
+TEST_CASE("decide: a switchover checks the store by writing the unchanged member key") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.memory.published_session = c.facts.session;
+  c.memory.published_at = t0 - 1s;
+  c.request("n1", "n3");
+  c.answered("n3", 1000);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE_FALSE(decision.effects.empty());
+  CHECK(std::holds_alternative<ha::PublishMember>(decision.effects.back()));
+  CHECK(decision.memory.published_session == c.facts.session);
+}

@@ -620,7 +620,7 @@ void publish(Plan& plan) {
                         plan.cluster->read_started > plan.mem.published_at &&
                         (key == nullptr || key->imported()) && !before.left;
   const bool rebound = vanished || plan.mem.published_session != plan.f.session;
-  const bool urgent = rebound || has_renewed(plan);
+  const bool urgent = rebound || plan.must_publish || has_renewed(plan);
   if (!urgent && me == before) return;
   // A new position waits for the next heartbeat. A new state is written immediately.
   const bool significant = urgent || without_positions(before) != without_positions(me);

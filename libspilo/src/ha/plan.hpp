@@ -38,6 +38,7 @@ struct Plan {
   std::string summary;
   std::string_view conclusion;     // Decision::conclusion
   bool candidate_is_late = false;  // this node was named to lead, and has not got the lock in time
+  bool must_publish = false;       // publish() writes the member key even if it is unchanged
 
   // ---- what follows from the facts -----------------------------------------------------------
   const ClusterView* cluster;   // null: never read

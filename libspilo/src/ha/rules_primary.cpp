@@ -44,12 +44,12 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
     plan.emit_once(InFlight::read_cluster, ReadCluster{});
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
-  auto& mem = plan.mem;
+  const auto& mem = plan.mem;
   const bool just_locked = mem.published_at == TimePoint{};
   const bool published =
       mem.published_session == plan.f.session && plan.now < mem.published_at + 1s;
   if (plan.f.store_answers && (just_locked || published)) return false;
-  mem.published_session = SessionId{};  // publish() writes the member key again
+  plan.must_publish = true;
   // Each read clears `store_problem`, so the message omits it. warn_if_refused() logs the error.
   return plan.say("waiting until the store takes a write, before handing the lock over to {}",
                   candidate.str());
