@@ -570,3 +570,14 @@ TEST_CASE("decide: a switchover checks the store by writing the unchanged member
   CHECK(std::holds_alternative<ha::PublishMember>(decision.effects.back()));
   CHECK(decision.memory.published_session == c.facts.session);
 }
+
+TEST_CASE("decide: a switchover waits while the first write of the member key hangs") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "n3");
+  c.answered("n3", 1000);
+  c.facts.in_flight = {ha::InFlight::publish};
+  c.facts.lock_changed_at = t0 - 2s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary.starts_with("waiting until the store takes a write"));
+}

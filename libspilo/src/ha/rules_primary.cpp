@@ -45,7 +45,9 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
   const auto& mem = plan.mem;
-  const bool just_locked = mem.published_at == TimePoint{};
+  // The grant of the lock counts as a write, unless the first write of the member key hangs.
+  const bool hangs = plan.busy(InFlight::publish) && plan.now >= plan.f.lock_changed_at + 1s;
+  const bool just_locked = mem.published_at == TimePoint{} && !hangs;
   const bool published =
       mem.published_session == plan.f.session && plan.now < mem.published_at + 1s;
   if (plan.f.store_answers && (just_locked || published)) return false;
