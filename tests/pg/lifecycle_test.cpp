@@ -3,6 +3,8 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
+#include <thread>
+
 #include "../../libspilo/src/pg/files.hpp"
 #include "pg/node.hpp"
 #include "spilo/pg/command.hpp"
@@ -573,6 +575,13 @@ TEST_CASE("a replica whose replay has locked a system catalogue can be promoted"
       (*session)->query("BEGIN; LOCK TABLE pg_authid, pg_class; SELECT pg_switch_wal()", deadline));
   REQUIRE_OK(locked);
   REQUIRE(wait_until([&] { return b.observe(1s).process == NodeView::Process::hung; }, 60s));
+  // The pending signals of this thread also show in the status of the startup process.
+  const std::jthread signals([](const std::stop_token& stop) {
+    sigset_t all;
+    ::sigfillset(&all);
+    ::pthread_sigmask(SIG_BLOCK, &all, nullptr);
+    while (!stop.stop_requested() && ::raise(SIGRTMIN) == 0) std::this_thread::sleep_for(20ms);
+  });
   // Without a new record, the standby seems to wait for a primary. But commits still wait for it.
   NodeView waits;
   REQUIRE(wait_until([&] { return (waits = b.observe(1s)).has_started(); }, 60s));

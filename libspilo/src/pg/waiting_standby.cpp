@@ -18,15 +18,18 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// What /proc tells about the startup process while it sleeps: its title and its status. The status
-// has the number of its context switches. So if the text is the same later, the process has slept
-// all the time. Empty: it works, or waits for its disk or for restore_command.
+// What /proc tells about the startup process while it sleeps: its title and the numbers of its
+// context switches. So if the text is the same later, the process has slept all the time.
+// Empty: it works, or waits for its disk or for restore_command.
 std::string sleep_of_startup_process(pid_t postmaster) {
   const auto process = startup_process_of(postmaster);
   if (process.pid == 0) return {};
   const auto status = read_file(fmt::format("/proc/{}/status", process.pid));
   const bool sleeps = process_state(process.pid) == 'S' && children_of(process.pid).empty();
-  return sleeps && status.has_value() ? process.title + '\n' + *status : std::string();
+  if (!sleeps || status.has_error()) return {};
+  // Skip the earlier lines: SigQ counts the pending signals of all processes of this user.
+  const auto switches = status->find("voluntary_ctxt_switches");
+  return process.title + '\n' + status->substr(switches == std::string::npos ? 0 : switches);
 }
 
 // Returns the title of the startup process if the process does nothing, else an empty text. Every
