@@ -420,6 +420,22 @@ TEST_CASE("machine: an observation from before a crash does not show that the se
   CHECK(crashed_at(NodeView::Process::running, 4s, 4s) == TimePoint{});
 }
 
+TEST_CASE("machine: a replica may copy logical slots again after a new copy or a failover") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  machine.step(t0, {}, ha::PostgresObserved{c.node()});
+  const auto still_waits = [&] {
+    const_cast<ha::Memory&>(machine.memory()).slots_tried = {"feed"};
+    machine.step(t0, {}, ha::PostgresObserved{c.node()});
+    return !machine.memory().slots_tried.empty();
+  };
+  CHECK(still_waits());
+  c.node().home = "new";
+  CHECK_FALSE(still_waits());
+  c.node().timeline = TimelineId{to_int(c.node().timeline) + 1};
+  CHECK_FALSE(still_waits());
+}
+
 TEST_CASE("decide: an unusable data directory in which a server still runs") {
   const auto unusable = [](Case& c) {
     c.i_lead();

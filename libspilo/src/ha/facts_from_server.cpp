@@ -155,6 +155,10 @@ void AddEvent::operator()(PostgresObserved& event) {
     if (f_.now >= m_.failsafe_until) m_.was_primary = false;
   }
   if (!f_.node || f_.node->timeline != view.timeline) m_.on_timeline_since = f_.now;
+  // A new copy of the data has no logical slots, and pg_rewind removes them after a failover. That is
+  // no failure of the last attempt to copy them, so the next attempt need not wait.
+  if (f_.node && (f_.node->home != view.home || f_.node->timeline < view.timeline))
+    m_.slots_tried.clear();
   note_state(m_, view, f_.task.has_value(), f_.now);
   note_disk(m_, view, f_.node ? &*f_.node : nullptr);
   const bool should_stream =
