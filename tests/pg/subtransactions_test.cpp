@@ -28,6 +28,30 @@ void open_many_subtransactions(Node& primary) {
   REQUIRE_OK(primary.sql("CHECKPOINT"));
 }
 
+// The replica `b` was stopped while such a transaction was open.
+struct StoppedReplica {
+  StoppedReplica() {
+    for (auto* node : {&a, &b}) node->controller->configure(with_prepared_transactions());
+    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+    REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+    REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+    open_many_subtransactions(a);
+    const auto end = a.observe().flushed;
+    REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+    REQUIRE_OK(b.stop());
+  }
+  void begin_start() {
+    ha::Task start;
+    start.kind = ha::TaskKind::start;
+    start.upstream = a.as_upstream();
+    start.timeout = 3s;
+    REQUIRE(b.perform(start).has_error());
+  }
+  Bench bench;
+  Node a{bench, "n1"};
+  Node b{bench, "n2"};
+};
+
 }  // namespace
 
 TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {
@@ -120,40 +144,16 @@ TEST_CASE("a replica that needs a primary before it accepts connections can be p
   CHECK(b.value("SELECT count(*) FROM t") == "1");
 }
 
-TEST_CASE("a replica reports its stream before it accepts connections") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  for (auto* node : {&a, &b}) node->controller->configure(with_prepared_transactions());
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  open_many_subtransactions(a);
-  const auto end = a.observe().flushed;
-  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
-  REQUIRE_OK(b.stop());
+TEST_CASE_FIXTURE(StoppedReplica, "a replica reports its stream before it accepts connections") {
   REQUIRE_OK(a.sql("INSERT INTO t VALUES (0)"));
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.upstream = a.as_upstream();
-  start.timeout = 3s;
-  REQUIRE(b.perform(start).has_error());
+  begin_start();
   CHECK(b.observe_until(
       [](const NodeView& view) { return view.waits_for_primary && view.streaming; }));
 }
 
-TEST_CASE("a replica that accepts no connections is copied again if its next WAL was removed") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  for (auto* node : {&a, &b}) node->controller->configure(with_prepared_transactions());
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  open_many_subtransactions(a);
-  const auto end = a.observe().flushed;
-  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
-  REQUIRE_OK(b.stop());
+TEST_CASE_FIXTURE(
+    StoppedReplica,
+    "a replica that accepts no connections is copied again if its next WAL was removed") {
   REQUIRE(a.observe_until([](const NodeView& view) { return view.wal_senders.empty(); }));
   REQUIRE_OK(a.sql("COMMIT PREPARED 'open'"));
   REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
@@ -163,11 +163,7 @@ TEST_CASE("a replica that accepts no connections is copied again if its next WAL
     REQUIRE_OK(a.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
     REQUIRE_OK(a.sql("CHECKPOINT"));
   }
-  ha::Task start;
-  start.kind = ha::TaskKind::start;
-  start.upstream = a.as_upstream();
-  start.timeout = 3s;
-  REQUIRE(b.perform(start).has_error());
+  begin_start();
   REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
   REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
   CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
