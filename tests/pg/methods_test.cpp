@@ -3,6 +3,8 @@
 #include <signal.h>
 #include <sys/stat.h>
 
+#include <boost/asio/bind_cancellation_slot.hpp>
+#include <boost/asio/cancellation_signal.hpp>
 #include <optional>
 
 #include "pg/node.hpp"
@@ -374,6 +376,48 @@ TEST_CASE("the recovery of a restored cluster continues after its agent was kill
   // A server that was started in the usual way is left alone.
   a.agent();
   CHECK(a.observe().postmaster_pid == view.postmaster_pid);
+}
+
+TEST_CASE("the recovery of a backup is not taken for a waiting standby, and can be cancelled") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  // The data of a stopped standby are consistent before the first call of restore_command.
+  REQUIRE_OK(a.perform(ha::TaskKind::start));
+  REQUIRE_OK(a.stop());
+  const auto& dir = a.options.data_dir;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app)
+      << "restore_command = 'touch asked; sleep 600'\n";
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  boost::asio::cancellation_signal signal;
+  std::optional<Result<void>> outcome;
+  const auto note_outcome = [&](std::exception_ptr failure, Result<void> result) {
+    if (failure) std::rethrow_exception(failure);
+    outcome = std::move(result);
+  };
+  boost::asio::co_spawn(bench.io,
+                        a.controller->perform(recovery),
+                        boost::asio::bind_cancellation_slot(signal.slot(), note_outcome));
+  const auto asked = [&] { return std::filesystem::exists(dir + "/asked"); };
+  CHECK(run_until(bench.io, asked, std::chrono::minutes(2)));
+  // A standby would count as waiting after 30 s in one call of restore_command.
+  bench.clock.ahead = std::chrono::minutes(1);
+  const auto view = a.observe();
+  CHECK(view.process == State::starting);
+  CHECK(view.role == Role::replica);
+  CHECK_FALSE(view.waits_for_primary);
+
+  signal.emit(boost::asio::cancellation_type::terminal);
+  const auto ended = [&] { return outcome.has_value(); };
+  REQUIRE(run_until(bench.io, ended, std::chrono::minutes(2)));
+  REQUIRE(outcome->has_error());
+  CHECK(outcome->error().is(errc::cancelled));
+  // text() appends the message of the error code, so the detail must not have this message.
+  CHECK(outcome->error().detail().find(outcome->error().code().message()) == std::string::npos);
 }
 
 TEST_CASE("the configuration may lie outside of the data directory, as on Debian") {
