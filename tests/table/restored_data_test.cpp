@@ -24,6 +24,14 @@ TEST_CASE("decide: data that were restored from a backup") {
     c.facts.known_members.clear();
     c.memory.unlocked_since = t0 - 1h;
   };
+  const auto recovers = [&](Case& c) {
+    restored(c);
+    c.node().role = NodeView::Role::replica;
+    c.node().process = NodeView::Process::starting;
+    c.node().control_state = "in archive recovery";
+    c.task(ha::TaskKind::start);
+    c.facts.task->task.recovers_backup = c.node().recovers_backup = true;
+  };
   check({
       {"a member that was restored from a backup waits for a leader", restored, "start-server", {}},
       {"a last leader that was restored from a backup waits for a leader too",
@@ -54,6 +62,14 @@ TEST_CASE("decide: data that were restored from a backup") {
        },
        "start-server",
        {}},
+      {"the recovery of a backup continues while no node leads", recovers, "task-running", {}},
+      {"the recovery of a backup is cancelled once another node leads",
+       [&](Case& c) {
+         recovers(c);
+         c.lead("n2", "s2");
+       },
+       "task-running",
+       {"cancel-task"}},
       {"a backup recovers if neither the store nor a member knows the cluster",
        unknown,
        "start-server",

@@ -217,6 +217,13 @@ bool task_running(Plan& plan) {
                     running.task.upstream.name.str(),
                     plan.cluster->leader->holder.str());
   }
+  // The recovery of a backup would end with a new timeline in the WAL archive. A later restore would
+  // follow that timeline instead of the leader's.
+  if (running.task.recovers_backup && plan.leader_other) {
+    plan.emit(CancelTask{running.id});
+    return plan.say("cancelling the recovery of the backup: {} leads now",
+                    plan.cluster->leader->holder.str());
+  }
   // A store that was just emptied looks like a new one, until the members have written their keys again: see claim_cluster().
   // After two ttls the creation is no longer cancelled, because a restore from a backup may have taken hours.
   const bool just_begun = running.task.kind == TaskKind::bootstrap && plan.unlocked &&
