@@ -238,3 +238,28 @@ TEST_CASE("a request for a watch is repeated if it gets no answer") {
   CHECK(run(w.io, with_deadline(w.clock, w.in(15s), std::move(change))).has_error());
   CHECK(watches >= 2);
 }
+
+TEST_CASE("a renewal shows a change if the watch does not open") {
+  std::optional<Result<dcs::Index>> changed;
+  EtcdWorld w;
+  FakeEtcd proxy(w.io);
+  etcd::Options options;
+  options.use_proxies = true;
+  auto& store = w.store({proxy.url()}, options);
+  proxy.more = lease;
+  proxy.held.push_back("/watch");
+  REQUIRE(w.renew(store, 10s).has_value());
+  boost::asio::co_spawn(w.io,
+                        store.changed_since(dcs::Index{100}, w.in(20s)),
+                        [&](std::exception_ptr failure, Result<dcs::Index> result) {
+                          if (failure) std::rethrow_exception(failure);
+                          changed = std::move(result);
+                        });
+  proxy.revision = 101;
+  REQUIRE(w.renew(store, 10s).has_value());
+  const auto has_returned = [&] { return changed.has_value(); };
+  REQUIRE(run_until(w.io, has_returned, 30s));
+  REQUIRE(changed->has_value());
+  CHECK((*changed)->value == 101);
+  CHECK_MESSAGE(w.log.find("can't open a watch") != std::string::npos, w.log);
+}

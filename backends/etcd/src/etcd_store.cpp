@@ -62,7 +62,7 @@ struct EtcdStore::Impl {
     };
     members.on_replaced = [this] {
       watch.reset();
-      newest = 0;
+      newest = missed = 0;
     };
   }
 
@@ -94,6 +94,7 @@ struct EtcdStore::Impl {
   std::optional<Watch> watch;
   std::uint64_t newest = 0;  // the greatest revision that a watch has reported
   bool watch_has_reader = false;
+  bool told_no_watch = false;
   asio::steady_timer news;  // never fires; cancelled when the reader of the watch is done
 };
 
@@ -362,7 +363,11 @@ Async<void> EtcdStore::Impl::wait_for_news(TimePoint deadline) {
 // keys, and the next watch begins after that read. If other clusters write to the same store, this
 // happens at every second renewal.
 void EtcdStore::Impl::check_watch(std::uint64_t revision) {
-  if (!watch || !watch_has_reader) return;
+  if (!watch_has_reader) return;
+  if (!watch) {
+    missed = revision;  // read_watch() reports it if the watch does not open
+    return;
+  }
   if (watch->shown >= watch->due) {
     watch->due = revision;
     return;
@@ -386,6 +391,7 @@ Async<void> EtcdStore::Impl::ensure_watch(std::uint64_t start, TimePoint deadlin
     co_return opened.error();
   }
   watch.emplace(std::move(*opened), start, std::move(member));
+  told_no_watch = false;
   co_return boost::system::in_place_value;
 }
 
@@ -441,6 +447,17 @@ Async<std::optional<dcs::Index>> EtcdStore::Impl::read_watch(dcs::Index seen,
   if (!slept) co_return Error(errc::cancelled, "etcd: waiting for a change");
   if (wake == deadline)
     co_return Error(errc::timed_out, "etcd: no watch before the deadline: " + lost.detail());
+  // Behind a proxy that buffers answers, renewals and reads work, but no watch ever opens. So report
+  // the revision from the last renewal.
+  const auto revision = std::exchange(missed, 0);
+  if (revision != 0 && revision != seen.value) {
+    if (lost.is(errc::timed_out) && !std::exchange(told_no_watch, true))
+      members.logger().warning(
+          "etcd: can't open a watch, so this node notices changes late. If you use a proxy, switch "
+          "its buffering off ({})",
+          lost.detail());
+    co_return std::optional<dcs::Index>(dcs::Index{revision});
+  }
   // A message of the watch was too long, because it had many changes and etcd 3.3 can't split it.
   // So the caller has to read the keys.
   if (lost.is(errc::protocol)) co_return std::optional<dcs::Index>(dcs::Index{seen.value + 1});
