@@ -163,6 +163,16 @@ TEST_CASE("decide: the notes that show a restore stay until the member has the l
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.newest_grant == 99);
 }
 
+TEST_CASE("decide: a member keeps its notes if the key term is damaged") {
+  auto c = healthy();
+  c.memory.remembered.own_history = true;
+  c.cluster().term = Term{};
+  c.cluster().term.version = {12, 60};
+  const auto notes = ha::decide(c.id, c.facts, c.memory).memory.remembered;
+  CHECK(notes.own_history);
+  CHECK(notes.newest_grant == c.memory.remembered.newest_grant);
+}
+
 TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
   check({
       {"a server with data that the leader lacks is left alone and follows no leader",

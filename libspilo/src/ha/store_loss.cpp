@@ -173,7 +173,8 @@ void remember_cluster(Plan& plan) {
   const bool uncompared =
       plan.mem.store_went_back && plan.standby == nullptr && !plan.id.tags.nostream &&
       !(plan.mem.own_history && losses_before_leader(plan) == plan.cluster->losses);
-  const bool forgotten = plan.restored || uncompared || term.version == dcs::Version{};
+  // A deleted or damaged `term` has no number.
+  const bool forgotten = plan.restored || uncompared || term.number == 0;
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   plan.mem.remembered.elected = forgotten || !belongs ? last.elected : term.election.session;
