@@ -31,3 +31,42 @@ TEST_CASE("a segment that the upstream creates during the check does not count a
   std::ignore = b.perform(ha::TaskKind::rejoin, a);
   CHECK(b.observe().postmaster_pid == server);
 }
+
+TEST_CASE("a standby that connects during the check keeps running") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  // The standby gets its slot and replays all WAL before the primary lists its files.
+  REQUIRE_OK(a.sql(R"(
+    CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
+    DECLARE wal_end pg_lsn := pg_current_wal_flush_lsn();
+    BEGIN
+      IF NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'late') THEN
+        PERFORM pg_create_physical_replication_slot('late');
+      END IF;
+      WHILE NOT EXISTS (SELECT FROM pg_stat_replication WHERE replay_lsn >= wal_end) LOOP
+        PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
+      END LOOP;
+      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3);
+    END $$ LANGUAGE plpgsql)"));
+  REQUIRE_OK(a.sql("ALTER ROLE rewinder SET search_path = public, pg_catalog"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  const auto server = b.last.postmaster_pid;
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'late'"));
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET wal_receiver_status_interval = 1"));
+  REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
+  REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming && !view.replays; }));
+  SUBCASE("it reaches the next timeline") {
+    REQUIRE_OK(a.stop());
+    REQUIRE_OK(a.perform(ha::TaskKind::start));
+    REQUIRE_OK(a.perform(ha::TaskKind::promote));
+  }
+  // The table is larger than shared_buffers, so its replay updates the standby's control file.
+  REQUIRE_OK(a.sql("CREATE TABLE t (x text) WITH (fillfactor = 10)"));
+  REQUIRE_OK(a.sql("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 5000)"));
+
+  std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  CHECK(b.observe().postmaster_pid == server);
+}

@@ -44,7 +44,8 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     // position of the last restartpoint. But once the server is down, only its files count.
     if (postmaster.live())
       facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
-    if (live->timeline != TimelineId{}) facts.local.min_recovery_timeline = live->timeline;
+    // The server may have reached the next timeline since its report.
+    facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live->timeline);
   }
   facts.unfinished_rewind = data.mixed_files();
   facts.losses = task.losses;
