@@ -37,6 +37,7 @@ TEST_CASE("a standby that connects during the check keeps running") {
   Node a(bench, "n1");
   Node b(bench, "n2");
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE removed (name text)"));
   // The standby gets its slot and replays all WAL before the primary lists its files.
   REQUIRE_OK(a.sql(R"(
     CREATE FUNCTION public.pg_ls_dir(text, bool, bool) RETURNS SETOF text SECURITY DEFINER AS $$
@@ -48,7 +49,7 @@ TEST_CASE("a standby that connects during the check keeps running") {
       WHILE NOT EXISTS (SELECT FROM pg_stat_replication WHERE replay_lsn >= wal_end) LOOP
         PERFORM pg_sleep(0.05), pg_stat_clear_snapshot();
       END LOOP;
-      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3);
+      RETURN QUERY SELECT pg_catalog.pg_ls_dir($1, $2, $3) EXCEPT SELECT name FROM removed;
     END $$ LANGUAGE plpgsql)"));
   REQUIRE_OK(a.sql("ALTER ROLE rewinder SET search_path = public, pg_catalog"));
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
@@ -62,6 +63,10 @@ TEST_CASE("a standby that connects during the check keeps running") {
     REQUIRE_OK(a.stop());
     REQUIRE_OK(a.perform(ha::TaskKind::start));
     REQUIRE_OK(a.perform(ha::TaskKind::promote));
+  }
+  SUBCASE("the primary removes the WAL that it has sent") {
+    REQUIRE_OK(a.sql("INSERT INTO removed SELECT pg_walfile_name(pg_current_wal_insert_lsn())"));
+    REQUIRE_OK(a.sql("SELECT pg_switch_wal()"));
   }
   // The table is larger than shared_buffers, so its replay updates the standby's control file.
   REQUIRE_OK(a.sql("CREATE TABLE t (x text) WITH (fillfactor = 10)"));

@@ -210,6 +210,8 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   if (end != Lsn{}) gap = end;
   if (!gap || *gap == Lsn{}) co_return false;
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
+  // The server may have received this WAL meanwhile.
+  if (postmaster.live() && has_streaming_receiver(postmaster.pid())) co_return false;
   NodeView position;
   position.replayed = *gap;
   // The upstream may refuse the account for pg_rewind. Then the log of the running server tells the

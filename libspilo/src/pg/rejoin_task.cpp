@@ -20,6 +20,7 @@ bool is_idle(const NodeView& view) {
 // PostgreSQL has no time limit for its connection to the upstream. Keepalives do not help if a proxy
 // answers them. A slow name service or Kerberos server can delay a connection by a minute.
 bool end_old_receiver(pid_t postmaster, TimePoint now) {
+  if (has_streaming_receiver(postmaster)) return false;
   const auto receiver = wal_receiver_of(postmaster).pid;
   return receiver != 0 && start_of(receiver) < now - 2min && ::kill(receiver, SIGTERM) == 0;
 }
@@ -292,6 +293,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
           // While the server replays the WAL that it already has, it does not ask for more. So it
           // does not matter yet whether the upstream has removed WAL.
           refused = removed.has_value() && !replay.busy() ? *removed : wal_is_gone();
+          // The upstream also removes WAL that it has sent. The server may have connected since the
+          // observation, or may still receive a record that is several segments long.
+          refused = refused && !has_streaming_receiver(postmaster.pid());
         }
         wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
         // If the next WAL receiver still waits for its connection, the WAL was not the reason.
