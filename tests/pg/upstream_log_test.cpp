@@ -75,3 +75,19 @@ TEST_CASE("a standby that connects during the check keeps running") {
   std::ignore = b.perform(ha::TaskKind::rejoin, a);
   CHECK(b.observe().postmaster_pid == server);
 }
+
+TEST_CASE("a standby that waits for the rest of a large record counts as streaming") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  // Until the commit, a quiet primary flushes only complete pages.
+  const auto client = a.session();
+  REQUIRE_OK(client);
+  const std::string emit = "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 300000))";
+  REQUIRE_OK(run(bench.io, (*client)->query(emit, bench.clock.now() + std::chrono::seconds(50))));
+  CHECK_FALSE(b.observe_until([](const NodeView& view) { return !view.streaming; },
+                              std::chrono::seconds(3)));
+}

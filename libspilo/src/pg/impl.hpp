@@ -362,6 +362,7 @@ struct PgController::Impl {
   pid_t restart_of = 0;        // the postmaster that was to end then
   pid_t streaming_receiver = 0;  // the WAL receiver that has streamed since `streams_since`
   TimePoint streams_since{};
+  pid_t connected_receiver = 0;  // the WAL receiver that was connected at the last observation
   // True if this standby has stopped its replay, because the primary has higher parameters. Only
   // noted while the cluster is paused: otherwise the server is restarted.
   bool replay_lacks_parameters = false;

@@ -344,9 +344,13 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
     // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
-    const bool began = receiver == streaming_receiver || rows.is_true(0, Column::stream_began);
-    view.streaming =
-        began && !replay.stalled() && rows.text(0, Column::receiver_status) == "streaming";
+    const bool known = receiver == connected_receiver;
+    const bool connected = (known || rows.is_true(0, Column::stream_began)) &&
+                           rows.text(0, Column::receiver_status) == "streaming";
+    connected_receiver = connected ? receiver : 0;
+    // PostgreSQL ends a receiver whose WAL it can't replay. So if the same receiver is still connected, a
+    // stalled replay only waits for the rest of a large record.
+    view.streaming = connected && (known || !replay.stalled());
     if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
       view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
     } else {
