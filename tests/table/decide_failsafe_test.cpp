@@ -136,6 +136,14 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        },
        "race-promised",
        {"start-task rejoin upstream=n2"}},
+      {"a replica that has lost the store, too, follows a leader without the store",
+       [](Case& c) {
+         c.nobody_leads();
+         follows_no_server(c);
+         c.facts.store_answers = false;
+       },
+       "race-evidence",
+       {"start-task rejoin upstream=n2"}},
       {"a replica without an upstream does not follow a leader that is not the last one",
        [](Case& c) {
          c.nobody_leads();

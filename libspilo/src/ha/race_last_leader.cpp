@@ -205,6 +205,13 @@ bool others_stream_elsewhere(Plan& plan) {
   });
 }
 
+bool follow_promised_leader(Plan& plan) {
+  const auto& term = plan.cluster->term;
+  const auto promise = plan.mem.promises.find(term.holder);
+  return promise != plan.mem.promises.end() && plan.now < promise->second.until && !term.released &&
+         !plan.node->recovers_backup && follow_without_lock(plan, term.holder, promise->second);
+}
+
 bool race_promised(Plan& plan) {
   if (!plan.unlocked || plan.id.plant.no_promise_check) return false;
   const auto& term = plan.cluster->term;
