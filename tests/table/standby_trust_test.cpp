@@ -519,6 +519,19 @@ TEST_CASE("decide: while commits wait, the leader tells that the store takes no 
   CHECK(decision.summary.find("while writes to the store fail") != std::string::npos);
 }
 
+TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  c.memory.no_standby_since = t0 - 1min;
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 - 1s;
+  c.memory.failsafe_until = t0 + 8s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "unconfirmed");
+  CHECK(decision.summary.starts_with("commits wait"));
+  CHECK_FALSE(decision.memory.handover.has_value());
+}
+
 TEST_CASE("machine: a replica that advances with WAL from an archive need not stream") {
   auto c = healthy();
   c.node().streaming = false;

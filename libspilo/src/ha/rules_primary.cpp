@@ -431,7 +431,11 @@ const Member* leads_without_us(const Plan& plan) {
 }
 
 bool unconfirmed(Plan& plan) {
-  if (!plan.mem.unconfirmed || !plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (!plan.mem.unconfirmed || !plan.lock_mine || !plan.node->accepts_writes()) return false;
+  // Without the store, a leader can neither replace a standby nor hand over.
+  if (!plan.lock_held)
+    return plan.say("{}. This leader can't choose another standby without the store",
+                    plan.mem.sync_problem);
   if (demotion_comes_first(plan)) return false;
   // Each attempt to hand over interrupts the service. If no other node takes the lock, this node
   // leads again, and waits ten minutes before the next attempt.
