@@ -155,6 +155,19 @@ TEST_CASE("sqlite: sessions of an earlier boot have expired") {
   CHECK(renew(subject, before, 1h).error().is(errc::session_lost));
 }
 
+TEST_CASE("sqlite: a key is free if its session was deleted by hand") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  auto& store = subject.client(Scope("demo"), "boot one");
+  REQUIRE(renew(subject, store, 1h).has_value());
+  REQUIRE(put(subject, store, "leader", dcs::Binding::session).has_value());
+  run_sql(folder / "store.db", "DELETE FROM sessions");
+  dcs::Transaction take;
+  take.require("leader", dcs::Condition::absent()).put("leader", "next");
+  CHECK(run(subject.context(), store.commit(std::move(take), subject.clock().now() + 30s))
+            .has_value());
+}
+
 TEST_CASE("sqlite: containers with boot ids of their own see each other's sessions") {
   TempDir folder;
   SqliteSubject subject(folder);

@@ -85,7 +85,11 @@ struct StoreFile::Tables {
     const auto make = [this](std::optional<Statement>& statement, const std::string& sql) {
       statement.emplace(database, sql.c_str());
     };
-    make(expired, "SELECT id, scope FROM sessions WHERE NOT " + alive("sessions"));
+    // A session also counts as expired if its row was deleted by hand.
+    make(expired,
+         "SELECT id, scope FROM sessions WHERE NOT " + alive("sessions") +
+             " UNION SELECT owner, scope FROM keys "
+             "WHERE owner IS NOT NULL AND owner NOT IN (SELECT id FROM sessions)");
     make(delete_bound, "DELETE FROM keys WHERE owner = ?1");
     make(delete_session, "DELETE FROM sessions WHERE id = ?1");
     make(count_up, "UPDATE meta SET counter = counter + 1 RETURNING counter");
