@@ -102,6 +102,23 @@ TEST_CASE("authentication: the client logs in again if its reads get no answer")
   CHECK(wait_until([&] { return w.read(store, 1s).has_value(); }, 30s));
 }
 
+TEST_CASE("authentication: the client pauses between logins that get no answer") {
+  EtcdWorld w;
+  FakeEtcd slow{w.io};
+  slow.more = R"(,"token":"t")";
+  slow.held.push_back("/auth/authenticate");
+  int logins = 0;
+  slow.on_request = [&](const std::string& line) {
+    if (line.find("/auth/authenticate") != std::string::npos) ++logins;
+  };
+  auto& store = w.store({slow.url()}, as_root());
+  const auto began = w.clock.now();
+  for (int i = 0; i < 20; ++i) CHECK(w.read(store, 100ms).has_error());
+  CHECK(logins <= 2 + (w.clock.now() - began) / 1s);
+  slow.let_go();
+  CHECK(wait_until([&] { return w.read(store, 1s).has_value(); }, 30s));
+}
+
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {
   EtcdWorld w;
   FakeEtcd outdated{w.io};  // it has missed the last change of the password

@@ -276,13 +276,23 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   auto& refused = member->refused;
   if (refused && clock_.now() < refused->ask_again_at) co_return refused->reason;
   // While this call asks again, the others do not.
-  if (refused) refused->ask_again_at = clock_.now() + password_pause;
+  const bool repeated = refused.has_value();
+  if (repeated) refused->ask_again_at = clock_.now() + password_pause;
   auto message = request(*member,
                          "auth/authenticate",
                          wire::authenticate_request(options_.username, options_.password));
   message.effect(net::Effect::read);  // authenticating twice does no harm
   const auto response = co_await http_.request(url, std::move(message), deadline);
-  refused.reset();
+  if (response.has_error() && response.error().is(errc::timed_out)) {
+    // etcd checks the password although this client has given up. So the nodes must take turns, or they
+    // keep a slow etcd overloaded. The second attempt does not wait: a proxy may choose another server.
+    const auto pause =
+        repeated ? password_pause / 100 * static_cast<int>(20 + chance(80)) : Duration{};
+    if (repeated || !refused)
+      refused = Member::Refused{response.error().in("etcd"), clock_.now() + pause};
+  } else {
+    refused.reset();
+  }
   if (response.has_error()) co_return response.error().in("etcd");
   if (response->status() == 200) {
     const auto answer = json::parse(response->body());

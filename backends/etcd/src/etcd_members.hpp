@@ -46,7 +46,7 @@ class Member {
     Error reason;
     TimePoint ask_again_at;
   };
-  std::optional<Refused> refused;  // it has refused the password
+  std::optional<Refused> refused;  // it has refused the password, or not checked it in time
   // The sources that list this member. A member without any source is removed.
   bool configured = false;
   bool published = false;  // named by an SRV record
