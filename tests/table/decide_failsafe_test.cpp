@@ -136,7 +136,7 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        },
        "race-promised",
        {"start-task rejoin upstream=n2"}},
-      {"a replica that has lost the store, too, follows a leader without the store",
+      {"a replica that has also lost the store follows a leader without the store",
        [](Case& c) {
          c.nobody_leads();
          follows_no_server(c);
