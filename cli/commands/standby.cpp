@@ -10,6 +10,7 @@
 #include "cli/member_word.hpp"
 #include "cli/patch_config.hpp"
 #include "cli/phase_watch.hpp"
+#include "spilo/model/codec.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -180,6 +181,31 @@ Exit withdraw_promotion(Cluster& cluster,
   return Exit::unknown;
 }
 
+// A promotion holds no election. But a former standby leader can have more WAL than the present one.
+void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Member& leader) {
+  const auto position = [&](const Member& member) {
+    return member.name != leader.name && member.timeline >= leader.timeline ? member.replay_lsn
+                                                                            : Lsn{};
+  };
+  const auto& furthest = *std::ranges::max_element(view.members, {}, position);
+  if (position(furthest) <= leader.xlog_location) return;
+  // The leader's member key may only be older than the replica's, so ask the leader itself.
+  auto& app = cluster.app();
+  const auto answer = app.wait(cluster.call(leader.api_url, "GET", "/patroni", "", app.in(3s)));
+  if (answer.has_error()) return;
+  const auto now = codec::parse_peer_status(leader.name, answer->body);
+  if (now.lsn == Lsn{} || now.has_more || furthest.replay_lsn <= now.lsn) return;
+  app.say(fmt::format(
+      "Warning: {0} has WAL up to {1}, but the leader {2} only up to {3}. The promotion can lose "
+      "the "
+      "commits in between. To keep them, first run `spiloctl switchover {4} --candidate {0}`.",
+      furthest.name.str(),
+      to_text(furthest.replay_lsn),
+      leader.name.str(),
+      to_text(now.lsn),
+      cluster.name()));
+}
+
 Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::Value& section) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
   const Picture picture = load_settled(cluster);
@@ -189,19 +215,20 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
       holder != nullptr ? holder->role == demotion.role : picture.view.term.follows_outside;
   if (goal.standby && still_follows && picture.view.config && !picture.view.config->standby_cluster)
     return withdraw_promotion(cluster, picture, options, section);
-  if (!leader || picture.view.member(leader->holder) == nullptr)
+  if (holder == nullptr)
     throw Stop(Exit::error, fmt::format("Cluster has no leader, {} is not possible", goal.noun));
   // If the leader cannot follow the configured external server, it remains a primary although
   // `standby_cluster` is set. Then allow another demotion, and also a promotion, which removes the
   // setting.
   const bool configured = picture.view.config && picture.view.config->standby_cluster;
-  const bool follows = picture.view.member(leader->holder)->role == demotion.role;
+  const bool follows = holder->role == demotion.role;
   // A standby cluster may have kept commits that the external server lacks. So with --discard,
   // allow another demotion, which removes these commits.
   if (goal.standby ? follows && options.discard.empty() : !follows && !configured)
     throw Stop(Exit::error, "Cluster is already in the required state");
+  if (!options.force) show_members(app, picture);
+  if (!goal.standby && follows) warn_of_replica_ahead(cluster, picture.view, *holder);
   if (!options.force) {
-    show_members(app, picture);
     const auto consequence = goal.standby ? ": it accepts no writes then" : "";
     if (!app.confirm(fmt::format(
             "Are you sure you want to {} {} cluster{}?", goal.verb, cluster.name(), consequence)))
@@ -210,10 +237,9 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
   const InterruptNotice notice(change_was_sent, app.options().compat);
   // Withdraw the order only if the leader has refused it. A leader that already carries it out would
   // start as a primary again, or be promoted.
-  const auto& member = *picture.view.member(leader->holder);
   const bool repeated =
-      goal.standby && configured && word_of(cluster, member).rule == refusing_rule;
-  if (repeated) forget_order(cluster, picture, member);
+      goal.standby && configured && word_of(cluster, *holder).rule == refusing_rule;
+  if (repeated) forget_order(cluster, picture, *holder);
   if (const auto refusal = set_section(cluster, repeated ? cluster.load() : picture, section)) {
     app.say(fmt::format(
         "Failed: {} cluster, status code={}, ({})", goal.verb, refusal->status, brief(*refusal)));

@@ -74,6 +74,26 @@ TEST_CASE("promote-cluster waits for the next leader during a switchover") {
   CHECK(has(ran.out, "Requested: promotion of the cluster"));
 }
 
+TEST_CASE("promote-cluster warns of a replica that has more WAL than the standby leader") {
+  const auto output = [](const std::string& leader_at) {
+    CliWorld world;
+    StubApi api([&](const StubApi::Request&) {
+      return std::pair(
+          200, R"({"role":"standby_leader","xlog":{"replayed_location":)" + leader_at + "}}");
+    });
+    world.put_cluster();
+    world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h"}})");
+    world.put("members/n1",
+              R"({"state":"running","role":"standby_leader","xlog_location":4096,"api_url":")" +
+                  api.url() + R"("})");
+    const auto ran = world.ctl({"promote-cluster"}, "n\n");
+    CHECK(has(ran.err, "Aborted cluster promotion"));
+    return ran.out;
+  };
+  CHECK(has(output("8192"), "n2 has WAL up to 0/5F5E100, but the leader n1 only up to 0/2000"));
+  CHECK_FALSE(has(output("100000000"), "Warning"));
+}
+
 TEST_CASE("demote-cluster can be repeated while the leader carries it out") {
   CliWorld world;
   StubApi api([](const StubApi::Request& request) {
