@@ -304,6 +304,19 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-without-store",
        {warning, "set-sync-names 'ANY 2 (n2)'"}},
+      {"a leader whose key has expired notices another server under the name of a voter",
+       [&](Case& c) {
+         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
+         stranger(c);
+         c.cluster().leader.reset();
+         c.memory.unlocked_since = t0;
+         c.facts.store_answers = false;
+         c.facts.session = SessionId();
+         c.facts.session_valid_until = TimePoint{};
+         c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
+       },
+       "reclaim-lock",
+       {warning, "set-sync-names 'ANY 2 (n2)'"}},
       {"without slots another server under the name of a voter is found by its address",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

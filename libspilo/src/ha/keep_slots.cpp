@@ -8,7 +8,7 @@ namespace {
 // returns the leader that relies on promises. Empty: no node leads.
 NodeName leader_of_slots(const Plan& plan) {
   if (plan.cluster->leader) return plan.cluster->leader->holder;
-  if (leads_on_promises(plan.id, plan.f, plan.mem)) return plan.id.node;
+  if (plan.leads_without_key()) return plan.id.node;
   const auto& last = last_leader(*plan.cluster, plan.mem);
   const auto promise = plan.mem.promises.find(last);
   const bool leads = promise != plan.mem.promises.end() && plan.now < promise->second.until;

@@ -316,8 +316,7 @@ bool reclaim_lock(Plan& plan) {
                     plan.cluster->term.holder.str());
   }
   plan.take_lock();
-  if (leads_on_promises(plan.id, plan.f, plan.mem) &&
-      plan.now >= plan.mem.unlocked_since + times::reclaim)
+  if (plan.leads_without_key() && plan.now >= plan.mem.unlocked_since + times::reclaim)
     return plan.say(
         "the store does not grant our lock again yet. Leading on the promises of all members");
   return plan.say(

@@ -41,7 +41,7 @@ bool may_ask(Plan& plan) {
   if (!plan.failsafe_is_stored() || plan.unfenced() || !plan.writable || plan.f.stop_requested)
     return false;
   if (plan.cluster == nullptr || plan.mem.promises_given_up) return false;
-  if (leads_on_promises(plan.id, plan.f, plan.mem)) return is_listed(plan);
+  if (plan.leads_without_key()) return is_listed(plan);
   if (!plan.lock_mine) return false;
   // The lock must have been granted to this run of the agent. Otherwise a late write of the
   // previous run, such as a release of the lock, might still take effect in the store.

@@ -20,8 +20,9 @@ Duration patience(const Plan& plan) {
 // Whether commits on this node wait for standbys. The lease might have expired: in failsafe mode the
 // promises of the other members replace it.
 bool has_standbys(const Plan& plan) {
-  return plan.cluster != nullptr && plan.node != nullptr && plan.lock_mine &&
-         plan.node->accepts_writes() && plan.config.synchronous_mode && plan.standby == nullptr;
+  return plan.cluster != nullptr && plan.node != nullptr &&
+         (plan.lock_mine || plan.leads_without_key()) && plan.node->accepts_writes() &&
+         plan.config.synchronous_mode && plan.standby == nullptr;
 }
 
 // Whether the member itself lacks WAL that a standby with the member's name has confirmed. If there is
