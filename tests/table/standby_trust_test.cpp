@@ -530,6 +530,9 @@ TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
   CHECK(decision.rule == "unconfirmed");
   CHECK(decision.summary.starts_with("commits wait"));
   CHECK_FALSE(decision.memory.handover.has_value());
+  c.cluster().leader.reset();
+  c.memory.unlocked_since = t0 - 30s;
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("; commits wait") != std::string::npos);
 }
 
 TEST_CASE("machine: a replica that advances with WAL from an archive need not stream") {

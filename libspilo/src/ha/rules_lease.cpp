@@ -318,7 +318,9 @@ bool reclaim_lock(Plan& plan) {
   plan.take_lock();
   if (plan.leads_without_key() && plan.now >= plan.mem.unlocked_since + times::reclaim)
     return plan.say(
-        "the store does not grant our lock again yet. Leading on the promises of all members");
+        "the store does not grant our lock again yet. Leading on the promises of all members{}{}",
+        plan.mem.sync_problem.empty() ? "" : "; ",
+        plan.mem.sync_problem);
   return plan.say(
       "our key has vanished from the store, taking it again; no other node has held it");
 }
