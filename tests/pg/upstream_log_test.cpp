@@ -91,3 +91,33 @@ TEST_CASE("a standby that waits for the rest of a large record counts as streami
   CHECK_FALSE(b.observe_until([](const NodeView& view) { return !view.streaming; },
                               std::chrono::seconds(3)));
 }
+
+TEST_CASE("a standby that loses its connection within a large record keeps running") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE(b.observe_until(Node::streams));
+  const auto server = b.last.postmaster_pid;
+  const auto first = a.value("SELECT pg_walfile_name(pg_current_wal_insert_lsn())");
+  // The last page of the record stays on the primary until its next flush.
+  const auto client = a.session();
+  REQUIRE_OK(client);
+  const std::string emit =
+      "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000)) - 1000000";
+  const auto near_end =
+      run(bench.io, (*client)->query(emit, bench.clock.now() + std::chrono::seconds(50)));
+  REQUIRE_OK(near_end);
+  const auto has_most =
+      "SELECT pg_last_wal_receive_lsn() > '" + std::string(near_end->text(0, 0)) + "'";
+  REQUIRE(b.observe_until([&](const NodeView&) { return b.value(has_most) == "t"; }));
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
+  REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
+  REQUIRE(b.observe_until(
+      [](const NodeView& view) { return !view.streaming && view.received <= view.replayed; }));
+  REQUIRE(std::filesystem::remove(a.options.data_dir + "/pg_wal/" + first));
+
+  std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  CHECK(b.observe().postmaster_pid == server);
+}

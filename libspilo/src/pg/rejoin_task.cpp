@@ -292,7 +292,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
           needs_archive = configuration.restores() && removed.has_value() && *removed;
           // While the server replays the WAL that it already has, it does not ask for more. So it
           // does not matter yet whether the upstream has removed WAL.
-          refused = removed.has_value() && !replay.busy() ? *removed : wal_is_gone();
+          // A stalled server may have the first segments of a large record, and ask only for the rest.
+          const bool asks_for_it = !replay.busy() && !replay.stalled();
+          refused = removed.has_value() && asks_for_it ? *removed : wal_is_gone();
           // The upstream also removes WAL that it has sent. The server may have connected since the
           // observation, or may still receive a record that is several segments long.
           refused = refused && !has_streaming_receiver(postmaster.pid());
