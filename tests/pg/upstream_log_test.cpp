@@ -1,8 +1,9 @@
-// Tests what a standby concludes from the files in its upstream's pg_wal.
+// Tests that a healthy standby is not replaced because of its upstream's WAL.
 #include "pg/node.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
+using namespace std::chrono_literals;
 
 TEST_CASE("a segment that the upstream creates during the check does not count as removed") {
   Bench bench;
@@ -73,6 +74,7 @@ TEST_CASE("a standby that connects during the check keeps running") {
   REQUIRE_OK(a.sql("INSERT INTO t SELECT repeat('x', 500) FROM generate_series(1, 5000)"));
 
   std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  CHECK(a.value("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'late'") == "1");
   CHECK(b.observe().postmaster_pid == server);
 }
 
@@ -87,9 +89,8 @@ TEST_CASE("a standby that waits for the rest of a large record counts as streami
   const auto client = a.session();
   REQUIRE_OK(client);
   const std::string emit = "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 300000))";
-  REQUIRE_OK(run(bench.io, (*client)->query(emit, bench.clock.now() + std::chrono::seconds(50))));
-  CHECK_FALSE(b.observe_until([](const NodeView& view) { return !view.streaming; },
-                              std::chrono::seconds(3)));
+  REQUIRE_OK(run(bench.io, (*client)->query(emit, bench.clock.now() + 50s)));
+  CHECK_FALSE(b.observe_until([](const NodeView& view) { return !view.streaming; }, 3s));
 }
 
 TEST_CASE("a standby that loses its connection within a large record keeps running") {
@@ -106,18 +107,27 @@ TEST_CASE("a standby that loses its connection within a large record keeps runni
   REQUIRE_OK(client);
   const std::string emit =
       "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000)) - 1000000";
-  const auto near_end =
-      run(bench.io, (*client)->query(emit, bench.clock.now() + std::chrono::seconds(50)));
+  const auto near_end = run(bench.io, (*client)->query(emit, bench.clock.now() + 50s));
   REQUIRE_OK(near_end);
   const auto has_most =
       "SELECT pg_last_wal_receive_lsn() > '" + std::string(near_end->text(0, 0)) + "'";
   REQUIRE(b.observe_until([&](const NodeView&) { return b.value(has_most) == "t"; }));
   REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
   REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
-  REQUIRE(b.observe_until(
-      [](const NodeView& view) { return !view.streaming && view.received <= view.replayed; }));
+  const auto stalls = [&](const NodeView& view) {
+    bench.clock.ahead += 1s;
+    return !view.streaming && view.received <= view.replayed;
+  };
+  REQUIRE(b.observe_until(stalls, 1h));
   REQUIRE(std::filesystem::remove(a.options.data_dir + "/pg_wal/" + first));
+  const auto was_refused = [&](const NodeView&) {
+    return slurp(b.options.log_file).find("could not start WAL streaming") != std::string::npos;
+  };
+  REQUIRE(b.observe_until(was_refused));
 
-  std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  for (const auto later : {1s, 61s}) {
+    bench.clock.ahead += later;
+    std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  }
   CHECK(b.observe().postmaster_pid == server);
 }

@@ -195,6 +195,30 @@ bool PgController::Impl::wal_is_gone() const {
   return server_log.last_words_of_receiver().find("has already been removed") != std::string::npos;
 }
 
+// Sets `wal_gone`, `needs_archive` and `cannot_replay` for a standby that has just reported `live`.
+boost::asio::awaitable<void> PgController::Impl::find_stream_problem(ha::Upstream upstream,
+                                                                     const NodeView* live) {
+  bool refused = false;
+  if (!live->streaming && follows(upstream)) {
+    // While the server replays the WAL that it already has, it does not ask for more. A stalled server
+    // may have the first segments of a large record, and ask only for the rest.
+    const bool needs_position = !replay.busy() && !replay.stalled();
+    const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
+    needs_archive = configuration.restores() && removed.has_value() && *removed;
+    refused = removed.has_value() && needs_position ? *removed : wal_is_gone();
+    // The upstream also removes WAL that it has sent. The server may have connected since its report.
+    refused = refused && !has_streaming_receiver(postmaster.pid());
+  }
+  wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
+  // If the WAL receiver can't connect, or still waits for its connection, the WAL is not the reason.
+  const auto words = live->streaming ? std::string() : server_log.last_words_of_receiver();
+  const auto says = [&words](std::string_view text) { return words.find(text) != words.npos; };
+  if (says("could not connect") || says("could not start WAL streaming") ||
+      start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s)
+    co_return;
+  cannot_replay = replay.refuses_log(*live, says("terminating walreceiver process"), clock.now());
+}
+
 // Whether this standby can't finish its start, because its upstream has removed WAL that it lacks.
 // Such a server accepts no connections, so only its files tell the position.
 // `end`: the position at which a standby with consistent data waits; otherwise 0.

@@ -285,28 +285,8 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       }
       // Read the server's log before the server is stopped. Afterwards its last lines are about the
       // shutdown.
-      if (live != nullptr && live->problem.empty()) {
-        bool refused = false;
-        if (!live->streaming && follows(task.upstream)) {
-          const auto removed = co_await upstream_log.has_removed(task.upstream, live->last_lsn());
-          needs_archive = configuration.restores() && removed.has_value() && *removed;
-          // While the server replays the WAL that it already has, it does not ask for more. So it
-          // does not matter yet whether the upstream has removed WAL.
-          // A stalled server may have the first segments of a large record, and ask only for the rest.
-          const bool asks_for_it = !replay.busy() && !replay.stalled();
-          refused = removed.has_value() && asks_for_it ? *removed : wal_is_gone();
-          // The upstream also removes WAL that it has sent. The server may have connected since the
-          // observation, or may still receive a record that is several segments long.
-          refused = refused && !has_streaming_receiver(postmaster.pid());
-        }
-        wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
-        // If the next WAL receiver still waits for its connection, the WAL was not the reason.
-        const bool waits = start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s;
-        const bool ended = !live->streaming && !waits &&
-                           server_log.last_words_of_receiver().find(
-                               "terminating walreceiver process") != std::string::npos;
-        cannot_replay = replay.refuses_log(*live, ended, clock.now());
-      }
+      if (live != nullptr && live->problem.empty())
+        co_await find_stream_problem(task.upstream, live);
       if (!task.force) {
         const auto needed = co_await must_stop(task, live);
         if (needed.has_error()) co_return needed.error();
