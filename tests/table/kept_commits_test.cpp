@@ -136,3 +136,21 @@ TEST_CASE("decide: a restarted agent keeps a timeline that its standby cluster h
   REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
   CHECK(rejoin->task.losses == c.cluster().losses);
 }
+
+TEST_CASE("machine: a site knows that it had a primary although the key term is damaged") {
+  auto c = healthy();
+  c.id.last_config = *json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})");
+  c.config() = *parse_dynamic_config(c.id.last_config);
+  ha::Machine machine(c.id);
+  SUBCASE("the agent has read the key before") {
+    look(machine, c, t0);
+  }
+  SUBCASE("the agent starts afterwards") {
+    c.node().remembered.newest_grant = c.cluster().term.number;
+    c.node().remembered.led_itself = true;
+  }
+  c.cluster().term = Term{};
+  c.cluster().term.version = {12, 60};
+  look(machine, c, t0 + 1s);
+  CHECK(machine.facts().led_itself);
+}

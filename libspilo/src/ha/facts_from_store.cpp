@@ -239,7 +239,7 @@ void AddEvent::operator()(ClusterRead& event) {
   // An emptied store does not tell how long a lease or a promise from before can last.
   if (f_.cluster && view.term.version == dcs::Version{}) view.term.ttl = f_.cluster->term.ttl;
   note_outdated_term(view);
-  if (view.term.version != dcs::Version{})
+  if (view.term.number != 0)
     f_.led_itself = !view.term.follows_outside && !view.term.holder.empty();
   note_lease(view);
   // Another node has led since our previous read, and is gone again. This agent did not see that

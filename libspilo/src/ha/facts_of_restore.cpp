@@ -213,7 +213,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose commits that only its own
   // nodes have.
-  if (view.term.version == dcs::Version{}) f_.led_itself = kept.led_itself;
+  if (view.term.number == 0) f_.led_itself = kept.led_itself;
   const auto number = view.term.number;
   const bool went_back_since = has_older_keys(view, kept);
   // Keys that were exported and imported have new versions, but no session any more.

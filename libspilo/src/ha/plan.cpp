@@ -46,7 +46,7 @@ const StandbyCluster* standby_in_force(const DynamicConfig& config, const StoreF
   // If the last leader ran Patroni, `term` names no holder: see note_outdated_term(). Patroni's
   // leaders demote themselves as soon as the section exists. Then no node may be promoted.
   const auto* term = facts.cluster ? &facts.cluster->term : nullptr;
-  const bool noted = term != nullptr && term->version != dcs::Version{};
+  const bool noted = term != nullptr && term->number != 0;  // not deleted or damaged
   const bool own_history =
       noted ? !term->follows_outside && !term->holder.empty() : facts.led_itself;
   // Patroni's nodes do not write `term`. In their clusters, a member with the role standby_leader
