@@ -154,3 +154,22 @@ TEST_CASE("machine: a site knows that it had a primary although the key term is 
   look(machine, c, t0 + 1s);
   CHECK(machine.facts().led_itself);
 }
+
+TEST_CASE("machine: a site knows its discarded timelines although the key term is lost") {
+  auto c = healthy();
+  c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
+  for (auto& member : c.cluster().members) member.home = member.name.str();
+  c.cluster().term.follows_outside = true;
+  c.cluster().term.followed = c.node().timeline;
+  c.cluster().term.timeline = TimelineId{4};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster().term = Term{};
+  SUBCASE("deleted") {}
+  SUBCASE("damaged") {
+    c.cluster().term.version = {12, 60};
+  }
+  look(machine, c, t0 + 1s);
+  CHECK(machine.facts().cluster->term.followed == c.node().timeline);
+  CHECK(machine.facts().cluster->term.timeline == TimelineId{4});
+}

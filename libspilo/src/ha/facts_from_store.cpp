@@ -45,6 +45,18 @@ bool has_left_pause(const ClusterView& view, const ClusterView& before) {
   return view.status.paused.empty() && view.status.optime > before.status.optime;
 }
 
+// If `term` is deleted or damaged while a standby leader has the lock, that leader writes the key again.
+// The new key must still show which timelines the site has given up: see Plan::is_given_up().
+void keep_given_up_timelines(ClusterView& view, const ClusterView& before) {
+  const bool same_grant =
+      view.leader && before.leader && view.leader->version == before.leader->version;
+  if (view.term.number != 0 || !same_grant || before.term.followed == TimelineId{}) return;
+  view.term.timeline = before.term.timeline;
+  view.term.reserved = before.term.reserved;
+  view.term.followed = before.term.followed;
+  view.term.followed_began = before.term.followed_began;
+}
+
 }  // namespace
 
 // Called when our leader key has vanished before our lease has expired. A running primary may then
@@ -239,6 +251,7 @@ void AddEvent::operator()(ClusterRead& event) {
   // An emptied store does not tell how long a lease or a promise from before can last.
   if (f_.cluster && view.term.version == dcs::Version{}) view.term.ttl = f_.cluster->term.ttl;
   note_outdated_term(view);
+  if (f_.cluster) keep_given_up_timelines(view, *f_.cluster);
   if (view.term.number != 0)
     f_.led_itself = !view.term.follows_outside && !view.term.holder.empty();
   note_lease(view);
