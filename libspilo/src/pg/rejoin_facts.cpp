@@ -39,11 +39,10 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) co_return control.error();
   facts.local = *control;
-  if (live != nullptr) {
+  if (live != nullptr && postmaster.live()) {
     // Use the replay position that the running server has reported. The control file has only the
     // position of the last restartpoint. But once the server is down, only its files count.
-    if (postmaster.live())
-      facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
+    facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
     // The server may have reached the next timeline since its report.
     facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live->timeline);
   }
@@ -152,6 +151,9 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   // A copy that is not consistent yet needs all its WAL.
   if (was_standby && control->backup_start == Lsn{} && !postmaster.live())
     facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);
+  // An incomplete record has no data that an operator could keep.
+  if (facts.surplus && replay.waits_at_end_of(live, facts.upstream_history) == line)
+    facts.removable.reset();
   if (facts.upstream_problem.empty() && needs_proof(facts)) {
     const auto same = co_await upstream_log.has_our_checkpoint(task.upstream, *control);
     if (same.has_error()) co_return same.error();

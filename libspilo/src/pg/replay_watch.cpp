@@ -1,5 +1,6 @@
 #include "replay_watch.hpp"
 
+#include <algorithm>
 #include <chrono>
 
 namespace spilo::pg {
@@ -30,6 +31,13 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   stalled_at_ = view.replayed;
   stalled_ = idles_ && now >= stalled_since_ + 1s;
   if (stalled_) view.received = view.replayed;
+}
+
+TimelineId ReplayWatch::waits_at_end_of(const NodeView* live,
+                                        const std::vector<TimelineEnd>& history) const {
+  if (live == nullptr || live->streaming || !stalled_) return {};
+  const auto line = std::ranges::find(history, live->replayed, &TimelineEnd::end);
+  return line != history.end() ? line->timeline : TimelineId{};
 }
 
 bool ReplayWatch::refuses_log(const NodeView& live, bool ended, TimePoint now) {
