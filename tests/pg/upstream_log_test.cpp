@@ -3,7 +3,6 @@
 
 using namespace spilo;
 using namespace spilo::test;
-using namespace std::chrono_literals;
 
 TEST_CASE("a segment that the upstream creates during the check does not count as removed") {
   Bench bench;
@@ -75,59 +74,5 @@ TEST_CASE("a standby that connects during the check keeps running") {
 
   std::ignore = b.perform(ha::TaskKind::rejoin, a);
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'late'") == "1");
-  CHECK(b.observe().postmaster_pid == server);
-}
-
-TEST_CASE("a standby that waits for the rest of a large record counts as streaming") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  REQUIRE(b.observe_until(Node::streams));
-  // Until the commit, a quiet primary flushes only complete pages.
-  const auto client = a.session();
-  REQUIRE_OK(client);
-  const std::string emit = "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 300000))";
-  REQUIRE_OK(run(bench.io, (*client)->query(emit, bench.clock.now() + 50s)));
-  CHECK_FALSE(b.observe_until([](const NodeView& view) { return !view.streaming; }, 3s));
-}
-
-TEST_CASE("a standby that loses its connection within a large record keeps running") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  REQUIRE(b.observe_until(Node::streams));
-  const auto server = b.last.postmaster_pid;
-  const auto first = a.value("SELECT pg_walfile_name(pg_current_wal_insert_lsn())");
-  // The last page of the record stays on the primary until its next flush.
-  const auto client = a.session();
-  REQUIRE_OK(client);
-  const std::string emit =
-      "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000)) - 1000000";
-  const auto near_end = run(bench.io, (*client)->query(emit, bench.clock.now() + 50s));
-  REQUIRE_OK(near_end);
-  const auto has_most =
-      "SELECT pg_last_wal_receive_lsn() > '" + std::string(near_end->text(0, 0)) + "'";
-  REQUIRE(b.observe_until([&](const NodeView&) { return b.value(has_most) == "t"; }));
-  REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
-  REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
-  const auto stalls = [&](const NodeView& view) {
-    bench.clock.ahead += 1s;
-    return !view.streaming && view.received <= view.replayed;
-  };
-  REQUIRE(b.observe_until(stalls, 1h));
-  REQUIRE(std::filesystem::remove(a.options.data_dir + "/pg_wal/" + first));
-  const auto was_refused = [&](const NodeView&) {
-    return slurp(b.options.log_file).find("could not start WAL streaming") != std::string::npos;
-  };
-  REQUIRE(b.observe_until(was_refused));
-
-  for (const auto later : {1s, 61s}) {
-    bench.clock.ahead += later;
-    std::ignore = b.perform(ha::TaskKind::rejoin, a);
-  }
   CHECK(b.observe().postmaster_pid == server);
 }

@@ -1,0 +1,84 @@
+// Tests standbys that have received only a part of a large WAL record.
+#include "pg/node.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+struct LargeRecord {
+  LargeRecord() {
+    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+    REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+    REQUIRE(b.observe_until(Node::streams));
+  }
+  // Writes a record of 20 MB. Its last page stays on a quiet primary for up to 15 s.
+  void begin_record() {
+    client = a.session();
+    REQUIRE_OK(client);
+    const std::string emit =
+        "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000)) - 1000000";
+    const auto near_end = run(bench.io, (*client)->query(emit, bench.clock.now() + 50s));
+    REQUIRE_OK(near_end);
+    const auto has_most =
+        "SELECT pg_last_wal_receive_lsn() > '" + std::string(near_end->text(0, 0)) + "'";
+    REQUIRE(b.observe_until([&](const NodeView&) { return b.value(has_most) == "t"; }));
+  }
+  // Waits until the agent no longer counts the incomplete record as received.
+  void await_stall() {
+    const auto stalls = [this](const NodeView& view) {
+      bench.clock.ahead += 1s;
+      return view.running() && view.received <= view.replayed;
+    };
+    REQUIRE(b.observe_until(stalls, 1h));
+  }
+  Bench bench;
+  Node a{bench, "n1"};
+  Node b{bench, "n2"};
+  Result<std::unique_ptr<pg::Connection>> client;
+};
+
+}  // namespace
+
+TEST_CASE_FIXTURE(LargeRecord,
+                  "a standby that waits for the rest of a record counts as streaming") {
+  begin_record();
+  await_stall();
+  CHECK(b.last.streaming);
+}
+
+TEST_CASE_FIXTURE(LargeRecord,
+                  "a standby that loses its connection within a record keeps running") {
+  const auto server = b.last.postmaster_pid;
+  const auto first = a.value("SELECT pg_walfile_name(pg_current_wal_insert_lsn())");
+  begin_record();
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
+  REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
+  REQUIRE(b.observe_until([this](const NodeView&) {
+    return slurp(b.options.log_file).find("could not start WAL streaming") != std::string::npos;
+  }));
+  await_stall();
+  REQUIRE(std::filesystem::remove(a.options.data_dir + "/pg_wal/" + first));
+  for (const auto later : {1s, 61s}) {
+    bench.clock.ahead += later;
+    std::ignore = b.perform(ha::TaskKind::rejoin, a);
+  }
+  CHECK(b.observe().postmaster_pid == server);
+}
+
+TEST_CASE_FIXTURE(LargeRecord, "a standby needs no new copy after a failover within a record") {
+  Node next(bench, "n3");
+  REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
+  REQUIRE(next.observe_until(Node::streams));
+  const auto home = b.last.home;
+  begin_record();
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  REQUIRE_OK(next.sql("CREATE TABLE t (i int)"));
+  CHECK(b.observe_until([&](const NodeView&) {
+    std::ignore = b.perform(ha::TaskKind::rejoin, next);
+    return b.value("SELECT count(*) FROM t") == "0";
+  }));
+  CHECK(b.observe().home == home);
+}
