@@ -356,6 +356,7 @@ TEST_CASE("a replica is copied again if it has only a part of the WAL that it ne
   auto& b = pair.b;
   const auto wal = b.options.data_dir + "/pg_wal/";
   const char* next = "SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')";
+  bool stopped = false;
   SUBCASE("the oldest segment is missing") {
     for (int i = 0; i < 3; ++i) REQUIRE_OK(a.sql(next));
     REQUIRE_OK(a.sql("CREATE TABLE last_one AS SELECT 1 AS i"));
@@ -367,6 +368,10 @@ TEST_CASE("a replica is copied again if it has only a part of the WAL that it ne
     REQUIRE(std::filesystem::remove(wal + removed));
   }
   SUBCASE("the end of a backup is missing") {
+    SUBCASE("the replica still runs") {}
+    SUBCASE("the agent has stopped the replica") {
+      stopped = true;
+    }
     REQUIRE_OK(b.stop());
     std::filesystem::remove_all(b.options.data_dir);
     // The end of this backup is never written.
@@ -390,7 +395,7 @@ TEST_CASE("a replica is copied again if it has only a part of the WAL that it ne
   start.timeout = 3s;
   REQUIRE(b.perform(start).has_error());
   CHECK(b.observe_until([&](const NodeView& view) {
-    return view.waits_for_primary && !view.has_started() &&
+    return view.waits_for_primary && !view.has_started() && (!stopped || b.stop().has_value()) &&
            b.perform(ha::TaskKind::rejoin, a).has_value();
   }));
   CHECK(b.observe_until(Node::streams));

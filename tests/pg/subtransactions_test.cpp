@@ -165,6 +165,10 @@ TEST_CASE_FIXTURE(
   }
   begin_start();
   REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
+  SUBCASE("it still runs") {}
+  SUBCASE("the agent has stopped it") {
+    REQUIRE_OK(b.stop());
+  }
   REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
   CHECK(b.logged.find("the upstream has removed the WAL") != std::string::npos);
   CHECK(b.observe_until(Node::streams));

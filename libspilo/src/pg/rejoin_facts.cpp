@@ -228,11 +228,17 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
                                                                     Lsn end) {
   if (!wal_is_mounted(options.data_dir)) co_return false;
   auto gap = gap_before_start(options.data_dir);
-  // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
-  // after its own.
   const auto control = read_control_file(options.data_dir);
-  if (!gap && control.has_value() && control->backup_start != Lsn{} && postmaster.live())
-    gap = log_end(options.data_dir, *control);
+  if (!gap && control.has_value()) {
+    const auto last = log_end(options.data_dir, *control);
+    // The rule started-alone stops a standby that waits on an older timeline than the leader's. If its
+    // WAL has not grown since, the standby would wait at the same position again.
+    if (!postmaster.live() && replayed_timeline != TimelineId{} && last == replayed_log_end)
+      gap = replayed_end;
+    // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
+    // after its own.
+    if (control->backup_start != Lsn{}) gap = last;
+  }
   if (end != Lsn{}) gap = end;
   if (!gap || *gap == Lsn{}) co_return false;
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
