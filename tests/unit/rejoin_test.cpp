@@ -117,6 +117,13 @@ const std::vector<RejoinRow> rows = {
        f.is_backup = f.lacks_wal = true;
      },
      RejoinStep::full_copy},
+    {"a backup that is not consistent yet can't be rewound",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x2000);
+       f.local.state = "shut down in recovery";
+       f.local.backup_start = Lsn{0x800};
+     },
+     RejoinStep::full_copy},
     {"a replica that receives, and can't replay it",
      [](RejoinFacts& f) {
        as_standby(f, 0x900);

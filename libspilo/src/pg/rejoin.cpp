@@ -29,7 +29,11 @@ std::vector<Span> spans(TimelineId current, const std::vector<TimelineEnd>& hist
 }
 
 RejoinDecision repair(const RejoinFacts& facts, std::string why) {
-  if (facts.rewind_possible && !facts.lacks_wal) return {RejoinStep::rewind, std::move(why)};
+  // pg_rewind finds the changed pages in our WAL. The files of a backup that is not consistent yet can
+  // have later changes, and pg_rewind would keep these changes.
+  const bool consistent = facts.local.backup_start == Lsn{};
+  if (facts.rewind_possible && !facts.lacks_wal && consistent)
+    return {RejoinStep::rewind, std::move(why)};
   if (facts.copy_allowed)
     return {RejoinStep::full_copy, why + "; pg_rewind can't be used here, so everything is copied"};
   return {RejoinStep::refuse,
