@@ -119,6 +119,30 @@ TEST_CASE("authentication: the client pauses between logins that get no answer")
   CHECK(wait_until([&] { return w.read(store, 1s).has_value(); }, 30s));
 }
 
+TEST_CASE("authentication: the holder of a lock does not pause between logins") {
+  EtcdWorld w;
+  FakeEtcd slow{w.io};
+  slow.more = R"(,"token":"t","ID":"7","TTL":"600","succeeded":true)";
+  auto& store = w.store({slow.url()}, as_root());
+  REQUIRE(w.renew(store, 600s).has_value());
+  dcs::Transaction take;
+  take.require("leader", dcs::Condition::absent()).put("leader", "n1", dcs::Binding::session);
+  REQUIRE(run(w.io, store.commit(std::move(take), w.in(5s))).has_value());
+  slow.status = 401;
+  slow.more = R"(,"code":16,"error":"etcdserver: invalid auth token")";
+  slow.held.push_back("/auth/authenticate");
+  std::vector<TimePoint> logins;
+  slow.on_request = [&](const std::string& line) {
+    if (line.find("/auth/authenticate") != std::string::npos) logins.push_back(w.clock.now());
+  };
+  // Other clients pause for at least 1 s after their second login.
+  const auto repeats_soon = [&] {
+    CHECK(w.renew(store, 600s, 300ms).has_error());
+    return logins.size() > 2 && logins.back() < logins[logins.size() - 2] + 1s;
+  };
+  CHECK(wait_until(repeats_soon, 30s));
+}
+
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {
   EtcdWorld w;
   FakeEtcd outdated{w.io};  // it has missed the last change of the password

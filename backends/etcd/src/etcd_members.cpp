@@ -286,8 +286,10 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   if (response.has_error() && response.error().is(errc::timed_out)) {
     // etcd checks the password although this client has given up. So the nodes must take turns, or they
     // keep a slow etcd overloaded. The second attempt does not wait: a proxy may choose another server.
-    const auto pause =
-        repeated ? password_pause / 100 * static_cast<int>(20 + chance(80)) : Duration{};
+    // The holder of a lock does not wait either: its lease could expire during the pause.
+    const auto pause = repeated && !holds_lock()
+                           ? password_pause / 100 * static_cast<int>(20 + chance(80))
+                           : Duration{};
     if (repeated || !refused)
       refused = Member::Refused{response.error().in("etcd"), clock_.now() + pause};
   } else {

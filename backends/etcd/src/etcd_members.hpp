@@ -89,6 +89,8 @@ class Members {
   // on_replaced is called when another cluster has replaced this one.
   std::function<void(const MemberPtr& member)> on_leave;
   std::function<void()> on_replaced;
+  // True if our session may hold a lock, and its lease has not expired.
+  std::function<bool()> holds_lock = [] { return false; };
 
   net::Backoff backoff() { return net::Backoff(random_); }
   const Logger& logger() const noexcept { return options_.logger; }

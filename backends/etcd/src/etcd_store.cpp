@@ -64,6 +64,7 @@ struct EtcdStore::Impl {
       watch.reset();
       newest = missed = 0;
     };
+    members.holds_lock = [this] { return lease.contended() && clock.now() < lease.until(); };
   }
 
   Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline);
