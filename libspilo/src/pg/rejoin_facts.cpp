@@ -39,10 +39,12 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) co_return control.error();
   facts.local = *control;
-  if (live != nullptr && postmaster.live()) {
+  // A stalled server can report the timeline that it has only asked for.
+  if (live != nullptr && (postmaster.live() || !replay.stalled())) {
     // Use the replay position that the running server has reported. The control file has only the
     // position of the last restartpoint. But once the server is down, only its files count.
-    facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
+    if (postmaster.live())
+      facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
     // The server may have reached the next timeline since its report.
     facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live->timeline);
   }
