@@ -543,6 +543,9 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
       std::min<TimePoint>(net::ServerChoice::share_of(now, deadline, members_.size()),
                           now + std::max<Duration>(ttl_ / 2, 5s));
   const auto prepared = co_await prepare(member, share);
+  // To the caller, errc::timed_out means that the request for the watch itself got no answer.
+  if (prepared.has_error() && prepared.error().is(errc::timed_out))
+    co_return Error(errc::unavailable, prepared.error().detail());
   if (prepared.has_error()) co_return prepared.error();
   // etcd 3.3 refuses fields that it does not know, such as `fragment`.
   const bool fragments = member->prefix == "/v3";
