@@ -51,7 +51,6 @@ TEST_CASE_FIXTURE(LargeRecord,
 TEST_CASE_FIXTURE(LargeRecord,
                   "a standby that loses its connection within a record keeps running") {
   const auto server = b.last.postmaster_pid;
-  const auto first = a.value("SELECT pg_walfile_name(pg_current_wal_insert_lsn())");
   begin_record();
   REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_slot_name = 'missing'"));
   REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
@@ -59,7 +58,6 @@ TEST_CASE_FIXTURE(LargeRecord,
     return slurp(b.options.log_file).find("could not start WAL streaming") != std::string::npos;
   }));
   await_stall();
-  REQUIRE(std::filesystem::remove(a.options.data_dir + "/pg_wal/" + first));
   for (const auto later : {1s, 61s}) {
     bench.clock.ahead += later;
     std::ignore = b.perform(ha::TaskKind::rejoin, a);

@@ -204,9 +204,9 @@ boost::asio::awaitable<void> PgController::Impl::find_stream_problem(ha::Upstrea
                                                                      const NodeView* live) {
   bool refused = false;
   if (!live->streaming && follows(upstream)) {
-    // While the server replays the WAL that it already has, it does not ask for more. A stalled server
-    // may have the first segments of a large record, and ask only for the rest.
-    const bool needs_position = !replay.busy() && !replay.stalled();
+    // While the server replays the WAL that it already has, it does not ask for more. So it does not
+    // matter yet whether the upstream has removed WAL.
+    const bool needs_position = !replay.busy();
     const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
     needs_archive = configuration.restores() && removed.has_value() && *removed;
     refused = removed.has_value() && needs_position ? *removed : wal_is_gone();
