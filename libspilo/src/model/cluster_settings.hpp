@@ -66,7 +66,7 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"slots",
      "",
      "slots that every node keeps: `{reports: {type: logical, database: app, plugin: pgoutput}, "
-     "backup: {}}`"},
+     "backup: {}}`. A standby cluster does not keep a slot with `cluster_type: primary`"},
     {"permanent_slots"},
     {"permanent_replication_slots"},
     {"ignore_slots",
