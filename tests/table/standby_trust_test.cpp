@@ -532,7 +532,11 @@ TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
   CHECK_FALSE(decision.memory.handover.has_value());
   c.cluster().leader.reset();
   c.memory.unlocked_since = t0 - 30s;
-  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("; commits wait") != std::string::npos);
+  const auto without_key = ha::decide(c.id, c.facts, c.memory);
+  CHECK(without_key.summary.find("; commits wait") != std::string::npos);
+  c.memory.no_standby_since = t0;
+  CHECK(ha::decide(c.id, c.facts, c.memory).conclusion !=
+        without_key.conclusion);  // so it is logged
 }
 
 TEST_CASE("machine: a replica that advances with WAL from an archive need not stream") {

@@ -316,13 +316,13 @@ bool reclaim_lock(Plan& plan) {
                     plan.cluster->term.holder.str());
   }
   plan.take_lock();
-  if (plan.leads_without_key() && plan.now >= plan.mem.unlocked_since + times::reclaim)
+  if (!plan.leads_without_key() || plan.now < plan.mem.unlocked_since + times::reclaim)
     return plan.say(
-        "the store does not grant our lock again yet. Leading on the promises of all members{}{}",
-        plan.mem.sync_problem.empty() ? "" : "; ",
-        plan.mem.sync_problem);
+        "our key has vanished from the store, taking it again; no other node has held it");
+  if (!plan.mem.sync_problem.empty())
+    return plan.say("the store does not grant our lock again yet; {}", plan.mem.sync_problem);
   return plan.say(
-      "our key has vanished from the store, taking it again; no other node has held it");
+      "the store does not grant our lock again yet. Leading on the promises of all members");
 }
 
 constexpr std::array lease_table = {
@@ -402,7 +402,8 @@ constexpr std::array lock_table = {
     RuleEntry{"reclaim-lock",
               "If the leader key vanishes, the running primary takes it again, unless another node "
               "has led since.",
-              reclaim_lock},
+              reclaim_lock,
+              Outcome::varies},
     RuleEntry{"adopt-primary",
               "A primary found without a lock is adopted if it is the only history, else stopped.",
               adopt_primary},
