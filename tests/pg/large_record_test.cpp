@@ -74,9 +74,11 @@ TEST_CASE_FIXTURE(LargeRecord, "a standby needs no new copy after a failover wit
   REQUIRE_OK(a.controller->kill_now());
   REQUIRE_OK(next.perform(ha::TaskKind::promote));
   REQUIRE_OK(next.sql("CREATE TABLE t (i int)"));
-  CHECK(b.observe_until([&](const NodeView&) {
+  const auto follows = [&](const NodeView&) {
+    bench.clock.ahead += 1s;  // the replay counts as stalled after a second
     std::ignore = b.perform(ha::TaskKind::rejoin, next);
     return b.value("SELECT count(*) FROM t") == "0";
-  }));
+  };
+  CHECK(b.observe_until(follows, 20min));
   CHECK(b.observe().home == home);
 }
