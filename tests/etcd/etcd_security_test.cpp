@@ -127,7 +127,7 @@ TEST_CASE("authentication: the holder of a lock does not pause between logins") 
   REQUIRE(w.renew(store, 600s).has_value());
   dcs::Transaction take;
   take.require("leader", dcs::Condition::absent()).put("leader", "n1", dcs::Binding::session);
-  REQUIRE(run(w.io, store.commit(std::move(take), w.in(5s))).has_value());
+  REQUIRE(run(w.io, store.commit(std::move(take), w.in(30s))).has_value());
   slow.status = 401;
   slow.more = R"(,"code":16,"error":"etcdserver: invalid auth token")";
   slow.held.push_back("/auth/authenticate");

@@ -13,12 +13,15 @@ struct LargeRecord {
     REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
     REQUIRE(b.observe_until(Node::streams));
   }
-  // Writes a record of 20 MB. Its last page stays on a quiet primary for up to 15 s.
+  // Writes a record of about 32 MB that ends in the first page of a segment. That page stays on a quiet
+  // primary for up to 15 s. Each page has 8168 bytes of the record.
   void begin_record() {
     client = a.session();
     REQUIRE_OK(client);
     const std::string emit =
-        "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 20000000)) - 1000000";
+        "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 2000 + "
+        "((33554432 - (pg_current_wal_insert_lsn() - '0/0') % 16777216) * 8168 / 8192)::int)) - "
+        "8192";
     const auto near_end = run(bench.io, (*client)->query(emit, bench.clock.now() + 50s));
     REQUIRE_OK(near_end);
     const auto has_most =
