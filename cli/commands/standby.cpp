@@ -197,8 +197,7 @@ void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Memb
   if (now.lsn == Lsn{} || now.has_more || furthest.replay_lsn <= now.lsn) return;
   app.say(fmt::format(
       "Warning: {0} has WAL up to {1}, but the leader {2} only up to {3}. The promotion can lose "
-      "the "
-      "commits in between. To keep them, first run `spiloctl switchover {4} --candidate {0}`.",
+      "the commits in between. To keep them, first run `spiloctl switchover {4} --candidate {0}`.",
       furthest.name.str(),
       to_text(furthest.replay_lsn),
       leader.name.str(),
