@@ -575,7 +575,8 @@ TEST_CASE("a replica whose replay has locked a system catalogue can be promoted"
       (*session)->query("BEGIN; LOCK TABLE pg_authid, pg_class; SELECT pg_switch_wal()", deadline));
   REQUIRE_OK(locked);
   REQUIRE(wait_until([&] { return b.observe(1s).process == NodeView::Process::hung; }, 60s));
-  // The pending signals of this thread also show in the status of the startup process.
+  // The pending signals of this thread also show in the status of the startup process. The pause only
+  // limits their rate: no check waits for it.
   const std::jthread signals([](const std::stop_token& stop) {
     sigset_t all;
     ::sigfillset(&all);

@@ -366,7 +366,7 @@ Async<void> EtcdStore::Impl::wait_for_news(TimePoint deadline) {
 void EtcdStore::Impl::check_watch(std::uint64_t revision) {
   if (!watch_has_reader) return;
   if (!watch) {
-    missed = revision;  // read_watch() reports it if the watch does not open
+    missed = revision;  // read_watch() reports this revision if the watch does not open
     return;
   }
   if (watch->shown >= watch->due) {

@@ -39,7 +39,8 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) co_return control.error();
   facts.local = *control;
-  // A stalled server can report the timeline that it has only asked for.
+  // A stalled server can report the timeline that it has only asked for. So after its stop, use only
+  // its files.
   if (live != nullptr && (postmaster.live() || !replay.stalled())) {
     // Use the replay position that the running server has reported. The control file has only the
     // position of the last restartpoint. But once the server is down, only its files count.
