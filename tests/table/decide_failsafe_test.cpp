@@ -137,8 +137,16 @@ TEST_CASE("decide: an outage of the store with failsafe") {
          follows_no_server(c);
          c.facts.store_answers = false;
        },
-       "race-evidence",
+       "race-promised",
        {"start-task rejoin upstream=n2"}},
+      {"a replica without a guard follows a leader without the store",
+       [](Case& c) {
+         c.nobody_leads();
+         follows_no_server(c);
+         c.facts.guard_ready = false;
+       },
+       "race-promised",
+       {"ensure-guard", "start-task rejoin upstream=n2"}},
       {"a replica without an upstream does not follow a leader that is not the last one",
        [](Case& c) {
          c.nobody_leads();

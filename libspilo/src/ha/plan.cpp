@@ -310,6 +310,20 @@ bool Plan::store_is_blank() const {
   return cluster->config_version == dcs::Version{} || !named || cluster->status.optime == Lsn{};
 }
 
+const NodeName* Plan::promised_leader() const {
+  if (id.plant.no_promise_check) return nullptr;
+  const auto& term = cluster->term;
+  for (const auto& [leader, promise] : mem.promises) {
+    // Once the leader has released the lock, our promise to it no longer applies. But ignore a
+    // release that is older than the promise: a store that was restored from a backup can show an
+    // old release again. If the leader has taken the lock again since our last read, our own
+    // request for the lock fails, because it requires `term` to be unchanged.
+    const bool released = term.released_by(leader) && term.number >= promise.term;
+    if (now < promise.until && !released) return &leader;
+  }
+  return nullptr;
+}
+
 bool Plan::outlives_grant() const {
   const bool forgotten = restored && mem.last_term.number > cluster->term.number;
   // A pause has no deadline. Then it is enough that this node knows of no later grant than its own.

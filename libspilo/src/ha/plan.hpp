@@ -119,6 +119,8 @@ struct Plan {
   }
   // True if the last read shows that our leader key has expired, and this node leads on promises.
   bool leads_without_key() const { return leads_on_promises(id, f, mem); }
+  // Returns a leader to which this node has promised not to take the lock. Null: no promise applies.
+  const NodeName* promised_leader() const;
   // True if the last read shows our lock, but only the members' promises still protect it.
   bool lock_on_promises() const { return lock_mine && !lock_held && now < mem.failsafe_until; }
   // True if this server leads under a grant that the store has forgotten, and no other node can

@@ -64,8 +64,6 @@ Probes probe_now(Plan& plan, const std::vector<Member>& who);
 const Member* silent_one(const std::vector<Member>& asked, const Probes& probes);
 bool others_have_promised(Plan& plan);
 bool others_stream_elsewhere(Plan& plan);
-// Lets a replica without an upstream follow the last leader, while that leader relies on the replica's promise.
-bool follow_promised_leader(Plan& plan);
 bool race_promised(Plan& plan);
 bool race_elsewhere(Plan& plan);
 bool race_outlived(Plan& plan);

@@ -205,32 +205,17 @@ bool others_stream_elsewhere(Plan& plan) {
   });
 }
 
-bool follow_promised_leader(Plan& plan) {
-  const auto& term = plan.cluster->term;
-  const auto promise = plan.mem.promises.find(term.holder);
-  return promise != plan.mem.promises.end() && plan.now < promise->second.until && !term.released &&
-         !plan.node->recovers_backup && follow_without_lock(plan, term.holder, promise->second);
-}
-
 bool race_promised(Plan& plan) {
-  if (!plan.unlocked || plan.id.plant.no_promise_check) return false;
-  const auto& term = plan.cluster->term;
-  for (const auto& [leader, promise] : plan.mem.promises) {
-    // Once the leader has released the lock, our promise to it no longer applies. But ignore a
-    // release that is older than the promise: a store that was restored from a backup can show an
-    // old release again. If the leader has taken the lock again since our last read, our own
-    // request for the lock fails, because it requires `term` to be unchanged.
-    const bool released = term.released_by(leader) && term.number >= promise.term;
-    if (plan.now >= promise.until || released) continue;
-    plan.wake_at(promise.until);
-    if (follow_without_lock(plan, leader, promise)) return true;
-    return plan.say(
-        "not racing: {} leads without the store, and this node has promised not to take the lock "
-        "for another {:.1f}s",
-        leader.str(),
-        in_seconds(promise.until - plan.now));
-  }
-  return false;
+  const auto* leader = plan.unlocked ? plan.promised_leader() : nullptr;
+  if (leader == nullptr) return false;
+  const auto& promise = plan.mem.promises.at(*leader);
+  plan.wake_at(promise.until);
+  if (follow_without_lock(plan, *leader, promise)) return true;
+  return plan.say(
+      "not racing: {} leads without the store, and this node has promised not to take the lock "
+      "for another {:.1f}s",
+      leader->str(),
+      in_seconds(promise.until - plan.now));
 }
 
 bool race_outlived(Plan& plan) {

@@ -350,8 +350,7 @@ bool replica_hung(Plan& plan) {
       node.data_dir != NodeView::DataDir::initialized || !plan.unlocked || plan.paused)
     return false;
   // A leader without a key may still lead on our promise.
-  for (const auto& [leader, promise] : plan.mem.promises)
-    if (plan.now < promise.until) return false;
+  if (plan.promised_leader() != nullptr) return false;
   // A server that was started again gets the whole time again.
   const auto& last = plan.f.last_task;
   const auto since =

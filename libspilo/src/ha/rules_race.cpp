@@ -72,24 +72,22 @@ bool race_evidence(Plan& plan) {
     plan.emit_once(InFlight::observe, ObservePostgres{});
     return plan.say("no node leads; checking PostgreSQL before racing");
   }
+  // The rule race-promised needs no store, and does not take the lock.
+  if (plan.promised_leader() != nullptr) return false;
   // A store that can be read, but refuses writes, seems to answer and not to answer in turns.
   const bool readable = !plan.f.lock_problem.empty() && plan.f.read_failed_at == TimePoint{};
-  const bool store_is_away = !plan.f.store_answers && !readable;
-  const bool lacks_session =
-      plan.f.session.empty() ||
-      plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until;
-  if (!store_is_away && !lacks_session) return false;
-  // The rule race-promised is not reached now, but commits may wait for this standby.
-  if (follow_promised_leader(plan)) return true;
-  if (store_is_away)
+  if (!plan.f.store_answers && !readable)
     return plan.say("no node leads, and the store does not answer: {}", plan.f.store_problem);
-  return plan.say("no node leads; waiting for a session with the store");
+  if (plan.f.session.empty() ||
+      plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
+    return plan.say("no node leads; waiting for a session with the store");
+  return false;
 }
 
 // Without a guard this node would not be promoted, so it does not take the lock.
 bool race_unguarded(Plan& plan) {
   if (!plan.unlocked || plan.f.guard_ready || plan.node->role != NodeView::Role::replica ||
-      plan.standby != nullptr)
+      plan.standby != nullptr || plan.promised_leader() != nullptr)
     return false;
   return plan.say("not racing: the guard is not ready: {}", plan.f.guard_problem);
 }
