@@ -139,6 +139,15 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        },
        "race-promised",
        {"start-task rejoin upstream=n2"}},
+      {"the restart of a replica continues while its leader leads without the store",
+       [](Case& c) {
+         c.nobody_leads();
+         follows_no_server(c);
+         c.task(ha::TaskKind::restart);
+         c.facts.task->started = t0 - 1s;
+       },
+       "task-running",
+       {}},
       {"a replica without a guard follows a leader without the store",
        [](Case& c) {
          c.nobody_leads();

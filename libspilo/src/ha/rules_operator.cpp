@@ -265,7 +265,8 @@ bool task_running(Plan& plan) {
   // checkpoint before the restart.
   const bool serves = plan.node->running() && plan.node->role == NodeView::Role::replica &&
                       plan.node->observed_at > running.started;
-  if (running.task.kind == TaskKind::restart && serves && plan.unlocked && !plan.paused) {
+  if (running.task.kind == TaskKind::restart && serves && plan.unlocked && !plan.paused &&
+      plan.promised_leader() == nullptr) {
     if (!running.task.copy_slots.empty()) plan.mem.copied_slots_at = TimePoint{};
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling the restart, no node leads");
