@@ -207,7 +207,7 @@ bool adopt_primary(Plan& plan) {
     return plan.say("taking the lock for the primary that runs here, paused");
   }
   if (was_paused(plan)) return adopt_paused(plan);
-  if (plan.cluster->term.version == dcs::Version{} && !plan.timeline_too_old()) {
+  if (!plan.cluster->term.has_grant() && !plan.timeline_too_old()) {
     const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
     for (const auto* peer : probes.answers)
       if (peer->reachable && !peer->in_recovery) {

@@ -373,7 +373,7 @@ bool AddEvent::promoted_by_hand(const NodeView& view) const {
       (last && opens_for_writes(last->task) && last->finished >= f_.node->observed_at);
   const bool paused = f_.cluster->config && f_.cluster->config->pause;
   const auto& term = f_.cluster->term;
-  return !by_us && !paused && m_.restored_at == TimePoint{} && term.version != dcs::Version{} &&
+  return !by_us && !paused && m_.restored_at == TimePoint{} && term.has_grant() &&
          term.holder != id_.node;
 }
 

@@ -50,7 +50,7 @@ bool has_left_pause(const ClusterView& view, const ClusterView& before) {
 void keep_given_up_timelines(ClusterView& view, const ClusterView& before) {
   const bool same_grant =
       view.leader && before.leader && view.leader->version == before.leader->version;
-  if (view.term.number != 0 || !same_grant || before.term.followed == TimelineId{}) return;
+  if (view.term.has_grant() || !same_grant || before.term.followed == TimelineId{}) return;
   view.term.timeline = before.term.timeline;
   view.term.reserved = before.term.reserved;
   view.term.followed = before.term.followed;
@@ -165,8 +165,7 @@ void AddEvent::operator()(ClusterRead& event) {
   if (view.term.holder != id_.node && is_renamed(view)) view.leader->holder = view.term.holder;
   f_.config_damaged = !view.config && view.config_version != dcs::Version{};
   // A lost store often starts empty, and gets its backup later: see keep_configuration().
-  if (f_.cluster && f_.cluster->term.version != dcs::Version{} &&
-      view.term.version == dcs::Version{}) {
+  if (f_.cluster && f_.cluster->term.has_grant() && !view.term.has_grant()) {
     m_.term_before_loss = f_.cluster->term;
     m_.status_before_loss = f_.cluster->status;
   }
@@ -249,10 +248,10 @@ void AddEvent::operator()(ClusterRead& event) {
   // effect.
   if (view.failsafe_version != m_.failsafe_offered_at) m_.failsafe_offered.clear();
   // An emptied store does not tell how long a lease or a promise from before can last.
-  if (f_.cluster && view.term.version == dcs::Version{}) view.term.ttl = f_.cluster->term.ttl;
+  if (f_.cluster && !view.term.has_grant()) view.term.ttl = f_.cluster->term.ttl;
   note_outdated_term(view);
   if (f_.cluster) keep_given_up_timelines(view, *f_.cluster);
-  if (view.term.number != 0)
+  if (view.term.has_grant())
     f_.led_itself = !view.term.follows_outside && !view.term.holder.empty();
   note_lease(view);
   // Another node has led since our previous read, and is gone again. This agent did not see that
@@ -268,8 +267,7 @@ void AddEvent::operator()(ClusterRead& event) {
   // stays in force.
   if (!view.config && f_.cluster) view.config = std::move(f_.cluster->config);
   // An agent that has just started uses its saved copy. For an emptied store, see local_config().
-  if (!view.config && view.term.version != dcs::Version{})
-    view.config = parse_dynamic_config(id_.last_config);
+  if (!view.config && view.term.has_grant()) view.config = parse_dynamic_config(id_.last_config);
   // This node may have been down while synchronous mode was switched on.
   const bool not_from_store = f_.config_damaged || view.config_version == dcs::Version{};
   if (not_from_store && view.config && take_mode_from(view.sync, *view.config))
@@ -355,7 +353,7 @@ void AddEvent::note_outdated_term(ClusterView& view) {
   if (view.leader && !new_grant && !names_no_leader(view))
     m_.outdated_term = fits ? dcs::Version{} : term.version;
   if (fits) m_.led_timeline = view.timeline();
-  const bool led_since = term.version != dcs::Version{} && term.version == m_.outdated_term;
+  const bool led_since = term.has_grant() && term.version == m_.outdated_term;
   const bool promoted_since =
       term.timeline != TimelineId{} && !term.follows_outside &&
       view.timeline() > std::max({term.timeline, term.reserved, m_.led_timeline});

@@ -34,7 +34,7 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.sync_before.reset();
   // An emptied store has no `sync` to go back to. Without this key, any member could be elected.
   const bool emptied =
-      f_.cluster && f_.cluster->term.version == dcs::Version{} && f_.cluster->sync.leader.empty();
+      f_.cluster && !f_.cluster->term.has_grant() && f_.cluster->sync.leader.empty();
   if (event.sync && f_.cluster && !restored && !emptied) m_.sync_before = f_.cluster->sync;
   if (event.sync) m_.sync_written = event.sync->version;
   if (f_.cluster && event.sync) f_.cluster->sync = std::move(*event.sync);

@@ -45,8 +45,8 @@ bool succeeds(const Term::Election& election, const ClusterView& before) {
 // has read a grant since, and newer versions of the other keys. An emptied store has no `status`.
 bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
   const bool imported = view.leader && view.leader->session.empty();
-  return view.term.version == dcs::Version{} && kept.newest_grant != 0 &&
-         view.status.optime != Lsn{} && (imported || has_older_keys(view, kept));
+  return !view.term.has_grant() && kept.newest_grant != 0 && view.status.optime != Lsn{} &&
+         (imported || has_older_keys(view, kept));
 }
 
 // Returns this node's saved configuration, with the store's settings for synchronous replication where
@@ -156,7 +156,7 @@ void AddEvent::hear_of_restore(const ClusterView& view) {
 void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   if (m_.restored_at == TimePoint{} || !f_.cluster) return;
   const auto& before = *f_.cluster;
-  const bool emptied = before.term.version == dcs::Version{} && m_.term_before_loss.number != 0;
+  const bool emptied = !before.term.has_grant() && m_.term_before_loss.has_grant();
   const auto& term = emptied ? m_.term_before_loss : before.term;
   const auto& status = emptied ? m_.status_before_loss : before.status;
   view.term.follows_outside = term.follows_outside;
@@ -165,7 +165,7 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   view.term.followed_began = term.followed_began;
   // This agent has started on the empty store. So only its data directory has the state from before
   // the loss. An operator may have written a configuration into the empty store.
-  const bool only_empty = before.term.version == dcs::Version{} && !emptied;
+  const bool only_empty = !before.term.has_grant() && !emptied;
   const auto config =
       only_empty && !before.config ? parse_dynamic_config(id_.last_config) : before.config;
   if (only_empty) {
@@ -213,7 +213,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose commits that only its own
   // nodes have.
-  if (view.term.number == 0) f_.led_itself = kept.led_itself;
+  if (!view.term.has_grant()) f_.led_itself = kept.led_itself;
   const auto number = view.term.number;
   const bool went_back_since = has_older_keys(view, kept);
   // Keys that were exported and imported have new versions, but no session any more.
@@ -228,7 +228,7 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   // Another member may have written `standby_cluster` back already. Then `term` is still from before the demotion.
   const bool forgot_demotion = standby && was_standby && older && f_.led_itself && !kept.led_itself;
   if (standby && !forgot_demotion) return;
-  if (view.term.version == dcs::Version{} && !is_from_patroni(view, kept)) return;
+  if (!view.term.has_grant() && !is_from_patroni(view, kept)) return;
   if (forgot_demotion) {
     view.term.follows_outside = true;
     f_.led_itself = false;

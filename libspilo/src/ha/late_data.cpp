@@ -28,7 +28,7 @@ void AddEvent::note_late_data(const NodeView& view) {
   use_late_config();
   if (!f_.cluster) return;
   auto& known = f_.cluster->config;
-  const bool emptied = f_.cluster->term.version == dcs::Version{};
+  const bool emptied = !f_.cluster->term.has_grant();
   const bool damaged = !known && !emptied;
   // This agent read `known` before the store was emptied, perhaps from a restored backup.
   const bool lacks_demotion =

@@ -46,7 +46,7 @@ const StandbyCluster* standby_in_force(const DynamicConfig& config, const StoreF
   // If the last leader ran Patroni, `term` names no holder: see note_outdated_term(). Patroni's
   // leaders demote themselves as soon as the section exists. Then no node may be promoted.
   const auto* term = facts.cluster ? &facts.cluster->term : nullptr;
-  const bool noted = term != nullptr && term->number != 0;  // not deleted or damaged
+  const bool noted = term != nullptr && term->has_grant();
   const bool own_history =
       noted ? !term->follows_outside && !term->holder.empty() : facts.led_itself;
   // Patroni's nodes do not write `term`. In their clusters, a member with the role standby_leader
@@ -302,7 +302,7 @@ Plan::Plan(const Identity& identity, const Facts& facts, const Memory& memory)
       deadline(guard_deadline(identity, facts, memory)) {}
 
 bool Plan::store_is_blank() const {
-  if (cluster == nullptr || cluster->term.version != dcs::Version{}) return false;
+  if (cluster == nullptr || cluster->term.has_grant()) return false;
   // Patroni's leaders do not write `term`. So the store also counts as used if it has all three: a
   // configuration, a system identifier and a position in `status`. A configuration alone might come
   // from an operator, and `initialize` from a node that never led.
@@ -397,7 +397,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   const bool after_leader = !cluster->leader && !writable;
   // A server that was down at the agent's start may come from a snapshot, like the store.
   const bool leads_on = !after_leader && term.holder == id.node && term.election.number != 0 &&
-                        (writable || mem.last_term.number != 0);
+                        (writable || mem.last_term.has_grant());
   election = leads_on ? term.election : Term::Election{order.next.number, f.session.str()};
   if (outlives_grant()) election = mem.last_term.election;  // the backup has an earlier election
   if (after_leader) {

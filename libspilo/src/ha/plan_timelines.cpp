@@ -71,7 +71,7 @@ TimelineId Plan::timeline_to_reserve() const {
   const bool forgetful = (store_is_blank() && !nothing_given) || restored || is_forgotten(seen);
   // An agent that has just started can't rule out a restore of the store. So it skips numbers unless
   // every member has reported its timeline.
-  const bool just_started = mem.last_term.number == 0 && !f.has_streamed && !node->streaming;
+  const bool just_started = !mem.last_term.has_grant() && !f.has_streamed && !node->streaming;
   const bool unheard = just_started && std::ranges::any_of(mem.remembered.members, [&](auto& name) {
                          const auto peer = f.peers.find(name);
                          return peer == f.peers.end() || peer->second.timeline == TimelineId{};

@@ -101,7 +101,7 @@ bool is_behind(const Plan& plan, const PeerStatus& peer) {
 
 // Whether this run of the agent has seen a leader, or has led.
 bool saw_leader(const Plan& plan) {
-  return !plan.mem.last_leader.empty() || plan.mem.last_term.number != 0;
+  return !plan.mem.last_leader.empty() || plan.mem.last_term.has_grant();
 }
 
 // Whether only the store says that this standby has every commit: its agent has just started, and no

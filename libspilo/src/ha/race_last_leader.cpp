@@ -477,7 +477,7 @@ bool others_have_promised(Plan& plan) {
   // streams must ask.
   const auto entry = plan.cluster->failsafe->find(plan.id.node);
   const bool replaced = entry != plan.cluster->failsafe->end() && entry->second != plan.id.api_url;
-  if (!replaced && (plan.mem.last_term.number != 0 || has_followed)) return false;
+  if (!replaced && (plan.mem.last_term.has_grant() || has_followed)) return false;
   auto others = listed_in_failsafe(plan);
   // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
   if (replaced) {

@@ -285,7 +285,7 @@ bool nobody_led_since(const Plan& plan) {
   // node's grant of the lock can then have the same version as ours, so compare the holder, too.
   const auto& term = plan.cluster->term;
   const bool ours = term.holder == plan.id.node && term.version == plan.mem.last_term.version;
-  return ours || term.version == dcs::Version{} || plan.outlives_grant();
+  return ours || !term.has_grant() || plan.outlives_grant();
 }
 
 // After a restore from a backup, the store can name an earlier leader. This running primary then

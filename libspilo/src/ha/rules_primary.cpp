@@ -347,8 +347,7 @@ bool note_timeline(Plan& plan) {
   // a power failure.
   const auto address = conn_url(plan.id, plan.f);
   const bool moved = !term.conn_url.empty() && term.conn_url != address;
-  // A damaged `term` has no number, and counts as deleted.
-  const bool deleted = term.number == 0 && plan.mem.last_term.number != 0;
+  const bool deleted = !term.has_grant() && plan.mem.last_term.has_grant();
   // Record a new address, a deleted `term` and a promotion during a pause, too. The next election needs them.
   const bool can_wait = !moved && !deleted && !term.follows_outside;
   if (can_wait && term.beside.empty() && !skipped_numbers(plan)) return false;

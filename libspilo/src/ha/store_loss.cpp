@@ -173,8 +173,7 @@ void remember_cluster(Plan& plan) {
   const bool uncompared =
       plan.mem.store_went_back && plan.standby == nullptr && !plan.id.tags.nostream &&
       !(plan.mem.own_history && losses_before_leader(plan) == plan.cluster->losses);
-  // A deleted or damaged `term` has no number.
-  const bool forgotten = plan.restored || uncompared || term.number == 0;
+  const bool forgotten = plan.restored || uncompared || !term.has_grant();
   const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
   plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   plan.mem.remembered.elected = forgotten || !belongs ? last.elected : term.election.session;
@@ -253,7 +252,7 @@ bool may_be_backup(const Plan& plan) {
   // of all nodes the missing notes show nothing.
   const bool noted = term.ttl > Duration{} && !(patroni_led && is_current);
   return noted && !plan.mem.shared_history && plan.mem.remembered.newest_grant == 0 &&
-         plan.cluster->term.version != dcs::Version{} && !plan.restored;
+         plan.cluster->term.has_grant() && !plan.restored;
 }
 
 const ClusterMemory* memory_to_store(const Facts& facts, const Memory& memory) noexcept {

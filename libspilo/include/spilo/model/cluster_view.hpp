@@ -217,6 +217,8 @@ struct Term {
   // The holder's own timeline at `lsn`, if that is older than `timeline`. Otherwise 0.
   TimelineId lsn_timeline{};
 
+  // False if the key is absent or damaged.
+  bool has_grant() const noexcept { return number != 0; }
   // True if `node` released the lock, and no node has got it since.
   bool released_by(const NodeName& node) const noexcept {
     return released && !node.empty() && holder == node;
