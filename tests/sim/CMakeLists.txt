@@ -15,7 +15,7 @@ target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warning
 add_test(NAME sim_seeds COMMAND spilo-sim --seed 1 --seeds 2000)
 set_tests_properties(sim_seeds PROPERTIES LABELS sim TIMEOUT 1800 RESOURCE_LOCK computing PROCESSORS 2 COST 200)
 # These faults happen only with the option --fault.
-foreach(fault replay noreads nowrites)
+foreach(fault replay noreads nowrites badkey)
   add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 200 --fault ${fault})
   set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
 endforeach()

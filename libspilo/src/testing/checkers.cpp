@@ -94,7 +94,8 @@ void PositionChecker::store_changed() {
   // not the latest change.
   const bool latest = version.count >= truth_.dcs.snapshot(truth_.scope).index().value;
   const bool restored = version.count < status_.count || (version != status_ && !latest);
-  if (!lock || lock->version != lock_ || truth_.lock_is_old() || restored) {
+  const bool damaged = status && !json::parse(status->value);
+  if (!lock || lock->version != lock_ || truth_.lock_is_old() || restored || damaged) {
     lock_ = lock ? lock->version : spilo::dcs::Version{};
     position_ = Lsn{};
     inherited_ = position;

@@ -66,6 +66,7 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.mount_late, &Nemesis::mount_late);
   add(w.promote_by_hand, &Nemesis::promote_by_hand);
   add(w.switch_by_hand, &Nemesis::switch_by_hand);
+  add(w.spoil_key, &Nemesis::spoil_key);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {

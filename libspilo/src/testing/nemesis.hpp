@@ -84,6 +84,7 @@ class Nemesis {
   void boot(std::size_t host);
   void delay_mount(std::size_t host);
   void delete_key();
+  void spoil_key();
   void fill_disk();
   void hang_disk();
   void impersonate();

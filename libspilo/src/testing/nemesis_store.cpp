@@ -169,6 +169,26 @@ void Nemesis::delete_key() {
   cluster_.dcs().erase(cluster_.scope(), keys::leader);
 }
 
+// A run always spoils the same key. The promises do not hold without `sync` or `initialize`.
+void Nemesis::spoil_key() {
+  const std::string names[] = {keys::term,
+                               keys::status,
+                               keys::failsafe,
+                               keys::history,
+                               keys::member(NodeName(cluster_.name(victim())))};
+  const auto& key = names[plan_.cluster.seed % std::size(names)];
+  if (!cluster_.dcs().peek(cluster_.scope(), key)) return;
+  // Without one of these keys, the nodes may wait for an operator as after the loss of all keys.
+  if (key == keys::term || key == keys::status) cluster_.truth().store_was_emptied = true;
+  if (rng_.chance(500)) {
+    say("deletes the key " + key);
+    cluster_.dcs().erase(cluster_.scope(), key);
+  } else {
+    say("damages the key " + key);
+    cluster_.dcs().put(cluster_.scope(), key, "{");
+  }
+}
+
 // All machines lose power, and the store loses its data. The first machine to come back is a former
 // primary that another node had already replaced.
 void Nemesis::blackout() {

@@ -156,6 +156,7 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"mount", &SwarmWeights::mount_late},
     {"promote", &SwarmWeights::promote_by_hand},
     {"handover", &SwarmWeights::switch_by_hand},
+    {"badkey", &SwarmWeights::spoil_key},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only

@@ -104,6 +104,7 @@ struct SwarmWeights {
   unsigned mount_late = 0;       // an agent starts before its volume is mounted
   unsigned promote_by_hand = 0;  // a person promotes a replica while another node leads
   unsigned switch_by_hand = 0;   // a person switches over by hand during a pause
+  unsigned spoil_key = 0;        // a person deletes or damages one of the cluster's keys
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
