@@ -1,5 +1,4 @@
-// Tests programs of the user: they create a data directory, decide whether a node may be promoted,
-// or run before the server is stopped.
+// Tests programs of the user that create a data directory.
 #include <signal.h>
 #include <sys/stat.h>
 
@@ -7,7 +6,7 @@
 #include <boost/asio/cancellation_signal.hpp>
 #include <optional>
 
-#include "pg/node.hpp"
+#include "pg/user_programs.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/command.hpp"
 
@@ -17,18 +16,6 @@ using Role = NodeView::Role;
 using State = NodeView::Process;
 
 namespace {
-
-// Creates a script that runs `body`, in which each argument is a variable: --datadir=/x is
-// $datadir.
-std::string script(const Bench& bench, const std::string& name, const std::string& body) {
-  const auto path = bench.directory / name;
-  std::ofstream(path) << "#!/bin/bash\nset -eu\nPATH=" << programs_directory()
-                      << ":$PATH\nfor a in \"$@\"; do a=${a#--}; printf -v \"${a%%=*}\" %s "
-                         "\"${a#*=}\"; done\n"
-                      << body << "\n";
-  ::chmod(path.c_str(), 0700);
-  return path;
-}
 
 DirectoryMethod method(const std::string& name, const std::string& command) {
   DirectoryMethod out;
@@ -58,14 +45,6 @@ bool writer_lives(const Bench& bench) {
   REQUIRE(pid > 1);
   return runs(pid);
 }
-
-struct Source {
-  explicit Source(Bench& bench) : a(bench, "n1") {
-    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-    REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS row"));
-  }
-  Node a;
-};
 
 }  // namespace
 
@@ -446,29 +425,6 @@ TEST_CASE("the configuration may lie outside of the data directory, as on Debian
   CHECK(a.value("SELECT count(*) FROM pg_hba_file_rules WHERE address = '192.0.2.1'") == "1");
 }
 
-TEST_CASE("pre_promote decides whether a node is promoted, and before_stop runs before a stop") {
-  Bench bench;
-  Source source(bench);
-  Node b(bench, "n2");
-  const auto allowed = bench.directory / "allowed";
-  b.options.pre_promote =
-      script(bench, "may.sh", "[ -e " + allowed + " ] || { echo not now; exit 1; }");
-  b.options.before_stop = script(bench, "drain.sh", "echo drained >> " + allowed);
-  b.agent();
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
-  const auto refused = b.perform(ha::TaskKind::promote);
-  REQUIRE(refused.has_error());
-  CHECK(refused.error().text().find("pre_promote ended with exit status 1: not now") !=
-        std::string::npos);
-  CHECK(b.observe().role == Role::replica);
-  CHECK(b.observe().running());
-  REQUIRE_OK(b.stop());
-  CHECK(slurp(allowed) == "drained\n");
-  REQUIRE_OK(b.perform(ha::TaskKind::start, source.a));
-  REQUIRE_OK(b.perform(ha::TaskKind::promote));
-  CHECK(b.observe().accepts_writes());
-}
-
 TEST_CASE("a promotion applies the settings for the new role") {
   Bench bench;
   Source source(bench);
@@ -632,32 +588,6 @@ TEST_CASE("a program that outlives its agent does not write into the next data d
     CHECK(wait_until([&] { return !writer_lives(bench); }, std::chrono::seconds(60)));
     CHECK_FALSE(std::filesystem::exists(dir));
   }
-}
-
-TEST_CASE("before_stop may run for as long as the primary's lease allows") {
-  Bench bench;
-  Source source(bench);
-  auto& a = source.a;
-  const auto ran = bench.directory / "ran";
-  a.options.before_stop = script(bench, "drain.sh", "echo ran >> " + ran + "; sleep 1000");
-  a.options.pg_ctl_timeout = std::chrono::minutes(4);
-  a.agent();
-  REQUIRE(a.observe().accepts_writes());
-  const auto begin = steady();
-  SUBCASE("some") {
-    a.controller->may_write_until(bench.clock.now() + std::chrono::seconds(15));
-    REQUIRE_OK(a.stop());
-    CHECK(slurp(ran) == "ran\n");
-    CHECK(a.logged.find("drain.sh was ended") != std::string::npos);
-  }
-  SUBCASE("none") {
-    a.controller->may_write_until(TimePoint{});
-    REQUIRE_OK(a.stop());
-    CHECK_FALSE(std::filesystem::exists(ran));
-    CHECK(a.logged.find("before_stop is skipped") != std::string::npos);
-  }
-  CHECK(ms_since(begin) < 120'000);
-  CHECK_FALSE(a.server_exists());
 }
 
 TEST_CASE("a copy program that hangs is ended, and the next method is used") {
