@@ -85,3 +85,18 @@ TEST_CASE_FIXTURE(LargeRecord, "a standby needs no new copy after a failover wit
   CHECK(b.observe_until(follows, 20min));
   CHECK(b.observe().home == home);
 }
+
+TEST_CASE_FIXTURE(LargeRecord, "a standby removes a split record before it follows a new primary") {
+  Node next(bench, "n3");
+  REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
+  REQUIRE(next.observe_until(Node::streams));
+  const auto server = b.last.postmaster_pid;
+  begin_record();
+  CHECK(b.observe().may_have_split_record);
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  REQUIRE(b.observe_until(
+      [&](const NodeView&) { return b.perform(ha::TaskKind::rejoin, next).has_value(); }));
+  CHECK(b.observe().postmaster_pid != server);
+  CHECK(b.observe_until(Node::streams));
+}

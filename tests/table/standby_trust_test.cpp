@@ -443,6 +443,14 @@ TEST_CASE(
        },
        "follow",
        {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby whose WAL may end with a split record compares histories",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 2000);
+         c.node().may_have_split_record = true;
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
       {"a synchronous standby that replays its own log does not follow by its present position",
        [&](Case& c) {
          unmatched(c);

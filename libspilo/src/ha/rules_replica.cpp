@@ -81,6 +81,8 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (node.upstream.empty() && !plan.paused) return true;
   if (term.holder != plan.cluster->leader->holder) return false;  // Patroni's leaders write no term
   if (follows(plan, leader_of(plan)) || node.timeline >= term.reserved) return false;
+  // The leader's timeline begins before an incomplete record, even if `term.lsn` includes that record.
+  if (node.may_have_split_record) return true;
   // A server that still replays its own WAL has more than its position shows.
   return node.replays_own_log || node.timeline < term.timeline || node.last_lsn() > term.lsn ||
          node.observed_at < plan.cluster->read_started;

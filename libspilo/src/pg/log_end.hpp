@@ -30,6 +30,12 @@ bool log_goes_past(const std::string& data_dir,
 Result<void> trim_log(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history);
+// For a running standby: whether a timeline in `history` ends at `replayed`, although pg_wal has WAL of
+// this timeline up to the end of that segment or beyond.
+bool has_split_record(const std::string& data_dir,
+                      const ControlData& control,
+                      const std::vector<TimelineEnd>& history,
+                      Lsn replayed);
 // A standby receives the first segment of a new timeline from its beginning, although it has the first
 // part on the parent timeline. PostgreSQL reads only the new file from then on. So if the transfer
 // ends early, a promotion fails, and a restart loses commits. The returned function copies the missing

@@ -81,6 +81,11 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   // PostgreSQL asks the new timeline for the rest of an incomplete record, even after a restart. The
   // upstream refuses that until it has as much WAL. So stop the server, and remove this record.
   if (replay.waits_at_end_of(live, facts->upstream_history) != TimelineId{}) co_return true;
+  // Once the upstream has as much WAL, this standby would skip the first segment of the new timeline,
+  // and would confirm the commits in that segment. So remove the record before the first connection.
+  if (unmatched && task.follow &&
+      has_split_record(options.data_dir, facts->local, facts->upstream_history, live->replayed))
+    co_return true;
   // A standby leader that accepts no connections does not tell its position. If it stays on an older
   // timeline, stop it: its files then show whether it has WAL that the external server lacks.
   // Do this rarely, so that the steps below can find other causes.

@@ -341,6 +341,12 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
       if (const auto control = read_control_file(options.data_dir); control.has_value())
         *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
     }
+    view.may_have_split_record = replay.stalled();
+    if (view.received > view.replayed) {
+      const auto control = read_control_file(options.data_dir);
+      const std::uint64_t size = control.has_value() ? control->wal_segment_size : 0;
+      view.may_have_split_record = size == 0 || to_int(view.received) % size == 0;
+    }
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
     // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.

@@ -157,6 +157,8 @@ struct NodeView {
   std::string saved_config;
   // /etc/fstab has a file system for data_dir that is not mounted. That volume may have data.
   bool volume_missing = false;
+  // Replica: its WAL may end with an incomplete record whose rest is in a later segment.
+  bool may_have_split_record = false;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
