@@ -453,6 +453,20 @@ TEST_CASE("rest api: a leader gets its promise without the name service and the 
     f.world.run_for(10min);
     f.api.reload({});
   }
+  SUBCASE("the store was emptied") {
+    f.publish([](PublicStatus& s) {
+      s.cluster = ClusterView{};
+      s.node->remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
+    });
+  }
+  SUBCASE("the store was restored from a backup that does not name the leader") {
+    f.publish([](PublicStatus& s) {
+      s.cluster = ClusterView{};
+      s.cluster->failsafe.emplace();
+      s.store_restored = true;
+      s.node->remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
+    });
+  }
   SUBCASE("the agent has restarted since") {
     f.publish([](PublicStatus& s) {
       s.cluster.reset();

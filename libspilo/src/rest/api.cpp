@@ -137,11 +137,15 @@ std::vector<std::string> RestApi::member_hosts() const {
     if (!host.empty() && std::find(out.begin(), out.end(), host) == out.end())
       out.push_back(std::move(host));
   };
-  if (!status->cluster) {
-    // The store has not answered yet. Accept the members that the data directory names, and the host
-    // from which our server streams, because that is usually the leader's.
-    if (!status->node) return out;
+  // A store that was emptied or restored may not name the leader. Without a current list `failsafe`,
+  // accept the members that the data directory names.
+  const bool has_list = status->cluster && status->cluster->failsafe && !status->store_restored;
+  if (!has_list && status->node)
     for (const auto& [name, url] : status->node->remembered.failsafe) add(url);
+  if (!status->cluster) {
+    // The store has not answered yet. Also accept the host from which our server streams, because
+    // that is usually the leader's.
+    if (!status->node) return out;
     out.push_back(status->node->upstream.substr(0, status->node->upstream.rfind(':')));
     return out;
   }
