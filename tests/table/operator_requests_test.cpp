@@ -142,6 +142,24 @@ TEST_CASE("decide: operators' requests") {
        },
        "restart",
        {"reply 202 reload scheduled", "start-task restart"}},
+      {"a scheduled restart is kept if the server tells no start time",
+       [&](Case& c) {
+         c.memory.scheduled_restart = ha::OperatorRequest{};
+         c.memory.scheduled_restart->schedule = c.facts.wall;
+         c.memory.restart_planned_for = "2026-01-01 00:00:00.000001+00:00";
+         c.facts.node->start_time = "";
+       },
+       "restart",
+       {"start-task restart"}},
+      {"a scheduled restart is kept if the time zone changes",
+       [&](Case& c) {
+         c.memory.scheduled_restart = ha::OperatorRequest{};
+         c.memory.scheduled_restart->schedule = c.facts.wall;
+         c.memory.restart_planned_for = "2026-01-01 00:00:00.000001+00:00";
+         c.facts.node->start_time = "2026-01-01 01:00:00.000001+01:00";
+       },
+       "restart",
+       {"start-task restart"}},
       {"a scheduled restart that was missed is reported",
        [&](Case& c) {
          c.memory.scheduled_restart = ha::OperatorRequest{};

@@ -280,6 +280,14 @@ Duration start_patience(const Plan& plan, const OperatorRequest& request) {
   return request.timeout > Duration{} ? request.timeout : plan.config.primary_start_timeout;
 }
 
+// Whether PostgreSQL has started since the restart was scheduled. A server that refuses the agent's
+// login tells no start time. The text of a start time changes with the server's time zone.
+bool has_restarted(const Plan& plan) {
+  const auto before = codec::parse_wall_time(plan.mem.restart_planned_for);
+  const auto current = codec::parse_wall_time(plan.node->start_time);
+  return before && current && *before != *current;
+}
+
 bool restart(Plan& plan) {
   for (const auto& request : plan.f.requests) {
     if (request.kind != Kind::restart || plan.mem.serving || plan.answered.contains(request.id))
@@ -293,9 +301,10 @@ bool restart(Plan& plan) {
     return plan.say("restarting PostgreSQL on an operator's request");
   }
   auto& scheduled = plan.mem.scheduled_restart;
-  // If the server was restarted after the restart had been scheduled, drop the scheduled restart.
-  if (scheduled && plan.node->running() && plan.node->start_time != plan.mem.restart_planned_for)
+  if (scheduled && has_restarted(plan)) {
     scheduled.reset();
+    plan.emit(Warn{"dropping the scheduled restart: PostgreSQL has restarted in the meantime"});
+  }
   if (!scheduled || plan.paused || plan.mem.serving) return false;
   if (plan.mem.handover || plan.may_lead_next()) return false;
   const Duration left = *scheduled->schedule - plan.f.wall;
