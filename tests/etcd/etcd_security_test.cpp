@@ -1,10 +1,13 @@
 // Tests of the access to etcd: users, tokens that expire, and certificates.
 #include <doctest/doctest.h>
 
+#include <algorithm>
+#include <boost/asio/co_spawn.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <fstream>
 #include <functional>
 #include <memory>
+#include <optional>
 
 #include "etcd/etcd_world.hpp"
 #include "etcd/fake_etcd.hpp"
@@ -23,6 +26,41 @@ etcd::Options as_root(const char* password = "secret") {
   options.password = password;
   return options;
 }
+
+auto count_requests(const FakeEtcd& server, std::string_view path) {
+  return std::ranges::count_if(server.requests, [&](const std::string& line) {
+    return line.find(path) != std::string::npos;
+  });
+}
+
+// A read that runs beside the other calls of a test. The constructor returns when the server holds
+// back its answer to the read's request for `path`. The server answers all later requests.
+class HeldRead {
+ public:
+  HeldRead(EtcdWorld& w, FakeEtcd& server, dcs::Store& store, const char* path, Duration time)
+      : io_(w.io) {
+    const auto before = count_requests(server, path);
+    server.held.push_back(path);
+    boost::asio::co_spawn(io_,
+                          store.read(dcs::Freshness::local_replica, w.in(time)),
+                          [this](std::exception_ptr, Result<dcs::Snapshot> result) {
+                            succeeded_ = result.has_value();
+                          });
+    CHECK(run_until(
+        io_, [&] { return count_requests(server, path) > before; }, time));
+    server.held.clear();
+  }
+  // Waits for the end of the read. True if it has succeeded.
+  bool finish() {
+    return run_until(
+               io_, [this] { return succeeded_.has_value(); }, 90s) &&
+           *succeeded_;
+  }
+
+ private:
+  boost::asio::io_context& io_;
+  std::optional<bool> succeeded_;
+};
 }  // namespace
 
 TEST_CASE("authentication: wrong password, right password, a token that the server has forgotten" *
@@ -141,6 +179,14 @@ TEST_CASE("authentication: the holder of a lock does not pause between logins") 
     return logins.size() > 2 && logins.back() < logins[logins.size() - 2] + 1s;
   };
   CHECK(wait_until(repeats_soon, 30s));
+
+  // The login of another call hangs. The renewal does not wait for it.
+  slow.status = 200;
+  slow.more = R"(,"token":"t","ID":"7","TTL":"600")";
+  HeldRead other(w, slow, store, "/auth/authenticate", 60s);
+  CHECK(w.renew(store, 600s, 4s).has_value());
+  slow.let_go();
+  CHECK(other.finish());
 }
 
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {

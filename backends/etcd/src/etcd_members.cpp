@@ -274,6 +274,9 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   const auto& url = member->url;
   token_.clear();
   auto& refused = member->refused;
+  // After a timeout, the holder of a lock waits neither for a pause nor for the login of another
+  // call. Its lease could expire meanwhile.
+  if (refused && refused->reason.is(errc::timed_out) && holds_lock()) refused.reset();
   if (refused && clock_.now() < refused->ask_again_at) co_return refused->reason;
   // While this call asks again, the others do not.
   const bool repeated = refused.has_value();
@@ -286,10 +289,8 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   if (response.has_error() && response.error().is(errc::timed_out)) {
     // etcd checks the password although this client has given up. So the nodes must take turns, or they
     // keep a slow etcd overloaded. The second attempt does not wait: a proxy may choose another server.
-    // The holder of a lock does not wait either: its lease could expire during the pause.
-    const auto pause = repeated && !holds_lock()
-                           ? password_pause / 100 * static_cast<int>(20 + chance(80))
-                           : Duration{};
+    const auto pause =
+        repeated ? password_pause / 100 * static_cast<int>(20 + chance(80)) : Duration{};
     if (repeated || !refused)
       refused = Member::Refused{response.error().in("etcd"), clock_.now() + pause};
   } else {
