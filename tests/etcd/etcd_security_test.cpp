@@ -33,6 +33,17 @@ auto count_requests(const FakeEtcd& server, std::string_view path) {
   });
 }
 
+// The server refuses the token of the next request. Each later login gets a new token.
+void refuse_token_once(FakeEtcd& server) {
+  server.status = 401;
+  server.more = R"(,"code":16,"error":"etcdserver: invalid auth token")";
+  server.on_request = [&server, next = server.requests.size() + 1](const std::string&) {
+    if (server.requests.size() == next) return;
+    server.status = 200;
+    server.more = R"(,"token":")" + std::to_string(server.requests.size()) + '"';
+  };
+}
+
 // A read that runs beside the other calls of a test. The constructor returns when the server holds
 // back its answer to the read's request for `path`. The server answers all later requests.
 class HeldRead {
@@ -187,6 +198,22 @@ TEST_CASE("authentication: the holder of a lock does not pause between logins") 
   CHECK(w.renew(store, 600s, 4s).has_value());
   slow.let_go();
   CHECK(other.finish());
+}
+
+TEST_CASE("authentication: a timeout does not count after a parallel login has succeeded") {
+  EtcdWorld w;
+  FakeEtcd server{w.io};
+  server.more = R"(,"token":"t")";
+  auto& store = w.store({server.url()}, as_root());
+  REQUIRE(w.read(store).has_value());
+  // If the first timeout counted, the hung login of the second round would block the other read.
+  for (const auto time : {4s, 60s}) {
+    refuse_token_once(server);
+    HeldRead hung(w, server, store, "/auth/authenticate", time);
+    CHECK(w.read(store, 4s).has_value());
+    if (time == 60s) server.let_go();
+    CHECK(hung.finish());
+  }
 }
 
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {

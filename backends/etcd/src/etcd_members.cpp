@@ -286,7 +286,8 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
                          wire::authenticate_request(options_.username, options_.password));
   message.effect(net::Effect::read);  // authenticating twice does no harm
   const auto response = co_await http_.request(url, std::move(message), deadline);
-  if (response.has_error() && response.error().is(errc::timed_out)) {
+  // A timeout does not count if another call has logged in meanwhile.
+  if (response.has_error() && response.error().is(errc::timed_out) && token_.empty()) {
     // etcd checks the password although this client has given up. So the nodes must take turns, or they
     // keep a slow etcd overloaded. The second attempt does not wait: a proxy may choose another server.
     const auto pause =
