@@ -216,6 +216,25 @@ TEST_CASE("authentication: a timeout does not count after a parallel login has s
   }
 }
 
+TEST_CASE("authentication: a late refusal of the old token does not discard the new token") {
+  EtcdWorld w;
+  FakeEtcd server{w.io};
+  server.more = R"(,"token":"t")";
+  auto& store = w.store({server.url()}, as_root());
+  REQUIRE(w.read(store).has_value());
+  HeldRead late(w, server, store, "/kv/range", 60s);
+  refuse_token_once(server);
+  CHECK(w.read(store).has_value());
+  server.status = 401;
+  const auto accepted =
+      std::exchange(server.more, R"(,"code":16,"error":"etcdserver: invalid auth token")");
+  server.let_go();
+  server.status = 200;
+  server.more = accepted;
+  CHECK(late.finish());
+  CHECK(count_requests(server, "/auth/authenticate") == 2);
+}
+
 TEST_CASE("authentication: if one member refuses the password, the others are asked") {
   EtcdWorld w;
   FakeEtcd outdated{w.io};  // it has missed the last change of the password

@@ -341,7 +341,8 @@ Async<Answer> Members::attempt(MemberPtr member,
     verdict.shut_out = prepared.error().is(errc::denied);
     co_return prepared.error();
   }
-  for (bool authenticated_again = false;; authenticated_again = true) {
+  for (bool authenticated_again = false;;) {
+    const auto sent_token = token_;
     auto message = request(*member, path, body);
     message.effect(effect_of(kind)).connect_before(share);
     // Compare the answer with the term and revision that were known before the call. If another
@@ -375,6 +376,9 @@ Async<Answer> Members::attempt(MemberPtr member,
       member->greeted = false;
     }
     if (!options_.username.empty() && !authenticated_again && wire::wants_authentication(refusal)) {
+      // If another call has logged in meanwhile, use its token.
+      if (!token_.empty() && token_ != sent_token) continue;
+      authenticated_again = true;
       const auto done = co_await authenticate(member, share);
       if (done.has_error() && done.error().is(errc::timed_out))
         co_return Error(errc::unavailable, done.error().detail());
