@@ -320,6 +320,26 @@ TEST_CASE("the recovery of a snapshot runs although its postmaster.pid says read
   CHECK(to_int(a.observe().timeline) == 2);
 }
 
+TEST_CASE("the recovery of a backup ends although archive_command hangs") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  const auto& dir = a.options.data_dir;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
+  a.options.parameters.set("archive_mode", "on")
+      .set("archive_command", "while test -d " + dir + "; do sleep 1; done; false");
+  a.options.pg_ctl_timeout = std::chrono::seconds(2);
+  a.agent();
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  recovery.timeout = std::chrono::minutes(4);
+  REQUIRE_OK(a.perform(recovery));
+  CHECK(std::filesystem::exists(dir + "/pg_wal/archive_status/00000002.history.ready"));
+}
+
 TEST_CASE("the recovery of a restored cluster continues after its agent was killed") {
   Bench bench;
   Node a(bench, "n1");

@@ -272,12 +272,20 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   // checkpoint.
   const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
   bool ended = false;
-  if (fast)
-    ended = co_await silent_readers.wait_for_end(file->pid, deadline);
-  else
+  if (!fast)
     ended = co_await wait_for_end(clock, file->pid, std::min(deadline, clock.now() + 300ms));
-  if (!ended && fast) {
+  while (fast) {
+    const auto next = std::min<TimePoint>(deadline, clock.now() + options.pg_ctl_timeout);
+    ended = co_await silent_readers.wait_for_end(file->pid, next);
+    if (ended) break;
     if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+    if (starts_again && only_read_from()) {
+      log.warning(
+          "killing PostgreSQL: its shutdown only waits for archive_command or for a replica. "
+          "Archiving and replication continue after the next start");
+      break;
+    }
+    if (next < deadline) continue;
     co_return Error(errc::timed_out,
                     fmt::format("PostgreSQL (process {}) is still shutting down after {} s; a "
                                 "slow checkpoint, archive_command or replica holds it, or it hangs",
@@ -350,10 +358,6 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   // The operator's time limit applies only to the start. The stop has its usual limit: the server
   // writes a checkpoint before the stop, and still serves clients during that time.
   auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true);
-  // If the server only waits for its archiver or for replicas, kill it. Archiving and replication
-  // continue after the restart.
-  if (stopped.has_error() && stopped.error().is(errc::timed_out) && only_read_from())
-    stopped = postmaster.kill_now();
   if (stopped.has_error()) co_return stopped.error();
   if (const auto written = slot_files.write(slots); written.has_error())
     log.warning("{}", written.error().text());

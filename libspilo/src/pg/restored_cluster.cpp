@@ -228,7 +228,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   session.use_private_socket(socket.path());
   auto done = co_await wait_until_recovered();
   if (done.has_value() && is_new) done = co_await new_cluster.create_users();
-  if (done.has_value()) done = co_await stop_server(ha::StopMode::fast, false, 10min);
+  if (done.has_value()) done = co_await stop_server(ha::StopMode::fast, false, 10min, true);
   session.use_private_socket({});
   ::unlink(hba.c_str());
   ::unlink(conf.c_str());
