@@ -329,7 +329,7 @@ TEST_CASE("the recovery of a backup ends although archive_command hangs") {
   std::ofstream(dir + "/recovery.signal").flush();
   std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
   a.options.parameters.set("archive_mode", "on")
-      .set("archive_command", "while test -d " + dir + "; do sleep 1; done; false");
+      .set("archive_command", "echo $$ >call; while test -d " + dir + "; do sleep 1; done; false");
   a.options.pg_ctl_timeout = std::chrono::seconds(2);
   a.agent();
   ha::Task recovery;
@@ -338,6 +338,8 @@ TEST_CASE("the recovery of a backup ends although archive_command hangs") {
   recovery.timeout = std::chrono::minutes(4);
   REQUIRE_OK(a.perform(recovery));
   CHECK(std::filesystem::exists(dir + "/pg_wal/archive_status/00000002.history.ready"));
+  const auto call = slurp(dir + "/call");
+  CHECK_FALSE(std::filesystem::exists("/proc/" + call.substr(0, call.find('\n')) + "/cwd"));
 }
 
 TEST_CASE("the recovery of a restored cluster continues after its agent was killed") {

@@ -283,6 +283,9 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
       log.warning(
           "killing PostgreSQL: its shutdown only waits for archive_command or for a replica. "
           "Archiving and replication continue after the next start");
+      // The next archiver offers the same file. The archive may refuse that file for ever if the present
+      // archive_command completes it meanwhile.
+      kill_session(archiver_of(file->pid).pid);
       break;
     }
     if (next < deadline) continue;
