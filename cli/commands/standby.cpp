@@ -181,7 +181,7 @@ Exit withdraw_promotion(Cluster& cluster,
   return Exit::unknown;
 }
 
-// A promotion holds no election. But a former standby leader can have more WAL than the present one.
+// A former standby leader can have more WAL than the present one, and does not always get the lock.
 void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Member& leader) {
   const auto position = [&](const Member& member) {
     return member.name != leader.name && member.timeline >= leader.timeline ? member.replay_lsn

@@ -163,6 +163,27 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
   });
 }
 
+TEST_CASE("decide: promote-cluster while a replica is slightly ahead of the standby leader") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.config() = DynamicConfig{};
+  c.node().streaming = false;
+  auto& replica = c.cluster().members[1];
+  replica.xlog_location = replica.replay_lsn = Lsn{1100};
+  bool releases = false;
+  SUBCASE("the leader gives the lock away") {
+    releases = true;
+  }
+  SUBCASE("the leader keeps the lock while it streams") {
+    c.node().streaming = true;
+  }
+  SUBCASE("an incomplete record does not count") {
+    replica.replay_lsn = c.node().last_lsn();
+  }
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK((effect_of<ha::ReleaseLock>(decision) != nullptr) == releases);
+}
+
 TEST_CASE("decide: a standby leader with the tag nostream streams if it must") {
   auto c = healthy();
   i_lead_it(c);

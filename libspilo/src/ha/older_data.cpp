@@ -47,18 +47,25 @@ bool was_replaced_by_copy(const Plan& plan) {
          !node.home.empty() && !same_data(before, node.home);
 }
 
-// Returns a member that has much more WAL than this leader of a standby cluster, which is to be
-// promoted. The leader keeps the lock during `reinit`, and its new copy can be an old backup.
+// Returns a member that has more WAL than this leader of a standby cluster, which is to be
+// promoted. The leader keeps the lock during `reinit`, and its new copy can be an old backup. A former
+// standby leader can also return with WAL that the present one never got.
 const Member* ahead_of_standby_leader(const Plan& plan) {
   const auto& node = *plan.node;
   if (plan.standby != nullptr || !plan.cluster->term.follows_outside ||
       node.role != NodeView::Role::replica || !node.running() || node.last_lsn() == Lsn{})
     return nullptr;
+  // While our position advances, a member's key can be newer than our observation. Otherwise every
+  // record that the member has replayed counts. Its received WAL can end with an incomplete record.
+  const bool at_end = !node.streaming && !node.replays_own_log;
+  const auto has_more = [&](const Member& member) {
+    return node.last_lsn() < plan.within_lag_of(member.xlog_location) ||
+           (at_end && node.last_lsn() < member.replay_lsn);
+  };
   for (const auto& member : plan.cluster->members)
     if (member.name != plan.id.node && member.state == "running" && !member.tags.nofailover &&
         member.own_history.empty() && member.timeline >= node.timeline &&
-        !plan.is_given_up(member.name, member.timeline, member.xlog_location) &&
-        node.last_lsn() < plan.within_lag_of(member.xlog_location))
+        !plan.is_given_up(member.name, member.timeline, member.xlog_location) && has_more(member))
       return &member;
   return nullptr;
 }
