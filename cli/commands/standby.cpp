@@ -184,8 +184,8 @@ Exit withdraw_promotion(Cluster& cluster,
 // A former standby leader can have more WAL than the present one, and does not always get the lock.
 void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Member& leader) {
   const auto position = [&](const Member& member) {
-    return member.name != leader.name && member.timeline >= leader.timeline ? member.replay_lsn
-                                                                            : Lsn{};
+    const bool same_history = member.own_history.empty() && member.timeline >= leader.timeline;
+    return member.name != leader.name && same_history ? member.replay_lsn : Lsn{};
   };
   const auto& furthest = *std::ranges::max_element(view.members, {}, position);
   if (position(furthest) <= leader.xlog_location) return;
