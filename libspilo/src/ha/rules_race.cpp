@@ -114,6 +114,27 @@ bool race_unconfigured(Plan& plan) {
       plan.id.scope.str());
 }
 
+// Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the demotion
+// would be promoted beside the other site's primary. If the external server leads, our grant makes this cluster follow it.
+bool race_demoted(Plan& plan) {
+  if (!plan.unlocked || plan.outside == nullptr || plan.standby != nullptr ||
+      plan.cluster->term.has_grant() || plan.store_is_blank() || plan.yields_to_outside())
+    return false;
+  if (!plan.outside->host.empty()) {
+    const auto again = plan.f.outside_asked_at + times::answer_of_outside;
+    if (plan.f.outside_asked_at == TimePoint{} || plan.now >= again)
+      ask_outside(plan);
+    else
+      plan.wake_at(again);
+  }
+  return plan.say(
+      "not racing: this site may have been demoted, but the key `term` is damaged or missing. "
+      "Waiting for a member that has seen the demotion, or for a primary at the other site. To "
+      "give "
+      "this site a primary: `spiloctl edit-config {} -s standby_cluster=null`",
+      plan.id.scope.str());
+}
+
 // Applies a rule that waits for a leader that may still accept writes without its lock.
 template <bool (*rule)(Plan&)>
 bool while_it_may_write(Plan& plan) {
@@ -174,6 +195,10 @@ constexpr std::array race_table = {
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",
               while_it_may_write<race_restored>},
+    RuleEntry{"race-demoted",
+              "If `standby_cluster` is set and only the key `term` is lost, no node is promoted.",
+              race_demoted,
+              Outcome::needs_operator},
     RuleEntry{"race-by-request",
               "If a request names a candidate, that node takes the lock.",
               race_by_request},
