@@ -48,7 +48,11 @@ void refuse_token_once(FakeEtcd& server) {
 // back its answer to the read's request for `path`. The server answers all later requests.
 class HeldRead {
  public:
-  HeldRead(EtcdWorld& w, FakeEtcd& server, dcs::Store& store, const char* path, Duration time)
+  HeldRead(EtcdWorld& w,
+           FakeEtcd& server,
+           dcs::Store& store,
+           const char* path,
+           std::chrono::milliseconds time)
       : io_(w.io) {
     const auto before = count_requests(server, path);
     server.held.push_back(path);
