@@ -256,16 +256,19 @@ bool has_role(const Member& member, const ClusterView& view, const std::string& 
 void require_members(const Cluster& cluster, const ClusterView& view) {
   if (!view.members.empty()) return;
   const bool known = view.initialize || view.config_version != dcs::Version{};
-  throw Stop(Exit::error,
-             fmt::format("{} cluster doesn't have any members", cluster.name()),
-             fmt::format(": no node of it has reported to {}.\n{}",
-                         cluster.where(),
-                         known ? "Its daemons are stopped or can't reach the store: start one."
-                         : cluster.is_configured()
-                             ? "The store has no cluster of that name: check the cluster's name "
-                               "and the namespace, or start its first node."
-                             : "The store has no cluster of that name. The first word is the "
-                               "cluster, members come after it: is the name right?"));
+  throw Stop(
+      Exit::error,
+      fmt::format("{} cluster doesn't have any members", cluster.name()),
+      fmt::format(
+          ": no node of it has reported to {}.\n{}",
+          cluster.where(),
+          known
+              ? "Its daemons are stopped or can't write to the store: start one, or check its log."
+          : cluster.is_configured()
+              ? "The store has no cluster of that name: check the cluster's name "
+                "and the namespace, or start its first node."
+              : "The store has no cluster of that name. The first word is the "
+                "cluster, members come after it: is the name right?"));
 }
 
 std::vector<Member> select_members(const Cluster& cluster,

@@ -69,12 +69,12 @@ std::vector<dcs::Index> show_all(App& app,
                            ListOptions{options.format, options.extended, app.clock().wall_now()});
     if (!app.options().compat) text += second_primaries(picture.view, options.format);
     if (picture.view.members.empty() && picture.view.left.empty() && !app.options().compat)
-      hints +=
-          fmt::format("No node of cluster {} has reported to {}. {}\n",
-                      cluster->name(),
-                      cluster->where(),
-                      picture.view.initialize ? "Its daemons are stopped or can't reach the store."
-                                              : "Are the cluster's name and namespace right?");
+      hints += fmt::format("No node of cluster {} has reported to {}. {}\n",
+                           cluster->name(),
+                           cluster->where(),
+                           picture.view.initialize
+                               ? "Its daemons are stopped or can't write to the store."
+                               : "Are the cluster's name and namespace right?");
   }
   const bool clears = options.watch && app.terminal().stdout_is_terminal();
   app.print(clears ? std::string(clear_screen) + text : text);
