@@ -105,7 +105,10 @@ TEST_CASE(
   REQUIRE_OK(successor.perform(ha::TaskKind::promote));
   REQUIRE_OK(cluster.a.sql("INSERT INTO t SELECT generate_series(1, 100)"));
   cluster.archive_segment();
-  std::filesystem::copy(successor.options.data_dir + "/pg_wal/00000002.history", cluster.archive);
+  SUBCASE("the archive has the new history") {
+    std::filesystem::copy(successor.options.data_dir + "/pg_wal/00000002.history", cluster.archive);
+  }
+  SUBCASE("the archive lacks the new history") {}
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(b.perform(ha::TaskKind::start, successor));
   CHECK(cluster.has_rows("3"));

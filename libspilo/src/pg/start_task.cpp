@@ -188,17 +188,22 @@ boost::asio::awaitable<TimelineId> PgController::Impl::foreign_timeline(ha::Task
 }
 
 // Lets this standby find the newest timeline of its cluster in the WAL archive, but no newer one: see
-// restore_command_for_standby().
+// restore_command_for_standby(). Also writes the upstream's history for without_left_segments(), because
+// PostgreSQL reads the archive before it fetches this history.
 boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task task) {
   if (!configuration.restores()) co_return;
   const auto control = read_control_file(options.data_dir);
   const auto own = control.has_value() ? std::max(control->timeline, control->min_recovery_timeline)
                                        : TimelineId{};
   auto newest = task.newest_timeline;
+  std::vector<TimelineEnd> history;
   if (newest != own && !task.upstream.conn_url.empty()) {
     // The store also counts a number that is only reserved. Another cluster may use that number.
-    const auto state = co_await others.ask(task.upstream, answer_due(), false);
-    if (state.has_value()) newest = state->timeline;
+    const auto state = co_await others.ask(task.upstream, answer_due());
+    if (state.has_value()) {
+      newest = state->timeline;
+      history = state->history;
+    }
   }
   // PostgreSQL looks for history files only up to the first missing number, and chooses the timeline before
   // that number. That timeline might be another cluster's. A new primary archives its marks only after its own history.
@@ -212,11 +217,8 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
     if (co_await cancelled()) co_return;
     if (archived) continue;
     newest = own;
-    if (task.upstream.conn_url.empty()) break;
     // Follow the upstream's history up to the gap. The archive may have WAL of our timeline that the upstream has given up.
-    const auto state = co_await others.ask(task.upstream, answer_due());
-    if (state.has_error()) break;
-    for (const auto& earlier : state->history)
+    for (const auto& earlier : history)
       if (earlier.timeline < line) newest = std::max(newest, earlier.timeline);
     break;
   }
@@ -226,6 +228,11 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   next.content = fmt::format("{:08X}", to_int(after(newest)));
   // An external server may go on in the archive while this cluster can't reach it. So hide nothing.
   next.removed = newest == TimelineId{} || task.upstream.remote;
+  auto& ends = files.emplace_back();
+  ends.path = options.data_dir + "/pg_wal/spilo.upstream.history";
+  for (const auto& earlier : history)
+    ends.content += fmt::format("{}\t{}\n", to_int(earlier.timeline), spilo::to_text(earlier.end));
+  ends.removed = history.empty() || task.upstream.remote;
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
   if (written.has_error()) log.warning("{}", written.error().text());
 }
