@@ -1,4 +1,6 @@
 // Tests standbys whose restore_command returns incomplete or abandoned WAL segments.
+#include <csignal>
+
 #include "pg/node.hpp"
 
 using namespace spilo;
@@ -112,4 +114,18 @@ TEST_CASE(
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(b.perform(ha::TaskKind::start, successor));
   CHECK(cluster.has_rows("3"));
+}
+
+TEST_CASE("a standby notices a split record that it has restored from the archive") {
+  PartialArchive cluster;
+  auto& a = cluster.a;
+  const auto name = a.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
+  const pid_t sender = std::stoi(a.value("SELECT pid FROM pg_stat_replication"));
+  REQUIRE(::kill(sender, SIGSTOP) == 0);
+  cluster.insert();
+  REQUIRE_OK(a.sql("SELECT pg_logical_emit_message(true, 'x', repeat('x', 17000000))"));
+  std::filesystem::copy(a.options.data_dir + "/pg_wal/" + name, cluster.archive);
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE(cluster.has_rows("2"));
+  CHECK(cluster.b.observe().may_have_split_record);
 }

@@ -346,6 +346,13 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
       const auto control = read_control_file(options.data_dir);
       const std::uint64_t size = control.has_value() ? control->wal_segment_size : 0;
       view.may_have_split_record = size == 0 || to_int(view.received) % size == 0;
+    } else if (view.received != Lsn{} && view.received < view.replayed &&
+               !view.restore_command.empty()) {
+      // WAL from the archive does not count as received, so only the files show its end.
+      const auto control = read_control_file(options.data_dir);
+      const std::uint64_t size = control.has_value() ? control->wal_segment_size : 0;
+      view.may_have_split_record = size == 0 || to_int(log_end(options.data_dir, *control)) / size >
+                                                    to_int(view.replayed) / size;
     }
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
