@@ -202,6 +202,23 @@ TEST_CASE("a replay is complete if only restore_command runs and the position st
   CHECK(replays(false, t0 + 1h));  // a slow record, or a query that delays the replay
 }
 
+TEST_CASE("restore_command is no replay after a standby has waited at the end of its WAL") {
+  ReplayWatch replay;
+  const TimePoint t0{1h};
+  const auto replays = [&](Lsn received, bool restores, TimePoint now) {
+    NodeView view;
+    view.received = received;
+    view.replayed = Lsn{5};
+    replay.look(view, restores, restores, now);
+    return view.replays;
+  };
+  CHECK(!replays(Lsn{8}, false, t0));
+  CHECK(replays(Lsn{8}, true, t0 + 1s));
+  CHECK(!replays(Lsn{8}, false, t0 + 2s));
+  CHECK(!replays(Lsn{8}, true, t0 + 3s));
+  CHECK(replays(Lsn{9}, true, t0 + 4s));
+}
+
 TEST_CASE("a log goes on if the next segment has new content") {
   const test::Directory directory;
   const auto put = [&](const std::string& name, char address) {

@@ -18,7 +18,14 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   busy_ = busy;
   if (!busy || view.replayed != own_log_at_) own_log_moved_ = now;
   own_log_at_ = view.replayed;
-  view.replays = busy && !(restores && now >= own_log_moved_ + 5s);
+  // A standby with an incomplete record alternates between its wait and restore_command. If it has
+  // waited twice at the same position, more than a second apart, these calls are no replay.
+  const std::pair position{view.received, view.replayed};
+  if (std::exchange(waits_at_, position) != position) first_wait_ = last_wait_ = TimePoint{};
+  if (!busy && view.received != Lsn{}) last_wait_ = now;
+  if (first_wait_ == TimePoint{}) first_wait_ = last_wait_;
+  const bool at_end = last_wait_ > first_wait_ + 1s || now >= own_log_moved_ + 5s;
+  view.replays = busy && !(restores && at_end);
   view.makes_progress = busy && now < own_log_moved_ + 30s;
   // Received WAL can end with an incomplete record, which can't be replayed yet. If the replay
   // stops much earlier than that, the standby can't replay the rest at all. Then only the replayed

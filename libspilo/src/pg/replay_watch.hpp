@@ -1,6 +1,8 @@
 // Watches whether a standby makes progress with its replay.
 #pragma once
 
+#include <utility>
+
 #include "spilo/model/node_view.hpp"
 #include "spilo/pg/rejoin.hpp"
 #include "standstill.hpp"
@@ -39,6 +41,10 @@ class ReplayWatch {
   // had replayed all its WAL.
   Lsn own_log_at_{};
   TimePoint own_log_moved_{};
+  // The received and the replayed position, and when the standby has waited there for more WAL.
+  std::pair<Lsn, Lsn> waits_at_{};
+  TimePoint first_wait_{};
+  TimePoint last_wait_{};
   bool idles_ = false;
   bool stalled_ = false;
   Lsn stalled_at_{};
