@@ -193,6 +193,22 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
     a.agent();
     CHECK(a.observe().pending_restart_reason.find("config_file") == nullptr);
   }
+  SUBCASE("a person has started the server with synchronous standbys on its command line") {
+    REQUIRE_OK(a.stop());
+    const auto start = fmt::format(
+        "{}/pg_ctl start -w -D {} -l /dev/null -o --synchronous-standby-names= >/dev/null",
+        programs_directory(),
+        a.options.data_dir);
+    REQUIRE(std::system(start.c_str()) == 0);
+    DynamicConfig dynamic;
+    dynamic.document = json::Value::object();
+    dynamic.synchronous_mode = true;
+    a.controller->configure(dynamic);
+    CHECK(problem("PostgreSQL was started with -c synchronous_standby_names"));
+    CHECK(a.last.pending_restart_reason.find("config_file") != nullptr);
+    REQUIRE_OK(a.perform(ha::TaskKind::restart));
+    CHECK(is_well());
+  }
   SUBCASE("a server that does not answer in time has refused nothing") {
     a.options.answer_limit = 1s;
     a.agent();

@@ -349,7 +349,7 @@ bool other_file(Plan& plan) {
   }
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = plan.config.primary_start_timeout,
-                  .reason = "another program has started it with another configuration file"});
+                  .reason = "another program has started it with other settings"});
   return plan.say("restarting PostgreSQL with the cluster's settings: commits wait for no standby");
 }
 

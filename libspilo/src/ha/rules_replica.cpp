@@ -277,11 +277,10 @@ bool follow(Plan& plan) {
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
   const char* change =
       same ? "the server streams without this node's name or slot" : "the leader has changed";
-  plan.start(Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
-                  .upstream = upstream,
-                  .reason = restarts
-                                ? "another program has started it with another configuration file"
-                                : change});
+  plan.start(
+      Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
+           .upstream = upstream,
+           .reason = restarts ? "another program has started it with other settings" : change});
   return plan.say("following {}", upstream.name.str());
 }
 

@@ -116,7 +116,7 @@ struct PgController::Impl {
   // that an operator has requested stays. While the cluster is paused, only notes the problem.
   Async<void> resume_replay();
   void take_answer(const Rows& rows, NodeView& view, bool with_settings);
-  void look_at_file(const std::string& used, NodeView& view);
+  void look_at_file(const std::string& file, NodeView& view);
 
   // ---- instance.cpp ----
   // `more`: additional arguments for this start only.

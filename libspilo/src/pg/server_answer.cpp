@@ -2,12 +2,14 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <charconv>
 #include <filesystem>
 
 #include "impl.hpp"
 #include "log_end.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/model/spelling.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -121,6 +123,15 @@ enum Column : std::size_t {
   just_opened,
   synchronous_commit
 };
+
+// True if the postmaster has synchronous_standby_names on its command line, which overrides all files.
+bool has_fixed_standbys(pid_t postmaster) {
+  const auto words = read_file(fmt::format("/proc/{}/cmdline", postmaster));
+  if (words.has_error()) return false;
+  auto text = lower_case(*words);
+  std::ranges::replace(text, '-', '_');  // PostgreSQL accepts both in a name
+  return text.find(std::string(sync_parameter) + '=') != std::string::npos;
+}
 
 int to_number(std::string_view text) {
   int value = 0;
@@ -417,13 +428,18 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
         "parameter of this kind: restart this member (`spiloctl restart`)";
 }
 
-// Reports a server that does not use the agent's configuration file. `used`: the file that it uses.
-void PgController::Impl::look_at_file(const std::string& used, NodeView& view) {
+// Reports a server that does not use the agent's configuration file, or whose command line
+// overrides the synchronous standbys in that file. `file`: the file that the server uses.
+void PgController::Impl::look_at_file(const std::string& file, NodeView& view) {
   const auto own = configuration.path();
   std::error_code unknown;
+  const bool ours = postmaster.child() == view.postmaster_pid;
+  const bool overridden =
+      !ours && dynamic.synchronous_mode && has_fixed_standbys(view.postmaster_pid);
+  const std::string used = overridden ? fmt::format("-c {}", sync_parameter) : file;
   // The paths can differ although they lead to the same file, for example through a link.
-  const bool same = postmaster.child() == view.postmaster_pid || used == own ||
-                    std::filesystem::equivalent(used, own, unknown);
+  const bool same =
+      !overridden && (ours || file == own || std::filesystem::equivalent(file, own, unknown));
   other_file = same ? "" : used;
   configuration.refuse(
       "the agent's configuration file",
