@@ -236,6 +236,41 @@ TEST_CASE("a long transaction has the upstream's outcome on a replica that had d
   CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
 }
 
+TEST_CASE("a former primary is copied if it made a lost commit without wal_log_hints") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(a.stop());
+  // pg_checksums fails if the checksums are already off.
+  const auto start = fmt::format(
+      "{0}/pg_checksums --disable -D {1} >/dev/null 2>&1; "
+      "{0}/pg_ctl start -w -D {1} -l /dev/null -o --wal_log_hints=off >/dev/null",
+      programs_directory(),
+      a.options.data_dir);
+  REQUIRE(std::system(start.c_str()) == 0);
+  REQUIRE(a.observe_until([](const NodeView& view) { return view.accepts_writes(); }));
+  const auto session = *a.session();
+  const auto in_session = [&](const std::string& statement) {
+    return run(bench.io, session->query(statement, bench.clock.now() + 50s));
+  };
+  REQUIRE_OK(in_session("BEGIN"));
+  REQUIRE_OK(in_session("INSERT INTO t SELECT generate_series(1, 10)"));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  pair.catch_up();
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(in_session("COMMIT"));
+  REQUIRE(a.value("SELECT count(*) FROM t") == "10");
+  REQUIRE_OK(a.perform(ha::TaskKind::restart));  // this switches wal_log_hints on
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.sql("CHECKPOINT"));
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(a.logged.find("a long transaction may have another outcome") != std::string::npos);
+  CHECK(a.observe_until([&](const NodeView&) { return a.value("SELECT count(*) FROM t") == "0"; }));
+}
+
 namespace {
 
 // Makes the primary remove all WAL that is older than its latest checkpoint.

@@ -304,4 +304,25 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   co_return false;
 }
 
+// pg_control has only the value of the last start. A start that changes this value writes a record
+// PARAMETER_CHANGE. The record does not have the old values, so each such record counts.
+Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
+  if (control->checksums || control->was_in_recovery()) co_return false;
+  GiveWayFacts own;
+  own.timeline = control->timeline;
+  own.history = history_of(own.timeline);
+  own.end = control->checkpoint;
+  const auto spans = spans_after(parted, std::move(own));
+  for (const auto& span : spans) {
+    auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
+    command.arg("--rmgr=XLOG").arg("--stats=record");
+    const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h);
+    if (outcome.has_error()) co_return outcome.error();
+    if (counted(outcome->output, "XLOG/PARAMETER_CHANGE ") > 0) co_return true;
+  }
+  co_return false;
+}
+
 }  // namespace spilo::pg

@@ -51,6 +51,9 @@ class OwnLog {
   // A transaction is long if it began before `checkpoint`. The outcome is a commit, or the rollback
   // by a promotion. Also true if that WAL can't be read. The server must be shut down.
   Async<bool> replayed_end_of_long_transaction(Divergence parted, LogPosition checkpoint) const;
+  // Whether this former primary has no checksums, and may have run without wal_log_hints after `parted`.
+  // The server must be shut down.
+  Async<bool> may_have_unlogged_hints(Divergence parted) const;
 
  private:
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.

@@ -152,12 +152,16 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
 
 // A query marks each row that it reads with the outcome of the row's transaction (hint bits). A standby
 // writes no WAL for this. So pg_rewind restores such a page only if it was also changed after the last
-// common checkpoint. On older pages the rows of a lost commit would stay visible.
+// common checkpoint. On older pages the rows of a lost commit would stay visible. The same applies to a
+// primary that has run without checksums and without wal_log_hints.
 Async<bool> Rewinder::may_leave_hints(std::string_view dry_run) {
   const auto parted = position_after(dry_run, "servers diverged at WAL location ");
   const auto checkpoint = position_after(dry_run, "rewinding from last common checkpoint at ");
   if (!parted || !checkpoint) co_return false;  // there is nothing to rewind
   const Divergence divergence{parted->timeline, parted->lsn};
+  const auto unlogged = co_await own_log_.may_have_unlogged_hints(divergence);
+  if (unlogged.has_error()) co_return unlogged.error();
+  if (*unlogged) co_return true;
   co_return co_await own_log_.replayed_end_of_long_transaction(divergence, *checkpoint);
 }
 
