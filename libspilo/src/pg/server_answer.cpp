@@ -133,6 +133,19 @@ bool has_fixed_standbys(pid_t postmaster) {
   return text.find(std::string(sync_parameter) + '=') != std::string::npos;
 }
 
+// Whether this standby has WAL up to the end of a segment, and has not replayed all of it.
+bool may_end_with_split_record(const std::string& data_dir, const NodeView& view) {
+  const bool from_archive =
+      view.received != Lsn{} && view.received < view.replayed && !view.restore_command.empty();
+  if (view.received <= view.replayed && !from_archive) return false;
+  const auto control = read_control_file(data_dir);
+  if (control.has_error() || control->wal_segment_size == 0) return true;
+  const std::uint64_t size = control->wal_segment_size;
+  // WAL from the archive does not count as received, so only the files show its end.
+  return from_archive ? to_int(log_end(data_dir, *control)) / size > to_int(view.replayed) / size
+                      : to_int(view.received) % size == 0;
+}
+
 int to_number(std::string_view text) {
   int value = 0;
   std::from_chars(text.data(), text.data() + text.size(), value);
@@ -352,19 +365,8 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
       if (const auto control = read_control_file(options.data_dir); control.has_value())
         *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
     }
-    view.may_have_split_record = replay.stalled();
-    if (view.received > view.replayed) {
-      const auto control = read_control_file(options.data_dir);
-      const std::uint64_t size = control.has_value() ? control->wal_segment_size : 0;
-      view.may_have_split_record = size == 0 || to_int(view.received) % size == 0;
-    } else if (view.received != Lsn{} && view.received < view.replayed &&
-               !view.restore_command.empty()) {
-      // WAL from the archive does not count as received, so only the files show its end.
-      const auto control = read_control_file(options.data_dir);
-      const std::uint64_t size = control.has_value() ? control->wal_segment_size : 0;
-      view.may_have_split_record = size == 0 || to_int(log_end(options.data_dir, *control)) / size >
-                                                    to_int(view.replayed) / size;
-    }
+    view.may_have_split_record =
+        replay.stalled() || may_end_with_split_record(options.data_dir, view);
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
     // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
