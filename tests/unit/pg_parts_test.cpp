@@ -217,6 +217,10 @@ TEST_CASE("restore_command is no replay after a standby has waited at the end of
   CHECK(!replays(Lsn{8}, false, t0 + 2s));
   CHECK(!replays(Lsn{8}, true, t0 + 3s));
   CHECK(replays(Lsn{9}, true, t0 + 4s));
+  // A standby that has waited on an idle stream has not asked the archive yet.
+  CHECK(!replays(Lsn{5}, false, t0 + 5s));
+  CHECK(!replays(Lsn{5}, false, t0 + 7s));
+  CHECK(replays(Lsn{5}, true, t0 + 8s));
 }
 
 TEST_CASE("a log goes on if the next segment has new content") {

@@ -22,7 +22,7 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   // waited twice at the same position, more than a second apart, these calls are no replay.
   const std::pair position{view.received, view.replayed};
   if (std::exchange(waits_at_, position) != position) first_wait_ = last_wait_ = TimePoint{};
-  if (!busy && view.received != Lsn{}) last_wait_ = now;
+  if (!busy && view.received != Lsn{} && view.received != view.replayed) last_wait_ = now;
   if (first_wait_ == TimePoint{}) first_wait_ = last_wait_;
   const bool at_end = last_wait_ > first_wait_ + 1s || now >= own_log_moved_ + 5s;
   view.replays = busy && !(restores && at_end);
