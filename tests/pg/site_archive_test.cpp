@@ -139,6 +139,27 @@ TEST_CASE_FIXTURE(
   CHECK_FALSE(restores());
 }
 
+TEST_CASE("a replica that is promoted instead of the standby leader restores the archive") {
+  Bench bench;
+  OtherSite other(bench);
+  Node gone(bench, "b1");  // the standby leader: nothing listens at its port
+  Node replica(bench, "b2");
+  REQUIRE_OK(replica.perform(ha::TaskKind::clone, other.primary));
+  const auto link = bench.directory / "link";
+  configure_site(replica, json::Value::object().set("restore_command", "cp " + link + "/%f %p"));
+  REQUIRE_OK(replica.perform(ha::TaskKind::follow, gone));
+  REQUIRE(replica.observe_until([](const NodeView& v) { return !v.streaming; }));
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.stop());
+  configure_site(replica, json::Value());
+  REQUIRE_OK(replica.perform(ha::TaskKind::reload));
+  CHECK(replica.observe().restore_command.empty());
+  std::filesystem::create_directory_symlink(other.archive, link);
+  promote_site(replica, TimelineId{3});
+  CHECK(replica.value("SELECT count(*) FROM t") == "1");
+  CHECK(slurp(replica.options.data_dir + "/postgresql.conf").find(link) == std::string::npos);
+}
+
 TEST_CASE_FIXTURE(
     AfterFailover,
     "the promotion of an idle standby leader restores a newer timeline from the archive") {

@@ -97,6 +97,7 @@ Configuration::Configuration(const PgOptions& options,
 void Configuration::apply(std::string_view role) {
   settings_ = effective_settings(options_, dynamic_, programs_.major(), role);
   if (dynamic_.standby_cluster || role == "primary") {
+    last_site_command_ = role == "primary" ? "" : restore_command();
     site_restore_command_ = role == "standby_leader" ? restore_command() : "";
   } else if (!site_restore_command_.empty()) {
     // With a delay, the replay would not reach the archive's newer timelines before the promotion.
@@ -119,6 +120,12 @@ bool Configuration::keeps_site_restore_command() const {
 
 bool Configuration::drop_site_restore_command() {
   return !dynamic_.standby_cluster && !std::exchange(site_restore_command_, {}).empty();
+}
+
+bool Configuration::regain_site_restore_command() {
+  if (dynamic_.standby_cluster || site_restore_command_ == last_site_command_) return false;
+  site_restore_command_ = last_site_command_;
+  return true;
 }
 
 std::string Configuration::path() const {

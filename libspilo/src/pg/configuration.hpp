@@ -42,6 +42,9 @@ class Configuration {
   bool keeps_site_restore_command() const;
   // Call this once the server is a primary, or follows a member. True: call apply() again.
   bool drop_site_restore_command();
+  // Gives a replica its restore_command of the standby cluster back, for its promotion. True: call
+  // apply() again.
+  bool regain_site_restore_command();
   const Settings& settings() const noexcept { return settings_; }
   // Sets the standbys that commits wait for in synchronous mode.
   void use_sync_names(SyncNames names);
@@ -152,6 +155,7 @@ class Configuration {
   Settings settings_;
   std::vector<std::string> told_warnings_;  // about `settings_`: each is logged once
   std::string site_restore_command_;        // see apply()
+  std::string last_site_command_;           // see regain_site_restore_command()
   SyncNames sync_names_;
   bool sync_names_known_ = false;
   bool planned_ = false;

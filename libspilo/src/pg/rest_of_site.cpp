@@ -127,6 +127,14 @@ Async<bool> PgController::Impl::continue_replay(const NodeView* view) {
 // upstream. Also restores the rest of the present timeline, because a promotion fails if this WAL
 // raises a parameter: see raise_parameters(). Returns once the standby finds no more WAL.
 Async<void> PgController::Impl::restore_rest() {
+  // A replica that was elected after `promote-cluster` has lost its restore_command.
+  if (configuration.regain_site_restore_command()) {
+    const auto reloaded = co_await reload(false);
+    if (reloaded.has_error()) co_return reloaded.error();
+    const auto current = co_await observe_now(answer_due(5s));
+    if (current.has_error()) co_return current.error();
+    seen = *current;
+  }
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
   const auto began = clock.wall_now();
   if (!co_await archive_may_have_more()) co_return Result<void>{};
