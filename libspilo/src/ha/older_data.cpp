@@ -155,7 +155,7 @@ bool older_data(Plan& plan) {
           "not promoting yet: this server still replays its own WAL, and {0} may have more. "
           "If the replay is held up: `spiloctl failover --candidate {0}`",
           member->name.str());
-    // That member would be promoted without the rest of the archive. The rule `promote` waits.
+    // The rest of the archive may have more WAL than that member. The rule `promote` waits.
     if (named.empty() && restores_other_site(plan)) return false;
     // That member may be unable to lead. So it gets only a limited time after the lock is free.
     if (given_up_at == TimePoint{}) given_up_at = TimePoint::max();

@@ -477,7 +477,7 @@ bool keep_without_store(Plan& plan) {
                   plan.f.store_problem);
 }
 
-// Keeps the lock, because another member would be promoted without the rest of the archive.
+// Keeps the lock, because another member may not know the other site's restore_command.
 bool promotion_paused(Plan& plan) {
   if (!plan.promotes_after_pause() || plan.node->role != NodeView::Role::replica) return false;
   return plan.say("paused: this standby leader is promoted after `spiloctl resume`");

@@ -489,7 +489,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     view.never_led = view.accepts_writes() && !led.empty() && !is_same_time(led, view.start_time) &&
                      !postmaster.started_by_patroni();
     session.look_for_silence(*file);
-    // resume_replay() can end PostgreSQL. Another member would then be promoted without the rest of the
+    // resume_replay() can end PostgreSQL. Another member might then be promoted without the rest of the
     // other site's archive. So leave the restart to the promotion: see raise_parameters().
     const bool awaits_promotion = configuration.keeps_site_restore_command() && !dynamic.pause;
     if (view.replay_paused && !awaits_promotion && clock.now() >= replay_looked_at + 30s) {
