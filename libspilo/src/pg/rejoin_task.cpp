@@ -176,7 +176,10 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
                       "the replay is paused on this server, so PostgreSQL does not connect. If a "
                       "person has paused the replay, run `SELECT pg_wal_replay_resume()` here");
     auto why = server_log.last_words_of_receiver();
-    if (why.empty()) why = "it still restores from its archive, or PostgreSQL's log here says why";
+    if (why.empty())
+      why =
+          "it still restores from its archive or waits for recovery_min_apply_delay, or "
+          "PostgreSQL's log here says why";
     co_return Error(errc::unavailable,
                     fmt::format("{} can be followed, but this server does not stream from it: {}. "
                                 "If its WAL is lost, `spiloctl reinit {} {}` copies it anew",
