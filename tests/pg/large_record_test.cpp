@@ -1,4 +1,6 @@
 // Tests standbys that have received only a part of a large WAL record.
+#include <csignal>
+
 #include "pg/node.hpp"
 
 using namespace spilo;
@@ -9,13 +11,19 @@ namespace {
 
 struct LargeRecord {
   LargeRecord() {
+    a.options.parameters.set("autovacuum", "off");
+    a.agent();
     REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
     REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
     REQUIRE(b.observe_until(Node::streams));
   }
-  // Writes a record of about 32 MB that ends in the first page of a segment. That page stays on a quiet
-  // primary for up to 15 s. Each page has 8168 bytes of the record.
+  // Writes a record of about 32 MB that ends in the first page of a segment. That page stays on the
+  // primary. Each page has 8168 bytes of the record.
   void begin_record() {
+    // The background writer adds a record every 15 s, and PostgreSQL would then flush that page.
+    const pid_t writer = std::stoi(
+        a.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"));
+    REQUIRE(::kill(writer, SIGSTOP) == 0);
     client = a.session();
     REQUIRE_OK(client);
     const std::string emit =

@@ -339,7 +339,7 @@ TEST_CASE("the recovery of a backup ends although archive_command hangs") {
   REQUIRE_OK(a.perform(recovery));
   CHECK(std::filesystem::exists(dir + "/pg_wal/archive_status/00000002.history.ready"));
   const auto call = slurp(dir + "/call");
-  CHECK_FALSE(std::filesystem::exists("/proc/" + call.substr(0, call.find('\n')) + "/cwd"));
+  CHECK(wait_until([&] { return !runs(std::stoi(call)); }, 60s));
 }
 
 TEST_CASE("the recovery of a restored cluster continues after its agent was killed") {

@@ -153,7 +153,7 @@ TEST_CASE("a replica that is promoted instead of the standby leader restores the
   REQUIRE_OK(other.primary.stop());
   configure_site(replica, json::Value());
   REQUIRE_OK(replica.perform(ha::TaskKind::reload));
-  CHECK(replica.observe().restore_command.empty());
+  CHECK(replica.observe_until([](const NodeView& v) { return v.restore_command.empty(); }));
   std::filesystem::create_directory_symlink(other.archive, link);
   promote_site(replica, TimelineId{3});
   CHECK(replica.value("SELECT count(*) FROM t") == "1");
