@@ -222,6 +222,7 @@ TEST_CASE("decide: without the key term a member that has missed a demotion is n
   }
   const auto waits = ha::decide(c.id, c.facts, c.memory);
   CHECK(waits.rule == "race-demoted");
+  CHECK(waits.summary.find("--candidate NAME") != std::string::npos);
   CHECK(texts(waits) == std::vector<std::string>{"ask-outside host='10.9.9.9' port='5432'"});
 
   c.facts.outside_asked_at = t0;

@@ -129,9 +129,10 @@ bool race_demoted(Plan& plan) {
   }
   return plan.say(
       "not racing: this site may have been demoted, but the key `term` is damaged or missing. "
-      "Waiting for a member that has seen the demotion, or for a primary at the other site. To "
-      "give "
-      "this site a primary: `spiloctl edit-config {} -s standby_cluster=null`",
+      "Waiting for a member that has seen the demotion, or for a primary at the other site. If "
+      "such a member runs, name it: `spiloctl failover --candidate NAME`. Otherwise, to give this "
+      "site a primary, stop the other site and run `spiloctl edit-config {} -s "
+      "standby_cluster=null`",
       plan.id.scope.str());
 }
 
