@@ -56,7 +56,7 @@ const Member* ahead_of_standby_leader(const Plan& plan) {
       node.role != NodeView::Role::replica || !node.running() || node.last_lsn() == Lsn{})
     return nullptr;
   // While our position advances, a member's key can be newer than our observation. Otherwise every
-  // record that the member has replayed counts. Its received WAL can end with an incomplete record.
+  // record that the member has replayed counts. The member's received WAL can end with an incomplete record.
   const bool at_end = !node.streaming && !node.replays_own_log;
   const auto has_more = [&](const Member& member) {
     return node.last_lsn() < plan.within_lag_of(member.xlog_location) ||

@@ -42,7 +42,7 @@ class Configuration {
   bool keeps_site_restore_command() const;
   // Call this once the server is a primary, or follows a member. True: call apply() again.
   bool drop_site_restore_command();
-  // Gives a replica its restore_command of the standby cluster back, for its promotion. True: call
+  // Lets a replica use the other site's restore_command again, for its promotion. True: call
   // apply() again.
   bool regain_site_restore_command();
   const Settings& settings() const noexcept { return settings_; }

@@ -304,7 +304,7 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   co_return false;
 }
 
-// pg_control has only the value of the last start. A start that changes this value writes a record
+// pg_control has only the wal_log_hints of the last start. A start that changes this value writes a record
 // PARAMETER_CHANGE. The record does not have the old values, so each such record counts.
 Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
   const auto control = read_control_file(places_.data_dir());

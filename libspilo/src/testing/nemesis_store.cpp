@@ -169,7 +169,7 @@ void Nemesis::delete_key() {
   cluster_.dcs().erase(cluster_.scope(), keys::leader);
 }
 
-// A run always spoils the same key. The promises do not hold without `sync` or `initialize`.
+// Each run deletes or damages only one kind of key. The guarantees do not hold without `sync` or `initialize`.
 void Nemesis::spoil_key() {
   const std::string names[] = {keys::term,
                                keys::status,
