@@ -87,7 +87,7 @@ bool race_evidence(Plan& plan) {
 // Without a guard this node would not be promoted, so it does not take the lock.
 bool race_unguarded(Plan& plan) {
   if (!plan.unlocked || plan.f.guard_ready || plan.node->role != NodeView::Role::replica ||
-      plan.standby != nullptr || plan.promised_leader() != nullptr)
+      plan.standby != nullptr)
     return false;
   return plan.say("not racing: the guard is not ready: {}", plan.f.guard_problem);
 }
@@ -153,8 +153,6 @@ constexpr std::array race_table = {
               "A candidate that cannot take the lock deletes the request, so that the other nodes "
               "need not wait for it.",
               race_named},
-    RuleEntry{
-        "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
     RuleEntry{"race-recovering",
               "A node does not take the lock while its server recovers a backup.",
               race_recovering},
@@ -166,6 +164,8 @@ constexpr std::array race_table = {
     RuleEntry{"race-promised",
               "A node that has promised a leader not to take the lock keeps this promise.",
               while_it_may_write<race_promised>},
+    RuleEntry{
+        "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
     RuleEntry{"race-synchronous",
               "A node that may lack acknowledged commits does not take the lock.",
               race_synchronous},
