@@ -50,6 +50,15 @@ struct LargeRecord {
   Result<std::unique_ptr<pg::Connection>> client;
 };
 
+// Adds the standby that the test promotes.
+struct WithSuccessor : LargeRecord {
+  WithSuccessor() {
+    REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
+    REQUIRE(next.observe_until(Node::streams));
+  }
+  Node next{bench, "n3"};
+};
+
 }  // namespace
 
 TEST_CASE_FIXTURE(LargeRecord,
@@ -76,10 +85,7 @@ TEST_CASE_FIXTURE(LargeRecord,
   CHECK(b.observe().postmaster_pid == server);
 }
 
-TEST_CASE_FIXTURE(LargeRecord, "a standby needs no new copy after a failover within a record") {
-  Node next(bench, "n3");
-  REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
-  REQUIRE(next.observe_until(Node::streams));
+TEST_CASE_FIXTURE(WithSuccessor, "a standby needs no new copy after a failover within a record") {
   const auto home = b.last.home;
   begin_record();
   REQUIRE_OK(a.controller->kill_now());
@@ -94,10 +100,8 @@ TEST_CASE_FIXTURE(LargeRecord, "a standby needs no new copy after a failover wit
   CHECK(b.observe().home == home);
 }
 
-TEST_CASE_FIXTURE(LargeRecord, "a standby removes a split record before it follows a new primary") {
-  Node next(bench, "n3");
-  REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
-  REQUIRE(next.observe_until(Node::streams));
+TEST_CASE_FIXTURE(WithSuccessor,
+                  "a standby removes a split record before it follows a new primary") {
   const auto server = b.last.postmaster_pid;
   begin_record();
   CHECK(b.observe().may_have_split_record);
