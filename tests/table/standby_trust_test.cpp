@@ -443,6 +443,14 @@ TEST_CASE(
        },
        "follow",
        {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby does not follow the new leader during its promotion",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.cluster().members[1].role = "promoted";
+       },
+       "follow",
+       {}},
       {"a synchronous standby whose WAL may end with a split record compares histories",
        [&](Case& c) {
          unmatched(c);

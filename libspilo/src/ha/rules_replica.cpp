@@ -83,6 +83,10 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (follows(plan, leader_of(plan)) || node.timeline >= term.reserved) return false;
   // The leader's timeline begins before an incomplete record, even if `term.lsn` includes that record.
   if (node.may_have_split_record) return true;
+  // Until its promotion is complete, the leader itself can send such a record to this server.
+  const auto* leader = plan.leader_member();
+  const bool promotes = plan.standby == nullptr && leader != nullptr && leader->role != "primary";
+  if (plan.synchronous && promotes) return true;
   // A server that still replays its own WAL has more than its position shows.
   return node.replays_own_log || node.timeline < term.timeline || node.last_lsn() > term.lsn ||
          node.observed_at < plan.cluster->read_started;
