@@ -236,6 +236,30 @@ TEST_CASE("a long transaction has the upstream's outcome on a replica that had d
   CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
 }
 
+TEST_CASE("a standby with synchronous standbys on its command line can be promoted") {
+  Bench bench;
+  Pair pair(bench);
+  auto& b = pair.b;
+  REQUIRE_OK(b.stop());
+  const auto start = fmt::format(
+      "{}/pg_ctl start -w -D {} -l /dev/null -o --synchronous_standby_names= >/dev/null",
+      programs_directory(),
+      b.options.data_dir);
+  REQUIRE(std::system(start.c_str()) == 0);
+  DynamicConfig dynamic;
+  dynamic.document = json::Value::object();
+  dynamic.synchronous_mode = true;
+  b.controller->configure(dynamic);
+  REQUIRE(b.observe_until([](const NodeView& view) {
+    return view.pending_restart_reason.find("config_file") != nullptr;
+  }));
+  ha::Task promote;
+  promote.kind = ha::TaskKind::promote;
+  promote.sync_names = parse_sync_names("n3");
+  REQUIRE_OK(b.perform(promote));
+  CHECK(b.value("SHOW synchronous_standby_names") == "n3");
+}
+
 TEST_CASE("a former primary is copied if it made a lost commit without wal_log_hints") {
   Bench bench;
   Pair pair(bench);

@@ -23,16 +23,19 @@ pid_t to_pid(std::string_view text) {
 
 // If this standby has paused its replay because the last primary had, for example, a higher
 // max_connections, PostgreSQL would end instead of being promoted. So it is restarted first, with
-// the values of that primary.
+// the values of that primary. In a synchronous mode, a standby that ignores the agent's file is
+// restarted, too: it would never use the names of its synchronous standbys.
 Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
-  const auto lacks = lacks_parameters();
-  if (lacks.has_error()) co_return Result<void>{};  // the promotion itself shows whether it works
-  const auto attempt = std::min(deadline, clock.now() + 2s);
-  const auto found = co_await session.ask("SELECT 1 WHERE " + *lacks, attempt);
-  if (found.has_error() || found->empty()) co_return Result<void>{};
-  log.info(
-      "the last primary had other parameters than this standby was started with: it is restarted "
-      "before its promotion");
+  const char* reason = "another program has started this standby with other settings";
+  if (other_file.empty() || !dynamic.synchronous_mode) {
+    const auto lacks = lacks_parameters();
+    if (lacks.has_error()) co_return Result<void>{};  // the promotion itself shows whether it works
+    const auto attempt = std::min(deadline, clock.now() + 2s);
+    const auto found = co_await session.ask("SELECT 1 WHERE " + *lacks, attempt);
+    if (found.has_error() || found->empty()) co_return Result<void>{};
+    reason = "the last primary had other parameters than this standby was started with";
+  }
+  log.info("{}: it is restarted before its promotion", reason);
   auto wanted = followed_now();
   // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
   // keep the server's limit on the timelines.
@@ -127,7 +130,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   // not delay the promotion by a question.
   const bool observed = task.upstream.conn_url.empty() && seen && seen->running() &&
                         seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
-  if (!observed || seen->replay_paused || seen->replays) {
+  if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
     const auto raised = co_await raise_parameters(deadline);
     if (raised.has_error()) co_return raised.error().in("promote");
   }
