@@ -115,6 +115,16 @@ TEST_CASE("decide: following") {
        },
        "follow",
        {"start-task follow upstream=n2"}},
+      {"a synchronous standby starts with the leader despite its tag replicatefrom",
+       [](Case& c) {
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().sync.voters = {NodeName("n1")};
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.node().process = NodeView::Process::stopped;
+       },
+       "start-replica",
+       {"start-task rejoin upstream=n2"}},
       {"a replica follows the leader if the member in its tag replicatefrom is absent",
        [](Case& c) { c.id.tags.replicatefrom = NodeName("n9"); },
        "secondary",

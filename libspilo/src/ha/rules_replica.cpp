@@ -226,16 +226,15 @@ Upstream next_upstream(Plan& plan) {
   const auto* source = plan.cluster->member(wanted.name);
   auto& since = plan.mem.source_lags_since;
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
-  // A restarted standby follows the member in its tag, where it can't confirm commits. In strict mode
-  // the leader keeps its last standby in `sync`, so that standby must return to the leader.
-  const bool needed = waited_for && plan.config.synchronous_mode_strict;
+  // A synchronous standby can confirm commits only at the leader, so it returns there.
   if (source == nullptr || leader.conn_url.empty() || wanted.name == leader.name ||
-      (!follows(plan, leader) && !needed)) {
+      (!follows(plan, leader) && !waited_for)) {
     since = TimePoint{};
     return wanted;
   }
   if (since == TimePoint{}) since = plan.now;
-  if (needed && !has_other_standby(plan)) return leader;
+  // In strict mode the leader keeps its last standby in `sync`.
+  if (waited_for && plan.config.synchronous_mode_strict && !has_other_standby(plan)) return leader;
   const auto probes = probe(plan, {source}, plan.node->observed_at);
   const bool has_our_wal = std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && peer->lsn >= plan.within_lag_of(plan.node->last_lsn());

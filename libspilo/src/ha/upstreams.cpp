@@ -122,6 +122,10 @@ Upstream upstream_of(const Plan& plan) {
     return outside;
   }
   if (needs_leader_to_compare(plan)) return leader_of(plan);
+  // A synchronous standby starts with the leader as its upstream. The member in its tag may be promoted
+  // next, and would count this standby's confirmations before is_unmatched() has checked its WAL.
+  const bool runs = plan.node != nullptr && plan.node->running();
+  if (!runs && plan.synchronous && plan.cluster->sync.names(plan.id.node)) return leader_of(plan);
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags)) return at(source);
   return leader_of(plan);
 }
