@@ -112,3 +112,21 @@ TEST_CASE_FIXTURE(WithSuccessor,
   CHECK(b.observe().postmaster_pid != server);
   CHECK(b.observe_until(Node::streams));
 }
+
+TEST_CASE_FIXTURE(WithSuccessor,
+                  "a synchronous standby with an archive checks its WAL files before it follows") {
+  b.options.parameters.set("restore_command", "false");
+  b.agent();
+  DynamicConfig dynamic;
+  dynamic.document = json::Value::object();
+  dynamic.synchronous_mode = true;
+  b.controller->configure(dynamic);
+  REQUIRE(b.observe_until(Node::streams));
+  begin_record();
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  const auto followed = b.perform(ha::TaskKind::follow, next);
+  REQUIRE(followed.has_error());
+  CHECK(followed.error().text().find("WAL that its upstream lacks") != std::string::npos);
+  CHECK(slurp(b.options.data_dir + "/pg_wal/spilo.upstream.history").starts_with("1\t"));
+}

@@ -186,6 +186,8 @@ struct PgController::Impl {
   // ---- upstream.cpp ----
   Async<Following> following(ha::Upstream upstream, bool answers = true);
   Async<void> follow(ha::Task task);
+  NewFile upstream_history_file(const std::vector<TimelineEnd>& history) const;
+  Async<void> exclude_left_segments(ha::Upstream upstream);
   std::optional<Following> followed_now() const;     // also for a server that was adopted
   bool follows(const ha::Upstream& upstream) const;  // by the last answer of a running standby
 

@@ -245,7 +245,7 @@ bool has_split_record(const std::string& data_dir,
   const std::uint64_t size = control.wal_segment_size;
   if (size == 0) return false;
   return std::ranges::any_of(limits(control, history), [&](const Limit& limit) {
-    return limit.end == to_int(replayed) &&
+    return limit.end >= to_int(replayed) &&
            to_int(log_end(data_dir, limit.control)) / size > limit.end / size;
   });
 }

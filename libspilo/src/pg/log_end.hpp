@@ -30,8 +30,8 @@ bool log_goes_past(const std::string& data_dir,
 Result<void> trim_log(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history);
-// For a running standby: whether a timeline in `history` ends at `replayed`, although pg_wal has WAL of
-// this timeline up to the end of that segment or beyond.
+// For a running standby: whether a timeline in `history` ends at `replayed` or later, although pg_wal
+// has WAL of this timeline up to the end of that segment or beyond.
 bool has_split_record(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history,

@@ -228,11 +228,8 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   next.content = fmt::format("{:08X}", to_int(after(newest)));
   // An external server may go on in the archive while this cluster can't reach it. So hide nothing.
   next.removed = newest == TimelineId{} || task.upstream.remote;
-  auto& ends = files.emplace_back();
-  ends.path = options.data_dir + "/pg_wal/spilo.upstream.history";
-  for (const auto& earlier : history)
-    ends.content += fmt::format("{}\t{}\n", to_int(earlier.timeline), spilo::to_text(earlier.end));
-  ends.removed = history.empty() || task.upstream.remote;
+  if (task.upstream.remote) history.clear();
+  files.push_back(upstream_history_file(history));
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
   if (written.has_error()) log.warning("{}", written.error().text());
 }

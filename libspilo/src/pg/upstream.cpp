@@ -1,6 +1,8 @@
 #include <fmt/format.h>
 
 #include "impl.hpp"
+#include "log_end.hpp"
+#include "restore_calls.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::pg {
@@ -55,10 +57,61 @@ bool PgController::Impl::follows(const ha::Upstream& upstream) const {
   return host_and_port(seen_conninfo) == host_and_port(upstream.conn_url);
 }
 
+// Returns the file in which without_left_segments() finds the upstream's history.
+NewFile PgController::Impl::upstream_history_file(const std::vector<TimelineEnd>& history) const {
+  NewFile file;
+  file.path = options.data_dir + "/pg_wal/spilo.upstream.history";
+  for (const auto& earlier : history)
+    file.content += fmt::format("{}\t{}\n", to_int(earlier.timeline), spilo::to_text(earlier.end));
+  file.removed = history.empty();
+  return file;
+}
+
+// The archive can have the whole segment in which the upstream has left our timeline. If that segment ends
+// within a record, a standby that restores it confirms commits that it lacks. So keep this standby from
+// restoring the segment. Fails if the standby has it already: a rejoin then removes the record.
+Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
+  const auto state = co_await others.ask(upstream, answer_due());
+  if (state.has_error()) co_return state.error();
+  std::vector<NewFile> files;
+  files.push_back(upstream_history_file(state->history));
+  const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
+  if (written.has_error()) co_return written.error();
+  // A call of restore_command that runs now has not seen this file. The wait costs no time, because
+  // PostgreSQL connects to an upstream only after the call.
+  const auto startup = startup_process_of(postmaster.pid()).pid;
+  const auto call = children_of(startup);
+  const auto deadline = clock.now() + 10s;
+  while (!call.empty() && children_of(startup) == call) {
+    if (co_await cancelled()) co_return Error(errc::cancelled);
+    if (clock.now() >= deadline) co_return Error(errc::timed_out, "restore_command does not end");
+    end_long_restore(startup, 1s, clock.now());
+    co_await sleep_until(clock, clock.now() + 5ms);
+  }
+  // PostgreSQL flushes a restored segment before it renames the file. A failed call can leave the file behind.
+  const auto renamed_by = clock.now() + 1s;
+  while (exists(options.data_dir + "/pg_wal/RECOVERYXLOG") && children_of(startup).empty() &&
+         clock.now() < renamed_by) {
+    if (co_await cancelled()) co_return Error(errc::cancelled);
+    co_await sleep_until(clock, clock.now() + 5ms);
+  }
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error()) co_return control.error();
+  if (seen && has_split_record(options.data_dir, *control, state->history, seen->replayed))
+    co_return Error(errc::unavailable, "this server has WAL that its upstream lacks");
+  co_return Result<void>{};
+}
+
 Async<void> PgController::Impl::follow(ha::Task task) {
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "follow: PostgreSQL is not running");
   say("following " + task.upstream.name.str());
+  const bool may_confirm = dynamic.synchronous_mode && !dynamic.standby_cluster &&
+                           !task.upstream.remote && !task.upstream.conn_url.empty();
+  if (may_confirm && configuration.restores() && !follows(task.upstream)) {
+    const auto excluded = co_await exclude_left_segments(task.upstream);
+    if (excluded.has_error()) co_return excluded.error().in("follow");
+  }
   auto made = co_await following(task.upstream);
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "follow");
