@@ -288,6 +288,8 @@ cluster_destroy() {
   for node in "${NODES[@]}"; do
     [ -z "${SPILOD[$node]:-}" ] || kill -9 "${SPILOD[$node]}" 2>/dev/null
     ! pid=$(guard_pid "$node") || [ -z "$pid" ] || kill -9 "$pid" 2>/dev/null
+    # A killed server would leave its shared memory behind, and Linux has only 4,096 such segments.
+    pid=$(postmaster "$node") && server_runs "$node" && kill -QUIT "$pid" && kill -CONT "$pid" 2>/dev/null && wait_for 10 gone "$pid"
     server_kill "$node"
   done
   store_stop

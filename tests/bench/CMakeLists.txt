@@ -4,7 +4,7 @@ if(SPILO_BUILD_PROGRAMS)
   add_executable(spilo_bench ${sources})
   set_target_properties(spilo_bench PROPERTIES OUTPUT_NAME spilo-bench)
   target_include_directories(spilo_bench PRIVATE ${CMAKE_SOURCE_DIR}/tests)
-  target_link_libraries(spilo_bench PRIVATE spilo_writer_core spilo_net PostgreSQL::PostgreSQL CLI11::CLI11 spilo_warnings
+  target_link_libraries(spilo_bench PRIVATE spilo_writer_core spilo_net spilo_guard PostgreSQL::PostgreSQL CLI11::CLI11 spilo_warnings
     spilo_sanitizers)
   spilo_precompiled(spilo_bench program)
   add_dependencies(spilo_bench spilod spilo_writer)

@@ -9,6 +9,7 @@
 #include <fstream>
 
 #include "bench.hpp"
+#include "support/end_postgres.hpp"
 #include "support/postgres.hpp"
 
 namespace bench {
@@ -81,17 +82,7 @@ Cluster::~Cluster() {
 void Cluster::end(Node& node) const {
   if (node.agent) node.agent->end(SIGKILL);
   for (const auto pid : guards_of(node.data_dir)) ::kill(pid, SIGKILL);
-  // End the postmaster first, because it replaces some of its child processes when they are killed.
-  if (const auto pid = postmaster_of(node.data_dir); pid > 0)
-    for (const auto found : processes_in(node.data_dir))
-      if (found == pid) ::kill(pid, SIGKILL);
-  spilo::test::wait_until(
-      [&] {
-        const auto left = processes_in(node.data_dir);
-        for (const auto pid : left) ::kill(pid, SIGKILL);
-        return left.empty();
-      },
-      10s);
+  spilo::test::end_postgres(node.data_dir);
 }
 
 std::string Cluster::yaml(const Node& node) const {
