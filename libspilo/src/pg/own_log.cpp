@@ -313,14 +313,15 @@ Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
   GiveWayFacts own;
   own.timeline = control->timeline;
   own.history = history_of(own.timeline);
-  own.end = control->checkpoint;
+  // pg_waldump fails if --end is right after a page's header, where the checkpoint can begin.
+  own.end = checkpoint_record_end(*control);
   const auto spans = spans_after(parted, std::move(own));
   for (const auto& span : spans) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=XLOG").arg("--stats=record");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h);
     if (outcome.has_error()) co_return outcome.error();
-    if (counted(outcome->output, "XLOG/PARAMETER_CHANGE ") > 0) co_return true;
+    if (!outcome->ok() || counted(outcome->output, "XLOG/PARAMETER_CHANGE ") > 0) co_return true;
   }
   co_return false;
 }
