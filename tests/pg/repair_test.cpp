@@ -291,7 +291,7 @@ TEST_CASE("a former primary is copied if it made a lost commit without wal_log_h
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   REQUIRE_OK(b.sql("CHECKPOINT"));
   REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
-  CHECK(a.logged.find("a long transaction may have another outcome") != std::string::npos);
+  CHECK(a.logged.find("while wal_log_hints was off") != std::string::npos);
   CHECK(a.observe_until([&](const NodeView&) { return a.value("SELECT count(*) FROM t") == "0"; }));
 }
 

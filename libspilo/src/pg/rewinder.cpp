@@ -89,14 +89,16 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
   const auto mode_of_check = task.only_copy ? Mode::list_files : Mode::dry;
   auto listed = co_await run(upstream, mode_of_check);
   if (listed.has_error()) co_return listed.error().in("pg_rewind would fail");
-  const auto leaves = co_await may_leave_hints(*listed);
+  const auto leaves = co_await why_hints_may_remain(*listed);
   if (leaves.has_error())
     co_return leaves.error().in("reading the WAL that pg_rewind would remove");
-  if (needs_copy != nullptr) *needs_copy = *leaves;
-  if (*leaves)
-    co_return Error(errc::command_failed,
-                    "this node needs a new copy (`spiloctl reinit`): a long transaction may have "
-                    "another outcome here than on the upstream, and pg_rewind can't undo that");
+  if (needs_copy != nullptr) *needs_copy = !leaves->empty();
+  if (!leaves->empty())
+    co_return Error(
+        errc::command_failed,
+        fmt::format(
+            "this node needs a new copy (`spiloctl reinit`): {}, and pg_rewind can't undo that",
+            *leaves));
   if (co_await cancelled()) co_return Error(errc::cancelled, "pg_rewind");
   // An earlier agent might have kept copies of files before its own pg_rewind. Remove them now. If
   // they were put back later, they would undo the new pg_rewind.
@@ -154,15 +156,19 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
 // writes no WAL for this. So pg_rewind restores such a page only if it was also changed after the last
 // common checkpoint. On older pages the rows of a lost commit would stay visible. The same applies to a
 // primary that has run without checksums and without wal_log_hints.
-Async<bool> Rewinder::may_leave_hints(std::string_view dry_run) {
+Async<std::string> Rewinder::why_hints_may_remain(std::string_view dry_run) {
   const auto parted = position_after(dry_run, "servers diverged at WAL location ");
   const auto checkpoint = position_after(dry_run, "rewinding from last common checkpoint at ");
-  if (!parted || !checkpoint) co_return false;  // there is nothing to rewind
+  if (!parted || !checkpoint) co_return std::string();  // there is nothing to rewind
   const Divergence divergence{parted->timeline, parted->lsn};
   const auto unlogged = co_await own_log_.may_have_unlogged_hints(divergence);
   if (unlogged.has_error()) co_return unlogged.error();
-  if (*unlogged) co_return true;
-  co_return co_await own_log_.replayed_end_of_long_transaction(divergence, *checkpoint);
+  if (*unlogged)
+    co_return std::string("this server may have changed pages while wal_log_hints was off");
+  const auto late = co_await own_log_.replayed_end_of_long_transaction(divergence, *checkpoint);
+  if (late.has_error()) co_return late.error();
+  co_return std::string(
+      *late ? "a long transaction may have another outcome here than on the upstream" : "");
 }
 
 Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {

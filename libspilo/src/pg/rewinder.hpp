@@ -55,8 +55,8 @@ class Rewinder {
   };
   // Returns the output of pg_rewind.
   Async<std::string> run(ha::Upstream upstream, Mode mode);
-  // Whether pg_rewind could leave a wrong outcome of a transaction. `dry_run`: its output.
-  Async<bool> may_leave_hints(std::string_view dry_run);
+  // Why pg_rewind could leave a wrong outcome of a transaction. Empty: it can't. `dry_run`: its output.
+  Async<std::string> why_hints_may_remain(std::string_view dry_run);
 
   const PgOptions& options_;
   Places& places_;
