@@ -123,7 +123,7 @@ TEST_CASE("decide: following") {
          c.id.tags.replicatefrom = NodeName("n3");
          c.node().process = NodeView::Process::stopped;
        },
-       "start-replica",
+       "start-server",
        {"start-task rejoin upstream=n2"}},
       {"a replica follows the leader if the member in its tag replicatefrom is absent",
        [](Case& c) { c.id.tags.replicatefrom = NodeName("n9"); },

@@ -23,10 +23,12 @@ bool adopt_paused(Plan& plan) {
     plan.take_lock();
     return plan.say("taking the lock for the primary that runs here, paused when last seen");
   }
+  const auto missing = members_to_hear(plan, since);
   return plan.say(
       "paused when last seen: PostgreSQL continues as a primary without the lock, until all other "
-      "members have reported to this store that they have no newer data. If one of them is gone "
+      "members have reported to this store that they have no newer data{}. If one of them is gone "
       "for good: `spiloctl failover --candidate {}`",
+      missing.empty() ? "" : " (no report from " + missing + ")",
       plan.id.node.str());
 }
 
