@@ -94,7 +94,7 @@ std::string cluster_word(const VerbOptions& options);
 std::vector<std::string> member_words(const VerbOptions& options);
 
 // Prints the table of the command `list`.
-void show_members(App& app, const Picture& picture);
+void show_members(App& app, Cluster& cluster, Picture picture);
 
 // Returns the members from which a command can choose one: the member given with -m, or all members
 // with the role given with -r. Without these options, returns the leader.

@@ -45,10 +45,6 @@ struct Outcome {
   bool table = false;  // show the cluster afterwards
 };
 
-void print_table(App& app, const Picture& picture) {
-  app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
-}
-
 std::string quoted_list(const std::vector<std::string>& names) {
   std::vector<std::string> quoted;
   for (const auto& name : names) quoted.push_back("'" + name + "'");
@@ -487,7 +483,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   const Picture picture = cluster.load();
   require_members(cluster, picture.view);
   app.say("Current cluster topology");
-  print_table(app, picture);
+  show_members(app, cluster, picture);
 
   Request request;
   request.switchover = is_switchover;
@@ -518,7 +514,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
     // The outcome is known. It does not depend on whether the cluster can be shown.
     const auto now = app.wait(cluster.read(app.in(10s)));
     if (now.has_value()) {
-      print_table(app, *now);
+      show_members(app, cluster, *now);
     } else {
       app.note(fmt::format("{} can't be read: {}", cluster.where(), now.error().text()));
     }

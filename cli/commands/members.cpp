@@ -173,10 +173,6 @@ Exit restart_one(Cluster& cluster,
 
 }  // namespace
 
-void show_members(App& app, const Picture& picture) {
-  app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
-}
-
 std::string cluster_word(const VerbOptions& options) {
   return options.words.empty() ? std::string() : options.words.front();
 }
@@ -227,7 +223,7 @@ Exit restart(App& app, const VerbOptions& given) {
   Cluster cluster(app, load_settings(app), named_cluster(app, options));
   const Picture picture = cluster.load();
   require_members(cluster, picture.view);
-  show_members(app, picture);
+  show_members(app, cluster, picture);
   auto members = select_members(cluster, picture.view, options.role, member_words(options));
   if (options.scheduled.empty() && !options.force)
     options.scheduled = app.ask(fmt::format("When should the restart take place (e.g. {} )",
@@ -279,7 +275,7 @@ Exit reload(App& app, const VerbOptions& options) {
   Cluster cluster(app, load_settings(app), named_cluster(app, options));
   const Picture picture = cluster.load();
   require_members(cluster, picture.view);
-  show_members(app, picture);
+  show_members(app, cluster, picture);
   const auto members = select_members(cluster, picture.view, options.role, member_words(options));
   ask_consent(app, options, "reload", members);
   const auto loop_wait =
@@ -392,7 +388,7 @@ Exit reinit(App& app, const VerbOptions& options) {
   Cluster cluster(app, load_settings(app), named_cluster(app, options));
   const Picture picture = cluster.load();
   require_members(cluster, picture.view);
-  show_members(app, picture);
+  show_members(app, cluster, picture);
   auto names = member_words(options);
   if (names.empty() && options.force && !app.options().compat)
     throw WrongArguments("Which members are to be copied anew? With --force they must be named.");

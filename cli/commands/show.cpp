@@ -125,6 +125,12 @@ std::string server_version(std::int64_t number) {
 
 }  // namespace
 
+void show_members(App& app, Cluster& cluster, Picture picture) {
+  picture.document.set("leader_without_lock",
+                       leader_without_lock(cluster, picture.view, Format::pretty));
+  app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
+}
+
 Exit list(App& app, const VerbOptions& options) {
   return show(app, options);
 }

@@ -121,7 +121,7 @@ Exit await_goal(Cluster& cluster,
           cluster.name(),
           leader.name.str()));
     if (follows) app.say(fmt::format("It took {:.3f} s.", in_seconds(app.clock().now() - start)));
-    show_members(app, *now);
+    show_members(app, cluster, *now);
     return Exit::done;
   }
   // `promote-cluster` does not withdraw `--discard`: the other site has a primary of its own.
@@ -225,7 +225,7 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
   // allow another demotion, which removes these commits.
   if (goal.standby ? follows && options.discard.empty() : !follows && !configured)
     throw Stop(Exit::error, "Cluster is already in the required state");
-  if (!options.force) show_members(app, picture);
+  if (!options.force) show_members(app, cluster, picture);
   if (!goal.standby && follows) warn_of_replica_ahead(cluster, picture.view, *holder);
   if (!options.force) {
     const auto consequence = goal.standby ? ": it accepts no writes then" : "";
