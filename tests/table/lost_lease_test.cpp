@@ -88,6 +88,21 @@ TEST_CASE("decide: a primary that loses its lease again and again") {
   });
 }
 
+TEST_CASE("decide: lost leases no longer count once the lock was released after a crash") {
+  auto c = healthy();
+  c.i_lead();
+  c.stopped();
+  c.config().primary_start_timeout = 0s;
+  c.memory.crashed_at = t0 - 1s;
+  c.memory.lease_lost_before = t0 - 30s;
+  c.memory.lease_lost_at = t0 - 5s;
+  c.answered("n2", 1000);
+  c.unreachable("n3");
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "fail-over-after-crash");
+  CHECK(decision.memory.lease_lost_before == TimePoint{});
+}
+
 TEST_CASE("decide: each lost lease is noted once") {
   auto c = healthy();
   c.i_lead();

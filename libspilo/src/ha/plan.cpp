@@ -601,6 +601,8 @@ ClusterStatus status_after(const Plan& plan) {
 
 void release_with_status(Plan& plan) {
   plan.release(codec::dump_status(status_after(plan)));
+  // If no other member takes the lock, this node must lead again despite its lost leases.
+  if (plan.loses_leases()) plan.mem.lease_lost_at = plan.mem.lease_lost_before = TimePoint{};
 }
 
 }  // namespace spilo::ha

@@ -175,8 +175,6 @@ bool lease_lost_again(Plan& plan) {
     plan.kill("its node loses its lease again and again, and another one is to lead");
   } else {
     release_with_status(plan);
-    // If no other member takes the lock, this node leads again.
-    plan.mem.lease_lost_at = plan.mem.lease_lost_before = TimePoint{};
   }
   return plan.say(
       "giving the lock away: this node has lost its lease twice within ten minutes; {} "
