@@ -44,7 +44,11 @@ void PauseChecker::after_step(NodeId node,
   const auto failed = store_failed_.find(name);
   const bool lately = failed != store_failed_.end() &&
                       facts.now < failed->second + ha::timing(machine.identity(), facts).ttl;
-  const bool keeps_lease = machine.memory().was_primary && !recorded && lately;
+  // A restarted agent must first bind the lock to its session. The old lease can end before that.
+  const bool rebinds =
+      facts.cluster->term.holder.str() == name && !machine.memory().was_primary &&
+      facts.now < machine.memory().started_at + ha::timing(machine.identity(), facts).ttl;
+  const bool keeps_lease = !recorded && (rebinds || (machine.memory().was_primary && lately));
   if (keeps_lease) paused_.erase(name);
   truth_.unfenced.insert(name);
   const bool primary = facts.node && facts.node->accepts_writes() && !keeps_lease;
