@@ -374,7 +374,7 @@ TEST_CASE(
          c.cluster().members[1].role = "promoted";
        },
        "follow",
-       {}},
+       {"probe n2"}},
       {"a synchronous standby does not compare histories before it has read its own log to the end",
        [&](Case& c) {
          unmatched(c);
@@ -450,7 +450,18 @@ TEST_CASE(
          c.cluster().members[1].role = "promoted";
        },
        "follow",
-       {}},
+       {"probe n2"}},
+      {"a synchronous standby compares histories with a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.cluster().members[1].role = "promoted";
+         auto& leader = c.answered("n2", 0);
+         leader.in_recovery = false;
+         leader.timeline = c.cluster().term.reserved;
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
       {"a synchronous standby whose WAL may end with a split record compares histories",
        [&](Case& c) {
          unmatched(c);

@@ -92,6 +92,18 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
          node.observed_at < plan.cluster->read_started;
 }
 
+// Asks the leader whether its promotion is complete. Its member key can't show this while the store
+// takes no writes, and commits may wait for this standby.
+bool answers_as_primary(Plan& plan, const Member& leader) {
+  if (!plan.synchronous || plan.standby != nullptr) return false;
+  probe(plan, {&leader}, plan.now - 1s);
+  plan.wake_at(plan.now + 1s);
+  const auto answer = plan.f.peers.find(leader.name);
+  // An answer from an earlier term of this leader has an older timeline.
+  return answer != plan.f.peers.end() && !answer->second.in_recovery &&
+         answer->second.timeline >= plan.cluster->term.reserved;
+}
+
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
     return plan.say(
@@ -108,7 +120,9 @@ bool match_history(Plan& plan) {
   // Wait until the leader runs as a primary. During its promotion it is still on the old timeline,
   // so a comparison would find no difference.
   const std::string_view role = plan.standby != nullptr ? "standby_leader" : "primary";
-  if (leader == nullptr || leader->state != "running" || leader->role != role)
+  const bool runs = leader != nullptr && ((leader->state == "running" && leader->role == role) ||
+                                          answers_as_primary(plan, *leader));
+  if (!runs)
     return plan.say("waiting for {}, the leader, to run as a {}, to compare histories",
                     plan.cluster->leader->holder.str(),
                     plan.standby != nullptr ? "standby" : "primary");
