@@ -581,3 +581,15 @@ TEST_CASE("decide: a switchover waits while the first write of the member key ha
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.starts_with("waiting until the store takes a write"));
 }
+
+TEST_CASE("decide: a paused candidate says why a failover request must be repeated") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().pause = true;
+  c.request("", "n1");
+  c.cluster().failover.led_by = c.cluster().term.holder = NodeName("n2");
+  c.unreachable("n2");
+  c.answered("n3", 1000);
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.find("made while n2 held the lock") != std::string::npos, summary);
+}

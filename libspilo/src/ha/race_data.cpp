@@ -102,10 +102,20 @@ bool race_synchronous(Plan& plan) {
 
 bool race_excluded(Plan& plan) {
   if (!plan.unlocked) return false;
-  if (plan.paused && plan.request.candidate != plan.id.node)
+  if (plan.paused && plan.request.candidate != plan.id.node) {
+    // The store can have a request that no longer applies: see request_in_force().
+    const auto& stored = plan.cluster->failover;
+    if (stored.candidate == plan.id.node && !stored.led_by.empty())
+      return plan.say(
+          "paused: the failover request no longer applies, because it was made while {0} held the "
+          "lock. If the PostgreSQL of {0} certainly does not run, repeat the request: `spiloctl "
+          "failover --candidate {1}`",
+          stored.led_by.str(),
+          plan.id.node.str());
     return plan.say(
         "paused: no node takes the lock automatically. If the last leader's PostgreSQL certainly "
         "does not run, choose a leader: `spiloctl failover --candidate NAME`");
+  }
   if (plan.store_is_blank() && !plan.cluster->config && plan.paused_when_last_seen())
     return plan.say(
         "the store has lost everything, and the cluster was paused when last seen, so no node "
