@@ -2,13 +2,20 @@
 
 #include <fmt/format.h>
 
+#include <memory>
+#include <vector>
+
 namespace spilo::cli {
 
 using namespace std::chrono_literals;
 
-Word word_of(Cluster& cluster, const Member& member) {
-  auto& app = cluster.app();
-  const auto answer = app.wait(cluster.call(member.api_url, "GET", "/patroni", "", app.in(3s)));
+namespace {
+
+Async<Answer> ask_status(Cluster& cluster, const Member& member, TimePoint deadline) {
+  return cluster.call(member.api_url, "GET", "/patroni", "", deadline);
+}
+
+Word word_in(const Result<Answer>& answer, const Member& member) {
   if (answer.has_error())
     return {"", fmt::format("{} does not answer: {}", member.name.str(), answer.error().text())};
   const auto status = json::parse(answer->body);
@@ -19,6 +26,28 @@ Word word_of(Cluster& cluster, const Member& member) {
   const auto summary = text("spilo.summary");
   return {text("spilo.rule"),
           summary.empty() ? "" : fmt::format("{} says: {}", member.name.str(), summary)};
+}
+
+}  // namespace
+
+Word word_of(Cluster& cluster, const Member& member) {
+  auto& app = cluster.app();
+  return word_in(app.wait(ask_status(cluster, member, app.in(3s))), member);
+}
+
+std::string leader_without_lock(Cluster& cluster, const ClusterView& view) {
+  if (view.leader) return {};
+  auto& app = cluster.app();
+  // A failover waits for the result, so ask all members at once and wait only briefly.
+  const auto deadline = app.in(1s);
+  std::vector<std::unique_ptr<Pending<Answer>>> answers;
+  for (const auto& member : view.members)
+    answers.push_back(app.start(ask_status(cluster, member, deadline)));
+  for (std::size_t i = 0; i < answers.size(); ++i) {
+    if (const auto word = word_in(answers[i]->get(), view.members[i]); word.primary_lives())
+      return word.summary;
+  }
+  return {};
 }
 
 }  // namespace spilo::cli

@@ -17,4 +17,8 @@ struct Word {
 };
 Word word_of(Cluster& cluster, const Member& member);
 
+// If the lock is free but the last leader's server still accepts writes, returns the sentence of a
+// member that says so. Otherwise returns an empty string.
+std::string leader_without_lock(Cluster& cluster, const ClusterView& view);
+
 }  // namespace spilo::cli

@@ -26,15 +26,6 @@ std::vector<std::unique_ptr<Cluster>> open_all(App& app, const VerbOptions& opti
   return out;
 }
 
-// If no member holds the lock, the last leader may lead without it. Returns what another member says
-// about this. Empty: no node leads, or the output has no room for this.
-std::string leader_without_lock(Cluster& cluster, const ClusterView& view, Format format) {
-  if (view.leader || (format != Format::pretty && format != Format::topology)) return {};
-  for (const auto& member : view.members)
-    if (const auto word = word_of(cluster, member); word.primary_lives()) return word.summary;
-  return {};
-}
-
 // During a pause nothing stops a second primary, and the table shows it as a replica. Returns a warning
 // for each such member.
 std::string second_primaries(const ClusterView& view, Format format) {
@@ -62,8 +53,8 @@ std::vector<dcs::Index> show_all(App& app,
   for (const auto& cluster : clusters) {
     Picture picture = cluster->load();
     seen.push_back(picture.view.index);
-    picture.document.set("leader_without_lock",
-                         leader_without_lock(*cluster, picture.view, options.format));
+    if (options.format == Format::pretty || options.format == Format::topology)
+      picture.document.set("leader_without_lock", leader_without_lock(*cluster, picture.view));
     text += render_members(picture.document,
                            picture.view.initialize,
                            ListOptions{options.format, options.extended, app.clock().wall_now()});
@@ -126,8 +117,7 @@ std::string server_version(std::int64_t number) {
 }  // namespace
 
 void show_members(App& app, Cluster& cluster, Picture picture) {
-  picture.document.set("leader_without_lock",
-                       leader_without_lock(cluster, picture.view, Format::pretty));
+  picture.document.set("leader_without_lock", leader_without_lock(cluster, picture.view));
   app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
 }
 
