@@ -11,6 +11,7 @@
 #include "cli/interrupt.hpp"
 #include "cli/late_request.hpp"
 #include "cli/lost_commits.hpp"
+#include "cli/member_word.hpp"
 #include "cli/phase_watch.hpp"
 #include "cli/schedule.hpp"
 #include "spilo/model/codec.hpp"
@@ -65,7 +66,7 @@ std::vector<std::string> candidates_of(const ClusterView& view) {
 
 // Asks the same questions as patronictl, in the same order. With --force it asks nothing.
 void choose_leader(App& app,
-                   const Cluster& cluster,
+                   Cluster& cluster,
                    const VerbOptions& options,
                    const ClusterView& view,
                    Request& request) {
@@ -74,6 +75,11 @@ void choose_leader(App& app,
     request.leader = current;
     return;
   }
+  if (!leader_without_lock(cluster, view).empty())
+    throw Stop(Exit::error,
+               "This cluster has no leader",
+               " in the store, but its primary still runs. Repeat the switchover when the agent of "
+               "that primary holds the lock again. `spiloctl why` tells more.");
   if (current.empty())
     throw Stop(Exit::error,
                "This cluster has no leader",

@@ -48,6 +48,16 @@ TEST_CASE("the list of members says that a leader without the lock still leads")
   CHECK_FALSE(has(ran.out, "No member leads"));
 }
 
+TEST_CASE("a switchover does not advise a failover while a leader without the lock still leads") {
+  CliWorld world;
+  StubApi api(waits_by("race-promised"));
+  world.put_cluster("http://127.0.0.1:1", api.url());
+  world.erase("leader");
+  const auto ran = world.ctl({"switchover", "--force"});
+  CHECK(has(ran.err, "its primary still runs"));
+  CHECK_FALSE(has(ran.err, "failover --candidate"));
+}
+
 TEST_CASE("the list of members warns of a second primary during a pause") {
   CliWorld world;
   world.put_cluster();
