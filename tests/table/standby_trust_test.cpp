@@ -668,3 +668,19 @@ TEST_CASE("decide: the leader reports commits that wait for a person's standby n
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.starts_with("commits wait: too few standbys match"), summary);
 }
+
+TEST_CASE(
+    "decide: a standby with a position on the previous timeline does not become synchronous") {
+  const auto effects = [](std::uint64_t flushed, std::uint64_t replayed) {
+    auto c = healthy();
+    leads(c, "on", "", 0, "");
+    c.node().history.push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+    c.cluster().term.lsn = Lsn{950};
+    streams(c, "n2", flushed).replay_lsn = Lsn{replayed};
+    return texts(ha::decide(c.id, c.facts, c.memory));
+  };
+  const auto chosen = effects(1000, 1000);
+  CHECK(effects(950, 900) != chosen);
+  CHECK(effects(950, 950) == chosen);
+  CHECK(effects(1000, 900) == chosen);  // its replay is delayed
+}

@@ -101,6 +101,15 @@ std::vector<Standby> standbys_untold(const Plan& plan) {
   return out;
 }
 
+// Whether this standby's position may be the end of an incomplete record on the previous timeline. The
+// replicas of a standby leader receive such a record from it, and stay connected during its promotion.
+bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
+  if (plan.node->history.empty()) return false;
+  const auto began = plan.node->history.back().switch_lsn;
+  return sender.replay_lsn <= began && began < sender.flush_lsn &&
+         sender.flush_lsn <= plan.cluster->term.lsn;
+}
+
 // Returns the members that stream from this node and can confirm its commits, the preferred ones
 // first.
 std::vector<Standby> standbys_of(const Plan& plan) {
@@ -114,6 +123,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     if (member == plan.cluster->members.end()) continue;
     if (!may_confirm(plan, *member) && !may_confirm_early(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
+    if (sender.sync_state == "async" && may_report_old_timeline(plan, sender)) continue;
     // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
     // dead. So use the member's slowest connection.
     const auto twin = std::ranges::find(out, &*member, &Standby::member);
