@@ -35,7 +35,7 @@ Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
     if (found.has_error() || found->empty()) co_return Result<void>{};
     reason = "the last primary had other parameters than this standby was started with";
   }
-  log.info("{}: it is restarted before its promotion", reason);
+  log.info("{}: restarting PostgreSQL before its promotion", reason);
   auto wanted = followed_now();
   // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
   // keep the server's limit on the timelines.
