@@ -20,6 +20,7 @@
 
 using namespace spilo;
 using namespace spilo::pg;
+using namespace std::chrono_literals;
 
 namespace {
 
