@@ -306,6 +306,18 @@ TEST_CASE("decide: the next leader after a loss of the store") {
   });
 }
 
+TEST_CASE("decide: the grant for a paused primary settles the failover that names this primary") {
+  auto c = healthy();
+  first_back(c);
+  c.id.bootstrap_dcs = json::Value::object().set("pause", true);
+  c.node().role = NodeView::Role::primary;
+  c.node().remembered.members = {NodeName("n2")};
+  c.request("", "n1");
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE_MESSAGE(effect_of<ha::AcquireLock>(decision) != nullptr, decision.summary);
+  CHECK(decision.memory.served_request == c.cluster().failover.version);
+}
+
 // An operator has lowered `ttl`, and names a candidate in the emptied store. The last leader is cut
 // off, and still relies on a longer lease.
 TEST_CASE("machine: an emptied store does not shorten the leases from before") {

@@ -11,7 +11,7 @@ namespace {
 bool adopt_paused(Plan& plan) {
   const auto since = round_began(plan);
   plan.wake_at(since + round_of(plan));
-  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  const bool named = plan.named_in_failover();
   const auto probes = probe(plan, other_members(plan), since);
   for (const auto* peer : probes.answers)
     if (peer->reachable && !peer->in_recovery)
@@ -57,7 +57,7 @@ bool may_be_clone(Plan& plan) {
   const bool by_name = grant.holder == plan.id.node && !grant.released &&
                        (plan.paused ? unproven : is_new_server(plan));
   const bool here = has_granted_address(plan);
-  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  const bool named = plan.named_in_failover();
   if (by_name && plan.paused && !here && !named)
     return plan.say(
         "not taking the lock: {0} has led at another address. If this machine is a clone, stop its "
@@ -139,7 +139,7 @@ bool leaves_lock_to_paused(Plan& plan) {
     return true;
   }
   if (last_primary_may_answer(plan)) return true;
-  if (plan.request.leader.empty() && plan.request.candidate == plan.id.node) return false;
+  if (plan.named_in_failover()) return false;
   // Only answers from after the end of the last leader's server show all its WAL.
   count_from = std::min(count_from, plan.now);
   const auto probes = probe(plan, other_members(plan), std::max(round_began(plan), count_from));

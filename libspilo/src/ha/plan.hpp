@@ -150,6 +150,8 @@ struct Plan {
     return (config.check_timeline || synchronous || restored || lost) && standby == nullptr &&
            !id.plant.no_timeline_check;
   }
+  // Whether an operator has named this node in a failover, as opposed to a switchover.
+  bool named_in_failover() const { return request.leader.empty() && request.candidate == id.node; }
   bool on_old_timeline() const;
   bool timeline_too_old() const;  // this node must not lead with its timeline
   // Whether this server is a primary that has shut down, and whose log has every commit that it

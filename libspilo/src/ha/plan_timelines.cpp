@@ -207,7 +207,7 @@ bool Plan::timeline_too_old() const {
   if (!on_old_timeline()) return false;
   // An operator may name a member on an old timeline, because it might have the only copy of the
   // data that is left.
-  const bool by_hand = request.leader.empty() && request.candidate == id.node;
+  const bool by_hand = named_in_failover();
   // After a restore from a backup, the store shows an old value of `sync`, which proves nothing.
   const bool confirmed =
       (confirmed_every_commit() || relies_on_votes()) && !is_forgotten(cluster_timeline());

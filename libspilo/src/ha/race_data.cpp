@@ -87,7 +87,7 @@ bool missed_promotion(Plan& plan, const PeerStatus& peer) {
 // it.
 bool race_synchronous(Plan& plan) {
   if (!plan.unlocked || has_all_commits(plan, plan.id.node)) return false;
-  if (plan.request.candidate == plan.id.node && plan.request.leader.empty()) return false;
+  if (plan.named_in_failover()) return false;
   const auto& sync = plan.cluster->sync;
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
   if (had_all && plan.node->replays_own_log)

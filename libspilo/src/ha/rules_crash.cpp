@@ -35,8 +35,7 @@ bool down_while_paused(Plan& plan) {
   const bool called_off = last && last->failure && last->task.kind == TaskKind::stop &&
                           last->task.upstream.remote && plan.mem.crashed_at == TimePoint{};
   // An operator wants this node to lead, so its server must run.
-  const bool named =
-      plan.unlocked && plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  const bool named = plan.unlocked && plan.named_in_failover();
   if (plan.mem.handover || handed_over || plan.stopped_to_follow() || called_off || named)
     return false;
   if (plan.lock_mine) {
@@ -237,7 +236,7 @@ bool wait_for_candidate(Plan& plan) {
 // members' data, although these may have more commits. So run this recovery only if an operator has
 // chosen these data, or if neither the store nor a member knows the cluster.
 bool waits_with_backup(Plan& plan) {
-  const bool named = plan.request.leader.empty() && plan.request.candidate == plan.id.node;
+  const bool named = plan.named_in_failover();
   if (!plan.unlocked || !plan.node->from_backup || named) return false;
   if (!plan.store_is_blank() || member_with_data(plan) != nullptr)
     return plan.say(
