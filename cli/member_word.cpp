@@ -43,11 +43,14 @@ std::string leader_without_lock(Cluster& cluster, const ClusterView& view) {
   std::vector<std::unique_ptr<Pending<Answer>>> answers;
   for (const auto& member : view.members)
     answers.push_back(app.start(ask_status(cluster, member, deadline)));
+  std::string of_replica;
   for (std::size_t i = 0; i < answers.size(); ++i) {
-    if (const auto word = word_in(answers[i]->get(), view.members[i]); word.primary_lives())
-      return word.summary;
+    const auto word = word_in(answers[i]->get(), view.members[i]);
+    // The primary's own agent knows why it lacks the lock. A replica would advise to start that agent.
+    if (word.rule == "adopt-primary") return word.summary;
+    if (word.primary_lives() && of_replica.empty()) of_replica = word.summary;
   }
-  return {};
+  return of_replica;
 }
 
 }  // namespace spilo::cli

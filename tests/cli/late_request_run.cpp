@@ -48,6 +48,17 @@ TEST_CASE("the list of members says that a leader without the lock still leads")
   CHECK_FALSE(has(ran.out, "No member leads"));
 }
 
+TEST_CASE("the list of members prefers what the agent of a primary without the lock says") {
+  CliWorld world;
+  StubApi replica(waits_by("race-outlived"));
+  StubApi primary(waits_by("adopt-primary"));
+  world.put_cluster(replica.url(), primary.url());
+  world.erase("leader");
+  const auto ran = world.ctl({"list"});
+  CHECK(has(ran.out, " n2 says: "));
+  CHECK_FALSE(has(ran.out, " n1 says: "));
+}
+
 TEST_CASE("a switchover does not advise a failover while a leader without the lock still leads") {
   CliWorld world;
   StubApi api(waits_by("race-promised"));
