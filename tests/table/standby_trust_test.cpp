@@ -363,6 +363,12 @@ TEST_CASE(
     c.cluster().term.reserved = TimelineId{3};
     c.cluster().term.lsn = Lsn{leader_had};
   };
+  const auto outdated = [](Case& c) {
+    c.cluster().members[1].role = "demoted";
+    auto& leader = c.answered("n2", 0);
+    leader.in_recovery = false;
+    leader.timeline = c.cluster().term.reserved;
+  };
   check({
       {"a synchronous standby compares histories before it follows a new leader",
        [&](Case& c) { unmatched(c); },
@@ -461,6 +467,22 @@ TEST_CASE(
          leader.timeline = c.cluster().term.reserved;
        },
        "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a stopped synchronous standby asks a leader whose member key shows no primary",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         c.cluster().members[1].role = "demoted";
+       },
+       "start-server",
+       {"probe n2"}},
+      {"a stopped synchronous standby rejoins a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         outdated(c);
+       },
+       "start-server",
        {"start-task rejoin upstream=n2"}},
       {"a synchronous standby whose WAL may end with a split record compares histories",
        [&](Case& c) {

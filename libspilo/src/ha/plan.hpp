@@ -522,6 +522,9 @@ bool has_passed_timeline_end(const Plan& plan);
 const Member* member_as_outside(const Plan& plan);
 Upstream remote_of(const StandbyCluster& standby);
 Upstream leader_of(const Plan& plan);  // another node; empty if there is none, or it has no address
+// In synchronous mode, asks the leader whether it runs as a primary. Its member key can't show this
+// while the store takes no writes, and commits may wait for this standby.
+bool answers_as_primary(Plan& plan, const Member& leader);
 const Member* member_with_data(const Plan& plan);  // another member that has reported data, or null
 // Writes this node's system identifier to `initialize`, once the store shows that this node has data.
 // `data` describes these data in the summary. Returns true, like Plan::say().

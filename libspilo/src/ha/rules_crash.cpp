@@ -279,7 +279,8 @@ bool start_server(Plan& plan) {
   if (!upstream.conn_url.empty()) {
     const auto* leader = plan.leader_member();
     if (leader != nullptr && !upstream.remote && leader->name == upstream.name &&
-        leader->role != "primary" && leader->role != "promoted" && leader->role != "standby_leader")
+        leader->role != "primary" && leader->role != "promoted" &&
+        leader->role != "standby_leader" && !answers_as_primary(plan, *leader))
       return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
     // Another member may have commits that the external server lacks, for example because that server
     // was restored from a backup. With WAL of that server, this node would seem to be ahead of that

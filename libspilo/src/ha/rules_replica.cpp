@@ -92,18 +92,6 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
          node.observed_at < plan.cluster->read_started;
 }
 
-// Asks the leader whether its promotion is complete. Its member key can't show this while the store
-// takes no writes, and commits may wait for this standby.
-bool answers_as_primary(Plan& plan, const Member& leader) {
-  if (!plan.synchronous || plan.standby != nullptr) return false;
-  probe(plan, {&leader}, plan.now - 1s);
-  plan.wake_at(plan.now + 1s);
-  const auto answer = plan.f.peers.find(leader.name);
-  // An answer from an earlier term of this leader has an older timeline.
-  return answer != plan.f.peers.end() && !answer->second.in_recovery &&
-         answer->second.timeline >= plan.cluster->term.reserved;
-}
-
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
     return plan.say(

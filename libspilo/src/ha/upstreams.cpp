@@ -53,6 +53,16 @@ Upstream leader_of(const Plan& plan) {
   return at(plan.leader_other ? plan.leader_member() : nullptr);
 }
 
+bool answers_as_primary(Plan& plan, const Member& leader) {
+  if (!plan.synchronous || plan.standby != nullptr) return false;
+  probe(plan, {&leader}, plan.now - 1s);
+  plan.wake_at(plan.now + 1s);
+  const auto answer = plan.f.peers.find(leader.name);
+  // An answer from an earlier term of this leader has an older timeline.
+  return answer != plan.f.peers.end() && !answer->second.in_recovery &&
+         answer->second.timeline >= plan.cluster->term.reserved;
+}
+
 CopySource copy_source(Plan& plan) {
   // `sync` says that this node has every acknowledged commit. This must still be true after the
   // copy. So copy from the leader, the only node that surely has every commit.
