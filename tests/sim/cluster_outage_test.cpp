@@ -68,6 +68,21 @@ TEST_CASE("cluster: a node without the right to write can still give up the lock
   check_clean(cluster);
 }
 
+TEST_CASE("cluster: an agent does not call a store readable while its read gets no answer") {
+  HealthyCluster cluster(options(9));
+  const auto replica = (*cluster.leader() + 1) % cluster.size();
+  cluster.world().run_for(10s);
+  std::string log;
+  cluster.world().trace_to([&](std::string_view line) { log += line; });
+  cluster.dcs().link(cluster.node(replica)).loses_reads = true;
+  cluster.dcs().put(cluster.scope(), "failover", "{}");  // each agent begins a read
+  cluster.world().run_for(200ms);
+  cluster.dcs().set_down(SimDcs::Down::refusing);
+  cluster.server(replica).kill("test");  // its agent must write the member key
+  cluster.world().run_for(10s);
+  CHECK(log.find("The store can be read") == std::string::npos);
+}
+
 // Renewals are small, so they pass a network that drops large packets.
 TEST_CASE("cluster: a leader that can't read the store keeps the lock only with a primary") {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {

@@ -46,7 +46,13 @@ void StoreEffects::warn_if_refused(const Error& error) {
   const bool repeated =
       unpublished || std::ranges::any_of(facts.failed_writes,
                                          [](const auto& one) { return one.second.in_a_row >= 2; });
-  const bool lasts = !error.is(errc::conflict) && repeated && facts.read_failed_at == TimePoint{};
+  // In an outage, two writes can fail before the first read does. So require a successful read
+  // between two recent failures.
+  const auto previous = std::exchange(write_failed_at_, now);
+  const bool readable = facts.read_failed_at == TimePoint{} && facts.cluster &&
+                        facts.cluster->read_started >= previous &&
+                        now < previous + ha::timing(machine.identity(), facts).ttl;
+  const bool lasts = !error.is(errc::conflict) && repeated && readable;
   if ((!denied && !lasts) || now < warn_again_) return;
   warn_again_ = now + 10min;
   if (denied)
@@ -55,8 +61,7 @@ void StoreEffects::warn_if_refused(const Error& error) {
   else
     logger.warning(
         "The store can be read, but does not take this write. If it takes no writes at all, no "
-        "other "
-        "node can take over: {}",
+        "other node can take over: {}",
         error.text());
 }
 

@@ -46,6 +46,7 @@ class StoreEffects : SupervisorContext {
   dcs::Index watch_from_;   // the index of the last read
   TimePoint warn_again_{};  // earliest time of the next warning about refused writes
   int lock_refusals_ = 0;   // in a row, because of the store and not of another node
+  TimePoint write_failed_at_{};
 };
 
 }  // namespace spilo
