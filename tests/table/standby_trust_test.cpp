@@ -484,6 +484,16 @@ TEST_CASE(
        },
        "start-server",
        {"start-task rejoin upstream=n2"}},
+      {"an empty synchronous standby copies a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         c.node() = NodeView{};
+         c.node().observed_at = t0 - 100ms;
+         c.memory.last_callback_role.clear();
+         outdated(c);
+       },
+       "clone",
+       {"start-task clone upstream=n2"}},
       {"a synchronous standby whose WAL may end with a split record compares histories",
        [&](Case& c) {
          unmatched(c);

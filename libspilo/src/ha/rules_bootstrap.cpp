@@ -48,7 +48,8 @@ bool clone(Plan& plan) {
   if (leader == nullptr || leader->conn_url.empty())
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
-  if (leader->role != "primary" && leader->role != "standby_leader")
+  if (leader->role != "primary" && leader->role != "standby_leader" &&
+      !answers_as_primary(plan, *leader))
     return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
   if (plan.backing_off()) return plan.say("waiting before copying again{}", last_failure(plan));
   const auto [source, asked] = copy_source(plan);
