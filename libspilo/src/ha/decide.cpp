@@ -26,7 +26,10 @@ const std::array tables = {
 
 Decision decide(const Identity& identity, const Facts& facts, const Memory& memory) {
   Plan plan(identity, facts, memory);
-  if (plan.standby != nullptr) plan.mem.outside = *plan.standby;
+  if (plan.standby != nullptr) {
+    plan.mem.outside = *plan.standby;
+    plan.mem.unpromoted = true;
+  }
   plan.mem.pause_told = plan.paused && plan.writable &&
                         (memory.pause_told || plan.cluster->status.paused == identity.node);
   gather(plan);

@@ -57,6 +57,15 @@ void keep_given_up_timelines(ClusterView& view, const ClusterView& before) {
   view.term.followed_began = before.term.followed_began;
 }
 
+// Whether this site may have had a primary since the read `before`, which can be long ago. A promotion
+// adds a line to `history`, but an emptied store has lost that line.
+bool may_have_had_primary(const ClusterView& view, const ClusterView& before) {
+  const bool emptied =
+      view.status_version == dcs::Version{} && before.status_version != dcs::Version{};
+  return emptied || view.timeline() != before.timeline() ||
+         std::ranges::any_of(view.members, [](const Member& one) { return one.role == "primary"; });
+}
+
 }  // namespace
 
 // Called when our leader key has vanished before our lease has expired. A running primary may then
@@ -253,6 +262,7 @@ void AddEvent::operator()(ClusterRead& event) {
   if (f_.cluster) keep_given_up_timelines(view, *f_.cluster);
   if (view.term.has_grant())
     f_.led_itself = !view.term.follows_outside && !view.term.holder.empty();
+  if (!f_.cluster || may_have_had_primary(view, *f_.cluster)) m_.unpromoted = false;
   note_lease(view);
   // Another node has led since our previous read, and is gone again. This agent did not see that
   // leader, because it was suspended or cut off from the store.

@@ -423,8 +423,9 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   if (now < mem.failsafe_until) order.next.ttl = std::max(order.next.ttl, mem.last_term.ttl);
   // Once the cluster has a primary of its own, its own timelines count again: the primary is on the
   // newest one.
-  order.next.follows_outside = !writable && (standby != nullptr || stopped_to_follow() ||
-                                             yields_to_outside() || term.follows_outside);
+  order.next.follows_outside =
+      !writable && (standby != nullptr || stopped_to_follow() || yields_to_outside() ||
+                    term.follows_outside || lost_standby_term());
   // An emptied store has forgotten `own_history`, but the data directory has not.
   const bool had_own = term.own_history || mem.remembered.own_history;
   order.next.own_history =

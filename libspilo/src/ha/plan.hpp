@@ -224,6 +224,9 @@ struct Plan {
   // The timeline number that is reserved with our next grant of the lock. Our promotion begins this
   // timeline.
   TimelineId timeline_to_reserve() const;
+  // True if the key `term` was lost while this cluster followed an external server. The next grant
+  // must record that again, even if `standby_cluster` has been removed since.
+  bool lost_standby_term() const;
   // Whether a server that is down may start as a primary, or a replica may be promoted. This
   // requires that the lock is certainly ours for long enough, and that a guard is running.
   bool may_open_for_writes() const;

@@ -49,6 +49,11 @@ TimelineId Plan::recorded_timeline() const {
   return all_since_loss ? granted_timeline() : TimelineId{};
 }
 
+bool Plan::lost_standby_term() const {
+  return !cluster->term.has_grant() && mem.unpromoted && !f.led_itself &&
+         node->role == NodeView::Role::replica;
+}
+
 TimelineId Plan::timeline_to_reserve() const {
   const auto highest = std::max(
       {cluster->timeline(), cluster->term.timeline, cluster->term.reserved, node->timeline});
@@ -61,7 +66,8 @@ TimelineId Plan::timeline_to_reserve() const {
   // If the external server is promoted, it gives the next number to its new timeline. That timeline
   // might even begin at the same position as ours, and then the two could not be told apart. So
   // skip this number.
-  const bool outside_counts = standby != nullptr || cluster->term.follows_outside;
+  const bool outside_counts =
+      standby != nullptr || cluster->term.follows_outside || lost_standby_term();
   if (outside_counts) next = std::max(next, to_int(node->timeline) + 2);
   // If no store knew this cluster before, no store can have forgotten one of its promotions.
   const bool nothing_given = mem.bootstrapped_here || (id.new_to_stores && mem.newest_grant == 0);
