@@ -468,6 +468,16 @@ TEST_CASE(
        },
        "follow",
        {"start-task rejoin upstream=n2"}},
+      {"a standby that does not stream is compared with a primary whose member key is outdated",
+       [&](Case& c) {
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.node().streaming = false;
+         c.memory.not_streaming_since = t0 - 7s;
+         outdated(c);
+       },
+       "rejoin",
+       {"start-task rejoin upstream=n2"}},
       {"a stopped synchronous standby asks a leader whose member key shows no primary",
        [&](Case& c) {
          unmatched(c);

@@ -18,12 +18,13 @@ constexpr Duration follow_pause = 5min;
 // Time between two comparisons with a server that lacks data of this one.
 constexpr Duration compare_pause = 1min;
 
-bool leader_ready(const Plan& plan) {
+bool leader_ready(Plan& plan) {
   if (plan.leads_standby) return true;  // the external server is asked before anything is done
   const auto* leader = plan.leader_member();
-  return leader != nullptr && leader->state == "running" &&
-         (leader->role == "primary" || leader->role == "promoted" ||
-          leader->role == "standby_leader");
+  if (leader == nullptr) return false;
+  const bool leads =
+      leader->role == "primary" || leader->role == "promoted" || leader->role == "standby_leader";
+  return (leads && leader->state == "running") || answers_as_primary(plan, *leader);
 }
 
 // Records in the key `term` that the cluster follows an external server. After a migration from
@@ -308,7 +309,7 @@ const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
 // A replica with the tag nostream may have restored WAL of a lost primary that the leader lacks. PostgreSQL then
 // refuses the leader's timeline. Such a replica never streams, so only its position shows this.
 bool rejoin_without_stream(Plan& plan) {
-  if (!leader_ready(plan) || !has_passed_timeline_end(plan)) return false;
+  if (!has_passed_timeline_end(plan) || !leader_ready(plan)) return false;
   const auto leader = leader_of(plan);
   if (!plan.node->problem.empty() || leader.conn_url.empty()) return false;
   const auto& last = plan.f.last_task;
