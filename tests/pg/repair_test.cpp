@@ -233,6 +233,16 @@ TEST_CASE("a long transaction has the upstream's outcome on a replica that had d
     REQUIRE_OK(c.perform(ha::TaskKind::rejoin, a));
     CHECK(has_rows("10"));
   }
+  SUBCASE("the replica's own promotion is given up") {
+    const auto end = a.observe().flushed;
+    REQUIRE(c.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+    REQUIRE_OK(c.sql("SELECT pg_promote()"));
+    REQUIRE(c.value("SELECT count(*) FROM t") == "0");
+    REQUIRE_OK(c.stop());
+    REQUIRE_OK(in_session("COMMIT"));
+    REQUIRE_OK(c.perform(ha::TaskKind::rejoin, a));
+    CHECK(has_rows("10"));
+  }
   CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
 }
 

@@ -262,7 +262,12 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   GiveWayFacts replayed;
   replayed.timeline = timeline_of(*control);
   replayed.history = history_of(replayed.timeline);
-  if (control->was_in_recovery()) replayed.end = control->min_recovery_point;
+  // A primary writes no WAL for hint bits on a page that is already dirty. After a promotion, pages can
+  // be dirty since before `checkpoint`, until the first checkpoint of the new timeline is complete.
+  if (control->was_in_recovery())
+    replayed.end = control->min_recovery_point;
+  else if (checkpoint.timeline < replayed.timeline)
+    replayed.end = checkpoint_record_end(*control);
   const auto spans = spans_after(parted, std::move(replayed));
   if (spans.empty()) co_return false;
 

@@ -47,7 +47,8 @@ class OwnLog {
   // has in common with another server. As text: "3 transactions". If some WAL can't be read: "at
   // least 3 transactions", or only "the transactions". Empty: none.
   Async<std::string> commits_after(Divergence parted, GiveWayFacts own) const;
-  // Whether this server, as a standby, has replayed the outcome of a long transaction after `parted`.
+  // Whether a long transaction has got its outcome here after `parted`, if this server was a standby
+  // at `checkpoint` or later.
   // A transaction is long if it began before `checkpoint`. The outcome is a commit, or the rollback
   // by a promotion. Also true if that WAL can't be read. The server must be shut down.
   Async<bool> replayed_end_of_long_transaction(Divergence parted, LogPosition checkpoint) const;
