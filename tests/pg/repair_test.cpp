@@ -246,6 +246,34 @@ TEST_CASE("a long transaction has the upstream's outcome on a replica that had d
   CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
 }
 
+TEST_CASE("a former primary is rewound although its promotion has renamed a WAL file") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  Node c(bench, "n3");
+  c.options.parameters.set("archive_mode", "on").set("archive_command", "true");
+  c.agent();
+  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  pair.catch_up();
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE(
+      c.observe_until([&](const NodeView&) { return c.value("SELECT count(*) FROM t") == "1"; }));
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(c.perform(ha::TaskKind::promote));
+  REQUIRE_OK(c.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  ha::Task promote;
+  promote.kind = ha::TaskKind::promote;
+  promote.timeline_min = TimelineId{3};
+  REQUIRE_OK(b.perform(promote));
+  REQUIRE_OK(c.perform(ha::TaskKind::rejoin, b));
+  CHECK(c.logged.find("rejoin n-2: rewind") != std::string::npos);
+  CHECK(c.logged.find("copying everything") == std::string::npos);
+}
+
 TEST_CASE("a standby with synchronous standbys on its command line can be promoted") {
   Bench bench;
   Pair pair(bench);

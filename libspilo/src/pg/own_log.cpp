@@ -89,6 +89,21 @@ std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
   return spans;
 }
 
+// With archive_mode, a promotion renames the last file of the old timeline to NAME.partial, and pg_waldump
+// does not find that file. The first file of the next timeline begins with the same WAL. So a span that
+// lies within this segment becomes a part of the next span.
+std::vector<WalSpan> joined(const std::vector<WalSpan>& spans, std::uint64_t segment_size) {
+  std::vector<WalSpan> out;
+  for (const auto& span : spans) {
+    if (!out.empty() &&
+        segment_with(out.back().begin, segment_size) == segment_with(span.begin, segment_size))
+      out.back() = {span.timeline, out.back().begin, span.end};
+    else
+      out.push_back(span);
+  }
+  return out;
+}
+
 }  // namespace
 
 Command OwnLog::wal_dump(const ControlData& control, LogPosition start, Lsn end) const {
@@ -268,9 +283,13 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
     replayed.end = control->min_recovery_point;
   else if (checkpoint.timeline < replayed.timeline)
     replayed.end = checkpoint_record_end(*control);
-  const auto spans = spans_after(parted, std::move(replayed));
+  const auto spans = spans_after(parted, replayed);
   if (spans.empty()) co_return false;
 
+  // The checkpoint can be in a renamed file, too: see joined().
+  const auto all = joined(spans_after({checkpoint.timeline, checkpoint.lsn}, replayed),
+                          control->wal_segment_size);
+  if (!all.empty()) checkpoint.timeline = all.front().timeline;
   auto first = wal_dump(*control, checkpoint);
   first.arg("--limit=1");
   const auto record = co_await run_program(clock_, first, clock_.now() + 30s);
@@ -299,7 +318,8 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   }
   const auto read_lines =
       by_line([&](std::string_view line) { late = late || is_long(decided_transaction(line)); });
-  for (const auto& span : spans) {
+  const auto readable = joined(spans, control->wal_segment_size);
+  for (const auto& span : readable) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=Transaction");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h, read_lines);
@@ -320,7 +340,7 @@ Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
   own.history = history_of(own.timeline);
   // pg_waldump fails if --end is right after a page's header, where the checkpoint can begin.
   own.end = checkpoint_record_end(*control);
-  const auto spans = spans_after(parted, std::move(own));
+  const auto spans = joined(spans_after(parted, std::move(own)), control->wal_segment_size);
   for (const auto& span : spans) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=XLOG").arg("--stats=record");
