@@ -504,6 +504,16 @@ TEST_CASE(
        },
        "clone",
        {"start-task clone upstream=n2"}},
+      {"a synchronous standby compares histories after it has failed to follow",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.facts.last_task = ha::FinishedTask{
+             .id = ha::TaskId{3}, .task = {.kind = ha::TaskKind::follow}, .finished = t0 - 1s};
+         c.facts.last_task->failure = Error(errc::unavailable, "its upstream lacks some WAL");
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
       {"a synchronous standby whose WAL may end with a split record compares histories",
        [&](Case& c) {
          unmatched(c);

@@ -80,6 +80,11 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   // If a person has promoted the leader, `term` has no position.
   if (plan.paused && (!waited_for || term.lsn == Lsn{})) return false;
   if (node.upstream.empty() && !plan.paused) return true;
+  // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
+  const auto& last = plan.f.last_task;
+  const bool failed = last && last->task.kind == TaskKind::follow && last->failure &&
+                      last->failure->is(errc::unavailable);
+  if (failed && !plan.paused && !follows(plan, leader_of(plan))) return true;
   if (term.holder != plan.cluster->leader->holder) return false;  // Patroni's leaders write no term
   if (follows(plan, leader_of(plan)) || node.timeline >= term.reserved) return false;
   // The leader's timeline begins before an incomplete record, even if `term.lsn` includes that record.
