@@ -85,6 +85,16 @@ TEST_CASE_FIXTURE(LargeRecord,
   CHECK(b.observe().postmaster_pid == server);
 }
 
+TEST_CASE_FIXTURE(LargeRecord, "a crashed primary continues its WAL after a split record") {
+  if (std::stoi(a.value("SHOW server_version_num")) < 150000) return;
+  begin_record();
+  const auto received = b.value("SELECT pg_last_wal_receive_lsn()");
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE(a.observe_until([](const NodeView& view) { return view.down(); }));
+  REQUIRE_OK(a.perform(ha::TaskKind::start));
+  CHECK(a.value("SELECT pg_last_wal_replay_lsn() > '" + received + "'") == "t");
+}
+
 TEST_CASE_FIXTURE(WithSuccessor, "a standby needs no new copy after a failover within a record") {
   const auto home = b.last.home;
   begin_record();

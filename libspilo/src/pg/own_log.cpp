@@ -11,6 +11,7 @@
 
 #include "background.hpp"
 #include "files.hpp"
+#include "log_end.hpp"
 #include "spilo/pg/command.hpp"
 #include "wal_files.hpp"
 
@@ -215,6 +216,16 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
   const auto rest = text.substr(at + 5);
   out = parse_lsn(rest.substr(0, rest.find(':')));
   co_return out;
+}
+
+Async<bool> OwnLog::ends_with_split_record(ControlData control, TimePoint deadline) const {
+  const std::uint64_t size = control.wal_segment_size;
+  const auto end = log_end(places_.data_dir(), control);
+  if (end == Lsn{} || programs_.major() < 15) co_return false;
+  const auto complete = co_await last_record_end(control, end, deadline);
+  if (complete.has_error()) co_return complete.error();
+  // pg_waldump finds no record if the incomplete one fills the last two segments.
+  co_return !complete->has_value() || to_int(**complete) / size < to_int(end) / size;
 }
 
 Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const {

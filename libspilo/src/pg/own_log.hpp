@@ -40,6 +40,9 @@ class OwnLog {
   Async<std::optional<Lsn>> last_record_end(ControlData control,
                                             Lsn near,
                                             TimePoint deadline) const;
+  // Whether the WAL of this crashed primary may end with an incomplete record that crosses the end of
+  // a segment.
+  Async<bool> ends_with_split_record(ControlData control, TimePoint deadline) const;
   // Whether a standby on the data of this crashed primary accepts no connections until a primary
   // sends it WAL: no list of open transactions in its WAL is complete.
   Async<bool> needs_primary(ControlData control, TimePoint deadline) const;

@@ -87,17 +87,25 @@ boost::asio::awaitable<void> PgController::Impl::mark_for_archive(LogPosition en
 // standby needs a complete list of the open transactions. The WAL has none if a transaction with more
 // than 64 subtransactions was open, and only a primary can write a new one. But if all machines have
 // lost power, there is no primary.
+//
+// Also runs crash recovery if the WAL ends with a split record. The recovery continues the timeline
+// after that record. A promotion would begin a timeline before the record, and the standbys that still
+// follow this server would confirm commits that they lack.
 Async<void> PgController::Impl::recover_for_standby() {
   const auto control = read_control_file(options.data_dir);
   const bool crashed = control.has_value() && !control->was_in_recovery() && !control->clean();
   if (!crashed || data.mixed_files() || exists(options.data_dir + "/backup_label"))
     co_return Result<void>{};
-  const auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
+  const char* reason = "a transaction with many subtransactions may have been open";
+  auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
+  if (needed.has_value() && !*needed) {
+    reason = "its WAL ends with an incomplete record";
+    needed = co_await own_log.ends_with_split_record(*control, clock.now() + 30s);
+  }
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   if (needed.has_error()) log.warning("{}", needed.error().text());
   if (needed.has_error() || !*needed) co_return Result<void>{};
-  log.info(
-      "recovering PostgreSQL first: a transaction with many subtransactions may have been open");
+  log.info("recovering PostgreSQL first: {}", reason);
   // With archive_mode, the shutdown begins a new WAL segment. A snapshot that is younger than the last
   // heartbeat would then seem to be ahead of the replicas.
   co_return co_await recover_single_user(false);
