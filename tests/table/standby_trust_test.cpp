@@ -736,3 +736,18 @@ TEST_CASE(
   CHECK(effects(950, 950) == chosen);
   CHECK(effects(1000, 900) == chosen);  // its replay is delayed
 }
+
+TEST_CASE("decide: a replica with WAL beyond the end of its timeline does not become synchronous") {
+  const auto effects = [](std::uint32_t timeline, std::uint64_t reported) {
+    auto c = healthy();
+    leads(c, "on", "", 0, "");
+    c.node().history.push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+    streams(c, "n2", 950).replay_lsn = Lsn{950};
+    c.cluster().members[1].timeline = TimelineId{timeline};
+    c.cluster().members[1].xlog_location = Lsn{reported};
+    return texts(ha::decide(c.id, c.facts, c.memory));
+  };
+  const auto chosen = effects(2, 950);
+  CHECK(effects(1, 950) != chosen);
+  CHECK(effects(1, 900) == chosen);  // its member key is outdated
+}

@@ -110,6 +110,17 @@ bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
          sender.flush_lsn <= plan.cluster->term.lsn;
 }
 
+// Whether `member` reports WAL beyond the end of an earlier timeline. During a pause such a replica
+// connects without a rewind. It counts as streaming while it receives the end of that timeline again,
+// and would confirm our commits up to its own position.
+bool has_diverged(const Plan& plan, const Member& member) {
+  // A server that is still starting may report an outdated timeline.
+  if (member.state != "running") return false;
+  return std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
+    return line.timeline == member.timeline && line.switch_lsn < member.xlog_location;
+  });
+}
+
 // Returns the members that stream from this node and can confirm its commits, the preferred ones
 // first.
 std::vector<Standby> standbys_of(const Plan& plan) {
@@ -124,6 +135,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     if (!may_confirm(plan, *member) && !may_confirm_early(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
     if (sender.sync_state == "async" && may_report_old_timeline(plan, sender)) continue;
+    if (sender.sync_state == "async" && has_diverged(plan, *member)) continue;
     // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
     // dead. So use the member's slowest connection.
     const auto twin = std::ranges::find(out, &*member, &Standby::member);
