@@ -86,7 +86,6 @@ TEST_CASE_FIXTURE(LargeRecord,
 }
 
 TEST_CASE_FIXTURE(LargeRecord, "a crashed primary continues its WAL after a split record") {
-  if (std::stoi(a.value("SHOW server_version_num")) < 150000) return;
   begin_record();
   const auto received = b.value("SELECT pg_last_wal_receive_lsn()");
   REQUIRE_OK(a.controller->kill_now());

@@ -221,9 +221,13 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
 Async<bool> OwnLog::ends_with_split_record(ControlData control, TimePoint deadline) const {
   const std::uint64_t size = control.wal_segment_size;
   const auto end = log_end(places_.data_dir(), control);
-  if (end == Lsn{} || programs_.major() < 15) co_return false;
+  if (end == Lsn{}) co_return false;
+  // PostgreSQL writes whole pages, so an incomplete record fills its last page. Use this weaker sign if
+  // pg_waldump can't tell where the last record ends.
+  const bool fills_page = to_int(end) % control.wal_block_size == 0;
+  if (programs_.major() < 15) co_return fills_page;
   const auto complete = co_await last_record_end(control, end, deadline);
-  if (complete.has_error()) co_return complete.error();
+  if (complete.has_error()) co_return fills_page;
   // pg_waldump finds no record if the incomplete one fills the last two segments.
   co_return !complete->has_value() || to_int(**complete) / size < to_int(end) / size;
 }

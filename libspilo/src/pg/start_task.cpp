@@ -99,7 +99,7 @@ Async<void> PgController::Impl::recover_for_standby() {
   const char* reason = "a transaction with many subtransactions may have been open";
   auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
   if (needed.has_value() && !*needed) {
-    reason = "its WAL ends with an incomplete record";
+    reason = "its WAL may end with an incomplete record";
     needed = co_await own_log.ends_with_split_record(*control, clock.now() + 30s);
   }
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
