@@ -363,6 +363,12 @@ TEST_CASE(
     c.cluster().term.reserved = TimelineId{3};
     c.cluster().term.lsn = Lsn{leader_had};
   };
+  const auto paused_without_vote = [&](Case& c) {
+    unmatched(c);
+    followed(c, 1000);
+    c.config().pause = true;
+    c.cluster().sync.voters = {NodeName("n3")};
+  };
   const auto outdated = [](Case& c) {
     c.cluster().members[1].role = "demoted";
     auto& leader = c.answered("n2", 0);
@@ -427,6 +433,27 @@ TEST_CASE(
        },
        "follow",
        {"start-task follow upstream=n2"}},
+      {"during a pause an asynchronous replica with less WAL follows a new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.cluster().term.lsn = Lsn{1100};
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"during a pause an asynchronous replica with more WAL follows no new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.cluster().term.lsn = Lsn{900};
+       },
+       "follow",
+       {}},
+      {"during a pause an asynchronous replica with a split record follows no new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.node().may_have_split_record = true;
+       },
+       "follow",
+       {}},
       {"a standby that no commit waits for follows the leader without a comparison",
        [&](Case& c) {
          unmatched(c);

@@ -110,9 +110,9 @@ bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
          sender.flush_lsn <= plan.cluster->term.lsn;
 }
 
-// Whether `member` reports WAL beyond the end of an earlier timeline. During a pause such a replica
-// connects without a rewind. It counts as streaming while it receives the end of that timeline again,
-// and would confirm our commits up to its own position.
+// Whether `member` reports WAL beyond the end of an earlier timeline. Such a replica connects without a
+// rewind if a person has promoted this server during a pause. The replica counts as streaming while it
+// receives the end of that timeline again, and would confirm our commits up to its own position.
 bool has_diverged(const Plan& plan, const Member& member) {
   // A server that is still starting may report an outdated timeline.
   if (member.state != "running") return false;

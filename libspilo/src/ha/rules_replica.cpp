@@ -77,8 +77,11 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   // hold back only a standby that commits wait for.
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
   if (!node.problem.empty()) return waited_for;
+  // The leader can also choose an asynchronous replica. So hold that back if it shows a sign of such WAL.
+  const bool suspect = plan.synchronous && !plan.id.tags.nosync &&
+                       (node.may_have_split_record || node.last_lsn() > term.lsn);
   // If a person has promoted the leader, `term` has no position.
-  if (plan.paused && (!waited_for || term.lsn == Lsn{})) return false;
+  if (plan.paused && (!(waited_for || suspect) || term.lsn == Lsn{})) return false;
   if (node.upstream.empty() && !plan.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
   const auto& last = plan.f.last_task;
