@@ -246,6 +246,26 @@ TEST_CASE("a long transaction has the upstream's outcome on a replica that had d
   CHECK(c.logged.find("a long transaction may have another outcome") != std::string::npos);
 }
 
+TEST_CASE("an index finds the rows that a lost commit has deleted right after a promotion") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  REQUIRE_OK(a.sql("CREATE TABLE keyed (i int PRIMARY KEY)"));
+  REQUIRE_OK(a.sql("INSERT INTO keyed SELECT generate_series(1, 10000)"));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  pair.catch_up();
+  const std::string by_index = "SELECT count(*) FROM keyed WHERE i = 10000";
+  REQUIRE_OK(b.sql("SELECT pg_promote()"));
+  REQUIRE_OK(b.sql("DELETE FROM keyed WHERE i = 10000"));
+  REQUIRE(b.value(by_index) == "0");  // marks the index entry as dead
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
+  pair.catch_up();
+  REQUIRE_OK(b.sql("SELECT pg_promote()"));  // a standby ignores the mark
+  CHECK(b.value(by_index) == "1");
+}
+
 TEST_CASE("a former primary is rewound although its promotion has renamed a WAL file") {
   Bench bench;
   Pair pair(bench);

@@ -58,6 +58,14 @@ std::optional<std::uint32_t> number_after(std::string_view text, std::string_vie
   return read.ec == std::errc{} ? std::optional(number) : std::nullopt;
 }
 
+// The first WAL position after `mark` in a line of pg_waldump.
+std::optional<Lsn> lsn_after(std::string_view text, std::string_view mark) {
+  const auto at = text.find(mark);
+  if (at == std::string_view::npos) return std::nullopt;
+  text.remove_prefix(at + mark.size());
+  return parse_lsn(text.substr(0, text.find_first_of(",;")));
+}
+
 // The transaction whose outcome this record of pg_waldump decides. A normal rollback decides
 // nothing, because the upstream's promotion has ended the transaction in the same way.
 std::optional<std::uint32_t> decided_transaction(std::string_view record) {
@@ -350,18 +358,68 @@ Async<bool> OwnLog::may_have_unlogged_hints(Divergence parted) const {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   if (control->checksums || control->was_in_recovery()) co_return false;
-  GiveWayFacts own;
-  own.timeline = control->timeline;
-  own.history = history_of(own.timeline);
   // pg_waldump fails if --end is right after a page's header, where the checkpoint can begin.
-  own.end = checkpoint_record_end(*control);
-  const auto spans = joined(spans_after(parted, std::move(own)), control->wal_segment_size);
+  const auto end = checkpoint_record_end(*control);
+  const std::vector<std::string> changes{"XLOG/PARAMETER_CHANGE "};
+  co_return co_await may_have_records(*control, parted.at, end, changes);
+}
+
+// An index scan on a primary marks the entries of deleted or updated rows as dead. PostgreSQL writes no
+// WAL for this if the index page is still dirty from the replay. The first checkpoint after the promotion
+// writes all such pages.
+Async<bool> OwnLog::may_have_dead_index_entries(Divergence parted, LogPosition checkpoint) const {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
+  GiveWayFacts own;
+  own.timeline = timeline_of(*control);
+  if (own.timeline <= checkpoint.timeline) co_return false;
+  own.history = history_of(own.timeline);
+  own.end =
+      control->was_in_recovery() ? control->min_recovery_point : checkpoint_record_end(*control);
+  auto redo = checkpoint.lsn;
+  auto end = own.end;
+  const auto read_lines = by_line([&](std::string_view line) {
+    if (line.find("desc: CHECKPOINT_") == std::string_view::npos) return;
+    redo = std::min(redo, lsn_after(line, " redo ").value_or(redo));
+    if (number_after(line, "; tli ") != to_int(own.timeline)) return;
+    auto found = *control;
+    found.checkpoint = lsn_after(line, " lsn: ").value_or(end);
+    end = std::min(end, checkpoint_record_end(found));
+  });
+  const auto spans =
+      joined(spans_after({checkpoint.timeline, checkpoint.lsn}, own), control->wal_segment_size);
   for (const auto& span : spans) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
-    command.arg("--rmgr=XLOG").arg("--stats=record");
+    command.arg("--rmgr=XLOG");
+    const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h, read_lines);
+    if (outcome.has_error()) co_return outcome.error();
+  }
+  const std::vector<std::string> commits{"Transaction/COMMIT"};
+  const auto lost = co_await may_have_records(*control, parted.at, end, commits);
+  if (lost.has_error()) co_return lost.error();
+  if (!*lost) co_return false;
+  // A transaction that began before `redo` is a long one: see replayed_end_of_long_transaction().
+  const std::vector<std::string> removals{"Heap/DELETE", "Heap/UPDATE"};
+  co_return co_await may_have_records(*control, redo, end, removals);
+}
+
+Async<bool> OwnLog::may_have_records(ControlData control,
+                                     Lsn begin,
+                                     Lsn end,
+                                     std::vector<std::string> types) const {
+  GiveWayFacts own;
+  own.timeline = timeline_of(control);
+  own.history = history_of(own.timeline);
+  own.end = end;
+  const auto spans = joined(spans_after({own.timeline, begin}, own), control.wal_segment_size);
+  for (const auto& span : spans) {
+    auto command = wal_dump(control, {span.timeline, span.begin}, span.end);
+    command.arg("--rmgr=" + types.front().substr(0, types.front().find('/'))).arg("--stats=record");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h);
     if (outcome.has_error()) co_return outcome.error();
-    if (!outcome->ok() || counted(outcome->output, "XLOG/PARAMETER_CHANGE ") > 0) co_return true;
+    if (!outcome->ok()) co_return true;
+    for (const auto& type : types)
+      if (counted(outcome->output, type) > 0) co_return true;
   }
   co_return false;
 }

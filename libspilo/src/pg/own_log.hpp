@@ -58,8 +58,17 @@ class OwnLog {
   // Whether this former primary has no checksums, and may have run without wal_log_hints after `parted`.
   // The server must be shut down.
   Async<bool> may_have_unlogged_hints(Divergence parted) const;
+  // Whether this server was promoted after `checkpoint`, and its indexes may hide rows that a commit
+  // after `parted` has deleted or updated. The server must be shut down.
+  Async<bool> may_have_dead_index_entries(Divergence parted, LogPosition checkpoint) const;
 
  private:
+  // Whether this part of the WAL has a record of one of `types`, or can't be read. The types are
+  // prefixes of the names in `pg_waldump --stats=record`, and belong to one resource manager.
+  Async<bool> may_have_records(ControlData control,
+                               Lsn begin,
+                               Lsn end,
+                               std::vector<std::string> types) const;
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
   Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
   std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read

@@ -167,8 +167,11 @@ Async<std::string> Rewinder::why_hints_may_remain(std::string_view dry_run) {
     co_return std::string("this server may have changed pages while wal_log_hints was off");
   const auto late = co_await own_log_.replayed_end_of_long_transaction(divergence, *checkpoint);
   if (late.has_error()) co_return late.error();
-  co_return std::string(
-      *late ? "a long transaction may have another outcome here than on the upstream" : "");
+  if (*late)
+    co_return std::string("a long transaction may have another outcome here than on the upstream");
+  const auto dead = co_await own_log_.may_have_dead_index_entries(divergence, *checkpoint);
+  if (dead.has_error()) co_return dead.error();
+  co_return std::string(*dead ? "its indexes may hide rows that a lost commit has changed" : "");
 }
 
 Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
