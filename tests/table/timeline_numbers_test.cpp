@@ -87,6 +87,22 @@ TEST_CASE("decide: a member's timeline shows that a restored store has forgotten
   CHECK(reserved() > 10);
 }
 
+TEST_CASE("decide: a leader that was renamed in a pause keeps the position of its promotion") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().pause = true;
+  c.node().role = NodeView::Role::primary;
+  c.node().flushed = Lsn{1000};
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n0");
+  term.conn_url = c.id.conn_url;
+  term.lsn = Lsn{900};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* order = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(order != nullptr, decision.summary);
+  CHECK(order->next.lsn == Lsn{900});
+}
+
 // A promotion can fail after PostgreSQL has begun the new timeline, for example because
 // `recovery_end_command` hangs. No client could write there.
 TEST_CASE("decide: a failed promotion does not make the data of the other members older") {

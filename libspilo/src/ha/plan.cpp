@@ -410,9 +410,11 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // Members that are still on the timeline before an unfinished promotion may lead, too.
   const bool unfinished = promotion_unfinished();
   order.next.timeline = unfinished ? term.timeline : std::max(node->timeline, term.timeline);
+  // A renamed leader keeps the position of its promotion. Without that position, a diverged standby
+  // would connect during a pause: see is_unmatched().
   if (!writable && !unfinished)
     order.next.lsn = node->last_lsn();
-  else if (term.holder == id.node)
+  else if (term.holder == id.node || term.conn_url == order.next.conn_url)
     order.next.lsn = term.lsn;
   if (!writable && !unfinished && node->timeline < order.next.timeline)
     order.next.lsn_timeline = node->timeline;
