@@ -166,12 +166,12 @@ RestApi::Reply RestApi::admit(Request head) {
   const auto status = board_.get();
   const auto& self = status->identity;
   if (!self.node.empty() && !is_meant_for(self, named))
-    co_return text_reply(
-        421,
-        fmt::format("this is {} of cluster {}, not {}: its restapi.connect_address is wrong",
-                    self.node.str(),
-                    self.scope.str(),
-                    named));
+    co_return text_reply(421,
+                         fmt::format("this is {} of cluster {}, not {}: that member was renamed, "
+                                     "or its restapi.connect_address is wrong",
+                                     self.node.str(),
+                                     self.scope.str(),
+                                     named));
   if (route->caller == Caller::anybody) co_return net::HttpResponse();
   co_return co_await access_.check(head, member_hosts(), route->caller == Caller::member);
 }
