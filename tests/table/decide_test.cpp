@@ -585,3 +585,15 @@ TEST_CASE("rules: every name is unique and has a sentence") {
   std::ranges::sort(names);
   CHECK(std::ranges::adjacent_find(names) == names.end());
 }
+
+TEST_CASE("decide: a replica that does not stream during a pause says what it waits for") {
+  auto c = healthy();
+  c.config().pause = true;
+  c.node().streaming = false;
+  const auto advises_resume = [&](Duration without_stream) {
+    c.memory.not_streaming_since = t0 - without_stream;
+    return ha::decide(c.id, c.facts, c.memory).summary.find("spiloctl resume") != std::string::npos;
+  };
+  CHECK_FALSE(advises_resume(1s));
+  CHECK(advises_resume(7s));
+}

@@ -504,6 +504,13 @@ bool secondary(Plan& plan) {
         "for this server. Then run {1}`pg_ctl stop` here: the agent starts the server again as {0}",
         plan.id.node.str(),
         plan.paused ? "`spiloctl resume`, and after that " : "");
+  // The rule rejoin does not run during a pause.
+  const auto since = plan.mem.not_streaming_since;
+  if (plan.paused && !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{} &&
+      plan.now >= since + streaming_patience)
+    return plan.say(
+        "this replica does not stream, and the agent does not repair it during a pause. Run "
+        "`spiloctl resume`");
   return plan.say("no action. I am ({}), a secondary, and following a {} ({})",
                   plan.id.node.str(),
                   plan.standby != nullptr ? "standby leader" : "leader",
