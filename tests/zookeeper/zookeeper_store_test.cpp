@@ -247,12 +247,21 @@ TEST_CASE("if the next server grants less, the lease becomes shorter" * no_zooke
   ZookeeperEnsemble ensemble;
   ZookeeperWorld w;
   auto& store = w.store(ZookeeperWorld::servers(ensemble));
-  REQUIRE(w.renew(store, 10s).has_value());
+  const auto first = w.renew(store, 10s);
+  REQUIRE(first.has_value());
   std::ofstream(ensemble.dir() / "zk1.cfg", std::ios::app) << "maxSessionTimeout=3000\n";
   ensemble[0].restart();
   const auto renewed = w.renew(store, 10s);
   REQUIRE_MESSAGE(renewed.has_value(), renewed.error().text());
   CHECK(renewed->valid_until <= w.clock.now() + 3s);
+  CHECK(renewed->session == first->session);
+  // The following renewal opens another session, as after a change of the ttl.
+  const auto replaced = w.renew(store, 10s);
+  REQUIRE_MESSAGE(replaced.has_value(), replaced.error().text());
+  CHECK(replaced->session != first->session);
+  const auto kept = w.renew(store, 10s);
+  REQUIRE_MESSAGE(kept.has_value(), kept.error().text());
+  CHECK(kept->session == replaced->session);
 }
 
 TEST_CASE("the lease uses the timeout that the server grants" * no_zookeeper) {

@@ -349,6 +349,7 @@ void Session::forget() {
   lost_ = false;
   ending_ = false;
   doubtful_ = false;
+  shortened_ = false;
   ttl_ms_ = 0;
   valid_until_ = {};
   timer_.cancel();
@@ -382,13 +383,13 @@ Async<dcs::Lease> Session::begin(Duration ttl, TimePoint deadline) {
   if (connected.has_error()) co_return connected.error().in("renew");
   if (id_.client_id == 0) {
     id_ = (*connected)->identity();
-    const auto granted = (*connected)->timeout();
-    if (granted != std::chrono::milliseconds(wanted))
+    granted_ = (*connected)->timeout();
+    if (granted_ != std::chrono::milliseconds(wanted))
       options_.logger.warning(
           "zookeeper: asked for a session timeout of {} ms, but got {} ms: tickTime, "
           "minSessionTimeout and maxSessionTimeout of the servers limit it",
           wanted,
-          ms(granted).count());
+          ms(granted_).count());
   }
   co_return co_await keep(deadline);
 }
@@ -500,6 +501,7 @@ Async<dcs::Lease> Session::keep(TimePoint deadline) {
   // The present server may grant less than the server before it. Then the lease ends earlier than
   // the previous renewal said.
   valid_until_ = link->proven() + link->timeout();
+  shortened_ = link->timeout() < granted_;
   cared_until_ = std::max(cared_until_, valid_until_);
   warned_ = false;
   watch_over(cared_until_ - clock_.now());
@@ -518,8 +520,11 @@ Async<dcs::Lease> Session::renew(Duration ttl, TimePoint deadline) {
   cared_until_ = std::max(cared_until_, clock_.now() + granted * 11 / 10);
   if (id_.client_id == 0) co_return co_await begin(ttl, deadline);
   const auto number = id_.client_id;
+  // The caller expects each lease of a session to be about as long as the first one. So replace a
+  // shortened session, but only after an earlier renewal has told the caller its shorter lease.
+  const bool shortened = shortened_;
   const auto kept = co_await keep(deadline);
-  const bool same = ttl_ms_ == static_cast<int>(ms(ttl).count());
+  const bool same = !shortened && ttl_ms_ == static_cast<int>(ms(ttl).count());
   if (kept.has_error() || same || id_.client_id != number || busy_ || ending_ || !link_ ||
       link_->outstanding() > 0)
     co_return kept;

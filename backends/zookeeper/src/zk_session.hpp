@@ -82,6 +82,9 @@ class Session : public std::enable_shared_from_this<Session> {
   bool ending_ = false;
   bool doubtful_ = false;  // ending_ is set, and no server has answered in this session since
   int ttl_ms_ = 0;         // the ttl of the store's session
+  Duration granted_{};     // the timeout with which that session began
+  // True if the server of the last renewal has granted less than `granted_`.
+  bool shortened_ = false;
   TimePoint valid_until_{};
   TimePoint cared_until_{};  // without a renewal until then, the store ends the session
   boost::asio::steady_timer timer_;
