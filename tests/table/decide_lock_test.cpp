@@ -129,6 +129,16 @@ TEST_CASE("decide: keeping and losing the lock") {
        },
        "keep-lock",
        {}},
+      {"a primary stops later if the store grants a lease that is much shorter than the ttl",
+       [](Case& c) {
+         c.i_lead();
+         c.config().failsafe_mode = false;
+         c.facts.store_answers = false;
+         c.facts.session_granted = 4s;
+         c.facts.session_valid_until = t0 + 1100ms;
+       },
+       "keep-lock",
+       {}},
       {"a primary stops PostgreSQL in order just before its lease expires",
        [](Case& c) {
          c.i_lead();

@@ -53,7 +53,7 @@ bool lease_expiring(Plan& plan) {
   // rules take the lock again. They give up after about 1 s (`reclaim_until`).
   const bool vanished = !plan.lock_mine || plan.cluster->leader->session != plan.f.session;
   if (vanished && plan.mem.reclaim_until != TimePoint{}) return false;
-  const auto orderly_stop = times::orderly_stop(plan.t.ttl - plan.f.watchdog_margin);
+  const auto orderly_stop = times::orderly_stop(plan.lease_length - plan.f.watchdog_margin);
   if (plan.now < *plan.deadline - orderly_stop) {
     plan.wake_at(*plan.deadline - orderly_stop);
     return false;
