@@ -683,3 +683,13 @@ TEST_CASE("decide: a replica waits without a limit for the recovery of a leader 
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.starts_with("not racing: n2 has led during the pause"), summary);
 }
+
+TEST_CASE("decide: a replica logs that it waits for a session before it races") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.facts.session = SessionId{};
+  const auto waiting = ha::decide(c.id, c.facts, c.memory);
+  c.node().observed_at = t0 - 150ms;
+  CHECK_FALSE(waiting.conclusion.empty());
+  CHECK(waiting.conclusion != ha::decide(c.id, c.facts, c.memory).conclusion);
+}

@@ -76,12 +76,14 @@ bool race_evidence(Plan& plan) {
   if (plan.promised_leader() != nullptr) return false;
   // A store that can be read, but refuses writes, seems to answer and not to answer in turns.
   const bool readable = !plan.f.lock_problem.empty() && plan.f.read_failed_at == TimePoint{};
+  std::string why;
   if (!plan.f.store_answers && !readable)
-    return plan.say("no node leads, and the store does not answer: {}", plan.f.store_problem);
-  if (plan.f.session.empty() ||
-      plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
-    return plan.say("no node leads; waiting for a session with the store");
-  return false;
+    why = ", and the store does not answer: " + plan.f.store_problem;
+  else if (plan.f.session.empty() ||
+           plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
+    why = "; waiting for a session with the store";
+  // A slow store gives both reasons in turns. They share one pattern, so the log shows only the first.
+  return !why.empty() && plan.say("no node leads{}", why);
 }
 
 // Without a guard this node would not be promoted, so it does not take the lock.
@@ -148,7 +150,8 @@ constexpr std::array race_table = {
     RuleEntry{
         "race-evidence",
         "A node races for the lock only with a new observation of PostgreSQL and a valid session.",
-        race_evidence},
+        race_evidence,
+        Outcome::varies},
     RuleEntry{"race-named",
               "A candidate that cannot take the lock deletes the request, so that the other nodes "
               "need not wait for it.",
