@@ -17,9 +17,9 @@ struct LargeRecord {
     REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
     REQUIRE(b.observe_until(Node::streams));
   }
-  // Writes a record of about 32 MB that ends in the first page of a segment. That page stays on the
-  // primary. Each page has 8168 bytes of the record.
-  void begin_record() {
+  // Writes a record that ends in the page `bytes` after the beginning of the present segment. That page
+  // stays on the primary. Each page has 8168 bytes of the record.
+  void begin_record(int bytes = 32 << 20) {
     // The background writer adds a record every 15 s, and PostgreSQL would then flush that page.
     const pid_t writer = std::stoi(
         a.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"));
@@ -27,9 +27,9 @@ struct LargeRecord {
     client = a.session();
     REQUIRE_OK(client);
     const std::string emit =
-        "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 2000 + "
-        "((33554432 - (pg_current_wal_insert_lsn() - '0/0') % 16777216) * 8168 / 8192)::int)) - "
-        "8192";
+        "BEGIN; SELECT pg_logical_emit_message(true, 'x', repeat('x', 2000 + ((" +
+        std::to_string(bytes) +
+        " - (pg_current_wal_insert_lsn() - '0/0') % 16777216) * 8168 / 8192)::int)) - 8192";
     const auto near_end = run(bench.io, (*client)->query(emit, bench.clock.now() + 50s));
     REQUIRE_OK(near_end);
     const auto has_most =
@@ -86,7 +86,12 @@ TEST_CASE_FIXTURE(LargeRecord,
 }
 
 TEST_CASE_FIXTURE(LargeRecord, "a crashed primary continues its WAL after a split record") {
-  begin_record();
+  SUBCASE("across segments") {
+    begin_record();
+  }
+  SUBCASE("within one segment") {
+    begin_record(8 << 20);
+  }
   const auto received = b.value("SELECT pg_last_wal_receive_lsn()");
   REQUIRE_OK(a.controller->kill_now());
   REQUIRE(a.observe_until([](const NodeView& view) { return view.down(); }));

@@ -140,7 +140,12 @@ Async<bool> OwnLog::ends_with_split_record(ControlData control, TimePoint deadli
   const auto complete = co_await last_record_end(control, end, deadline);
   if (complete.has_error()) co_return fills_page;
   // pg_waldump finds no record if the incomplete one fills the last two segments.
-  co_return !complete->has_value() || to_int(**complete) / size < to_int(end) / size;
+  if (!complete->has_value()) co_return true;
+  // A standby's position does not include the record. If it is large, is_older() would take the data
+  // for a backup.
+  constexpr std::uint64_t large = 1024 * 1024;
+  const auto begin = to_int(**complete);
+  co_return begin / size < to_int(end) / size || begin + large < to_int(end);
 }
 
 Async<bool> OwnLog::needs_primary(ControlData control, TimePoint deadline) const {

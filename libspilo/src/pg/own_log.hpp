@@ -41,7 +41,7 @@ class OwnLog {
                                             Lsn near,
                                             TimePoint deadline) const;
   // Whether the WAL of this crashed primary may end with an incomplete record that crosses the end of
-  // a segment.
+  // a segment, or that has more than 1 MB.
   Async<bool> ends_with_split_record(ControlData control, TimePoint deadline) const;
   // Whether a standby on the data of this crashed primary accepts no connections until a primary
   // sends it WAL: no list of open transactions in its WAL is complete.
