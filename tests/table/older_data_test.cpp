@@ -247,6 +247,16 @@ TEST_CASE("decide: the leader's data are replaced by older ones while its agent 
        },
        "restart-in-place",
        {"start-task start as-primary"}},
+      {"a former leader with older data does not take the lock during its replay",
+       [](Case& c) {
+         c.nobody_leads();
+         c.unreachable("n2");
+         c.unreachable("n3");
+         c.memory.led_until = {TimelineId{2}, Lsn{9'000'000}};
+         c.node().replays = true;
+       },
+       "race-excluded",
+       {}},
       {"a node that released the lock for its older data does not take it again by itself",
        [](Case& c) {
          c.nobody_leads();

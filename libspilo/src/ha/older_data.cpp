@@ -31,6 +31,15 @@ LogPosition last_led(const Plan& plan) {
   return was_promoted && is_older(seen, stored, false) ? stored : seen;
 }
 
+// Whether this node's data must be compared with last_led().
+bool age_matters(const Plan& plan) {
+  // The key `failsafe` also lists members that are away for longer, but exists only in failsafe mode.
+  const bool has_others = !plan.mem.remembered.members.empty() ||
+                          (plan.cluster->failsafe && plan.cluster->failsafe->size() > 1);
+  return has_others && !plan.cluster->term.follows_outside && !plan.restored &&
+         plan.standby == nullptr && !plan.mem.bootstrapped_here && !plan.id.plant.no_age_check;
+}
+
 // True if the present data are from a time when this node was a replica. They are then on an older
 // timeline than the one on which this node has led. A demoted site may have discarded that timeline.
 bool was_set_back_to_replica(const Plan& plan) {
@@ -86,14 +95,15 @@ bool restores_other_site(const Plan& plan) {
          !node.restore_command.empty();
 }
 
+bool replays_older_data(const Plan& plan) {
+  const auto& node = *plan.node;
+  const LogPosition end{node.timeline, std::max(node.last_lsn(), node.own_log_end)};
+  return node.replays && age_matters(plan) && is_older(end, last_led(plan), true);
+}
+
 std::string older_than_led(const Plan& plan) {
   const auto& node = *plan.node;
-  // The key `failsafe` also lists members that are away for longer, but exists only in failsafe mode.
-  const bool has_others = !plan.mem.remembered.members.empty() ||
-                          (plan.cluster->failsafe && plan.cluster->failsafe->size() > 1);
-  if (!has_others || plan.cluster->term.follows_outside || plan.restored ||
-      plan.standby != nullptr || plan.mem.bootstrapped_here || plan.id.plant.no_age_check)
-    return {};
+  if (!age_matters(plan)) return {};
   // A primary that starts, hangs or refuses the agent's login does not tell its position. So it is
   // unknown yet whether its data are older.
   const bool untold = node.alive() && node.role == NodeView::Role::primary &&

@@ -447,6 +447,9 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
 // Returns why the present data can't be those with which this node last led. Empty: they might be
 // the same.
 std::string older_than_led(const Plan& plan);
+// Whether this standby still replays, and so far lacks WAL with which this node has led.
+// older_than_led() has no result during a replay.
+bool replays_older_data(const Plan& plan);
 // Whether this server still gets the other site's WAL from an archive.
 bool restores_other_site(const Plan& plan);
 // Releases the lock because this node has led with newer data than it has now. If its server still

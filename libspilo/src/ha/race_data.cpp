@@ -151,6 +151,10 @@ bool race_excluded(Plan& plan) {
         "{}` continues with the data of this node",
         old,
         plan.id.node.str());
+  if (replays_older_data(plan))
+    return plan.say(
+        "not racing yet: this node's data may come from a backup, and PostgreSQL still replays its "
+        "WAL");
   if (const auto& own = plan.mem.own_history; own && !own->outside) {
     // The other members may have commits that this server lacks, because it was promoted too early.
     // So they can take the lock first.
