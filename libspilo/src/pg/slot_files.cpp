@@ -104,7 +104,11 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     copy.name = name;
     copy.state = bytes_of(state->text(0, 0));
     const auto from = restart_of(copy.state);
-    if (from == Lsn{} || !has_wal(places_.data_dir(), from)) {
+    if (from == Lsn{}) {
+      problems += fmt::format("; PostgreSQL has invalidated slot {} on the leader", name);
+      continue;
+    }
+    if (!has_wal(places_.data_dir(), from)) {
       // Skip this slot. Its reader could not continue on this server, and the copy would only keep
       // all new WAL on the disk.
       problems += fmt::format(
