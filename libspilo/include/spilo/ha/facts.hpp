@@ -575,8 +575,8 @@ struct OutsideMemory {
   // The external server that this cluster followed last. That server might be a primary although it
   // does not hold the lock of this cluster.
   StandbyCluster outside;
-  // True if `standby_cluster` was in force, and each read of the store since then has ruled out a
-  // promotion of this site. See Plan::lost_standby_term().
+  // True if `standby_cluster` was in force on this node, and no read of the store has hinted at a
+  // promotion since. In an emptied store, that setting can be outdated. See Plan::lost_standby_term().
   bool unpromoted = false;
   // Until this time, a demotion may hand over to an external server that is still a standby. It is
   // set when `standby_cluster` changes while this node leads, and ends one minute after the first
