@@ -294,6 +294,32 @@ TEST_CASE("a former primary is rewound although its promotion has renamed a WAL 
   CHECK(c.logged.find("copying everything") == std::string::npos);
 }
 
+TEST_CASE("a promoted server is rewound if a long transaction has ended in a renamed WAL file") {
+  Bench bench;
+  Node a(bench, "n1");
+  DynamicConfig dynamic;
+  dynamic.document = *json::parse(R"({"postgresql": {"parameters": {"wal_level": "logical"}}})");
+  a.controller->configure(dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  Node b(bench, "n2");
+  b.options.parameters.set("archive_mode", "on").set("archive_command", "true");
+  b.agent();
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  const auto session = *a.session();
+  for (const char* statement :
+       {"BEGIN", "CREATE TABLE t ()", "CHECKPOINT", "SELECT pg_switch_wal()", "COMMIT"})
+    REQUIRE_OK(run(bench.io, session->query(statement, bench.clock.now() + 50s)));
+  // A new logical slot writes a list of the open transactions.
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.sql("SELECT pg_promote()"));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));
+  CHECK(b.logged.find("rejoin n1: rewind") != std::string::npos);
+  CHECK(b.logged.find("copying everything") == std::string::npos);
+}
+
 TEST_CASE("a standby with synchronous standbys on its command line can be promoted") {
   Bench bench;
   Pair pair(bench);

@@ -89,22 +89,31 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
     return id.value_or(0) != 0 && (!next || static_cast<std::int32_t>(*id - *next) < 0);
   };
 
+  const auto readable = joined(spans, control->wal_segment_size);
   // Our history has a promotion at `parted`. The upstream may have committed what was open then.
   bool late = spans.front().timeline > parted.timeline &&
               (!next || is_long(number_after(text, "oldest running xid ")));
   if (late) {
-    auto lists = wal_dump(*control, checkpoint, parted.at);
-    lists.arg("--rmgr=Standby");
     const auto read_lists = by_line([&](std::string_view line) {
       if (const auto oldest = number_after(line, " oldestRunningXid ")) late = is_long(oldest);
     });
-    const auto outcome = co_await run_program(clock_, lists, clock_.now() + 1h, read_lists);
-    if (outcome.has_error()) co_return outcome.error();
+    // Read the last segment from the next timeline's file: see joined(). This skips a list that
+    // crosses into this segment, which can only cause a needless copy.
+    const std::uint64_t size = control->wal_segment_size;
+    const auto last = std::max(checkpoint.lsn, Lsn{to_int(parted.at) / size * size});
+    const std::vector<WalSpan> common{{checkpoint.timeline, checkpoint.lsn, last},
+                                      {readable.front().timeline, last, parted.at}};
+    for (const auto& span : common) {
+      if (span.begin == span.end) continue;
+      auto lists = wal_dump(*control, {span.timeline, span.begin}, span.end);
+      lists.arg("--rmgr=Standby");
+      const auto outcome = co_await run_program(clock_, lists, clock_.now() + 1h, read_lists);
+      if (outcome.has_error()) co_return outcome.error();
+    }
     if (late) co_return true;
   }
   const auto read_lines =
       by_line([&](std::string_view line) { late = late || is_long(decided_transaction(line)); });
-  const auto readable = joined(spans, control->wal_segment_size);
   for (const auto& span : readable) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=Transaction");
