@@ -264,6 +264,25 @@ TEST_CASE("if the next server grants less, the lease becomes shorter" * no_zooke
   CHECK(kept->session == replaced->session);
 }
 
+TEST_CASE("a session is replaced if its timeout grows and shrinks again" * no_zookeeper) {
+  ZookeeperEnsemble ensemble(1, "maxSessionTimeout=10000\n");
+  ZookeeperWorld w;
+  auto& store = w.store(ZookeeperWorld::servers(ensemble));
+  const auto first = w.renew(store, 30s);
+  REQUIRE(first.has_value());
+  for (const int timeout : {30'000, 10'000}) {
+    std::ofstream(ensemble.dir() / "zk1.cfg", std::ios::app)
+        << "minSessionTimeout=" << timeout << "\nmaxSessionTimeout=" << timeout << "\n";
+    ensemble[0].restart();
+    const auto renewed = w.renew(store, 30s);
+    REQUIRE_MESSAGE(renewed.has_value(), renewed.error().text());
+    REQUIRE(renewed->session == first->session);
+  }
+  const auto replaced = w.renew(store, 30s);
+  REQUIRE_MESSAGE(replaced.has_value(), replaced.error().text());
+  CHECK(replaced->session != first->session);
+}
+
 TEST_CASE("the lease uses the timeout that the server grants" * no_zookeeper) {
   ZookeeperEnsemble ensemble(1, "minSessionTimeout=3000\nmaxSessionTimeout=4000\n");
   ZookeeperWorld w;

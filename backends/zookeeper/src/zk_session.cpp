@@ -501,6 +501,7 @@ Async<dcs::Lease> Session::keep(TimePoint deadline) {
   // The present server may grant less than the server before it. Then the lease ends earlier than
   // the previous renewal said.
   valid_until_ = link->proven() + link->timeout();
+  granted_ = std::max<Duration>(granted_, link->timeout());
   shortened_ = link->timeout() < granted_;
   cared_until_ = std::max(cared_until_, valid_until_);
   warned_ = false;
@@ -520,7 +521,7 @@ Async<dcs::Lease> Session::renew(Duration ttl, TimePoint deadline) {
   cared_until_ = std::max(cared_until_, clock_.now() + granted * 11 / 10);
   if (id_.client_id == 0) co_return co_await begin(ttl, deadline);
   const auto number = id_.client_id;
-  // The caller expects each lease of a session to be about as long as the first one. So replace a
+  // The caller expects each lease of a session to be about as long as the longest one. So replace a
   // shortened session, but only after an earlier renewal has told the caller its shorter lease.
   const bool shortened = shortened_;
   const auto kept = co_await keep(deadline);

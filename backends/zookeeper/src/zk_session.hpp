@@ -82,7 +82,7 @@ class Session : public std::enable_shared_from_this<Session> {
   bool ending_ = false;
   bool doubtful_ = false;  // ending_ is set, and no server has answered in this session since
   int ttl_ms_ = 0;         // the ttl of the store's session
-  Duration granted_{};     // the timeout with which that session began
+  Duration granted_{};     // the longest timeout that this session has had
   // True if the server of the last renewal has granted less than `granted_`.
   bool shortened_ = false;
   TimePoint valid_until_{};
