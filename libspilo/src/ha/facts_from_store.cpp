@@ -88,9 +88,9 @@ void AddEvent::operator()(LeaseRenewed& event) {
   const auto length = std::max(granted, std::min(2 * granted, timing(id_, f_).ttl));
   f_.session_granted =
       f_.session == event.session ? std::max(f_.session_granted, granted) : granted;
-  // The agent has opened another session, because the ttl has changed. The lock is still bound to
-  // the old session. Until the lease of the old session ends, the primary may bind the lock to the
-  // new one.
+  // The agent has opened another session, because the length of the lease has changed. The lock is
+  // still bound to the old session. Until the lease of the old session ends, the primary may bind
+  // the lock to the new one.
   if (!f_.session.empty() && f_.session != event.session && m_.was_primary)
     m_.reclaim_until = std::max(m_.reclaim_until, f_.session_valid_until);
   // Our lease had expired, and no promise has replaced it, so another node may have led since. A store

@@ -162,7 +162,8 @@ class Store {
   //   session_lost  the session has ended, and all keys bound to it are gone; the next call opens a
   //                 new session
   // If `ttl` has changed, the store applies it immediately or opens another session. In the second
-  // case, keys stay bound to the old session, which expires by itself.
+  // case, keys stay bound to the old session, which expires by itself. The store may also open
+  // another session after a server has shortened the lease.
   // A shorter ttl never shortens a lease that was already granted. The caller might die before it
   // reads the answer, and its guard then still relies on the earlier lease.
   virtual Async<Lease> renew(Duration ttl, TimePoint deadline) = 0;

@@ -93,8 +93,9 @@ struct Options {
 //
 // limits(): the shortest and the longest ttl that a server can be configured to grant. By default a
 // server grants 2 to 20 of its ticks (4 s to 40 s), and the lease has the length that was granted.
-// A changed ttl opens another session. A value can have 1,000,000 bytes and a transaction
-// 1,040,000, unless jute.maxbuffer was lowered on the servers.
+// The store opens another session if the ttl changes, or if a server shortens the timeout. A value
+// can have 1,000,000 bytes and a transaction 1,040,000, unless jute.maxbuffer was lowered on the
+// servers.
 class ZookeeperStore final : public dcs::Store {
  public:
   ZookeeperStore(boost::asio::any_io_executor executor, Clock& clock, Options options);
