@@ -369,6 +369,12 @@ TEST_CASE(
     c.config().pause = true;
     c.cluster().sync.voters = {NodeName("n3")};
   };
+  const auto without_position = [&](Case& c) {
+    unmatched(c);
+    followed(c, 0);
+    c.config().pause = true;
+    c.cluster().term.timeline = TimelineId{3};
+  };
   const auto outdated = [](Case& c) {
     c.cluster().members[1].role = "demoted";
     auto& leader = c.answered("n2", 0);
@@ -454,6 +460,24 @@ TEST_CASE(
        },
        "follow",
        {}},
+      {"without a position in `term` a paused standby waits for `history`",
+       without_position,
+       "follow",
+       {}},
+      {"without a position in `term` a paused standby with more WAL follows no new leader",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{900}});
+       },
+       "follow",
+       {}},
+      {"without a position in `term` a paused standby with the same WAL follows a new leader",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}});
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
       {"a standby that no commit waits for follows the leader without a comparison",
        [&](Case& c) {
          unmatched(c);

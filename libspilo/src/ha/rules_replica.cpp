@@ -53,6 +53,18 @@ bool has_upstream(const Plan& plan) {
          (plan.leads_standby && plan.cluster->term.follows_outside);
 }
 
+// Whether this standby may have WAL beyond the end of its timeline in the key `history`.
+bool may_exceed_history(const Plan& plan) {
+  const auto& node = *plan.node;
+  if (const auto& history = plan.cluster->history)
+    for (const auto& line : *history)
+      if (line.timeline == node.timeline)
+        return line.switch_lsn < node.last_lsn() || node.may_have_split_record ||
+               node.replays_own_log;
+  // A new leader writes `history` shortly after its grant.
+  return node.timeline < plan.cluster->term.timeline;
+}
+
 // Whether this server's history must be compared with the leader's before this server connects to
 // the leader. That is necessary if this server's log might go on beyond the point where the
 // leader's timeline branched off. It can do so if the server ran without a leader, perhaps on an
@@ -80,8 +92,10 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   // The leader can also choose an asynchronous replica. So hold that back if it shows a sign of such WAL.
   const bool suspect = plan.synchronous && !plan.id.tags.nosync &&
                        (node.may_have_split_record || node.last_lsn() > term.lsn);
-  // If a person has promoted the leader, `term` has no position.
-  if (plan.paused && (!(waited_for || suspect) || term.lsn == Lsn{})) return false;
+  if (plan.paused && !waited_for && !suspect) return false;
+  // `term` has no position if a person has promoted the leader, or has deleted that key.
+  if (plan.paused && term.lsn == Lsn{})
+    return waited_for && !follows(plan, leader_of(plan)) && may_exceed_history(plan);
   if (node.upstream.empty() && !plan.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
   const auto& last = plan.f.last_task;
