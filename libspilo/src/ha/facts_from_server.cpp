@@ -246,8 +246,7 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
   const bool lately = f_.now < led_at + (refused ? restart : times::silent_primary);
   // The queue can be full before our first question. A lost machine has sent nothing for two thirds
   // of a lease when its lock expires. So later WAL counts as an answer.
-  auto lease = timing(id_, f_).ttl;
-  if (f_.session_granted > Duration{}) lease = std::min(lease, f_.session_granted);
+  const auto lease = length_of_lease(id_, f_);
   // A lock that was deleted by hand has not expired, so then only WAL since the deletion counts.
   const auto since = m_.lease_may_last == TimePoint{} ? f_.now - lease / 2 : m_.unlocked_since;
   const bool writes = sends && event.instead.empty() && f_.wal_came_after > since;

@@ -300,8 +300,8 @@ void AddEvent::operator()(ClusterRead& event) {
 // that has just started.
 void AddEvent::forget_expired_lease() {
   const bool primary = f_.node && f_.node->role == NodeView::Role::primary;
-  const auto ttl = timing(id_, f_).ttl - f_.watchdog_margin;
-  const auto least = lease_margin(id_, f_) + times::orderly_stop(ttl);  // see lease_expiring()
+  const auto lease = length_of_lease(id_, f_) - f_.watchdog_margin;
+  const auto least = lease_margin(id_, f_) + times::orderly_stop(lease);  // see lease_expiring()
   if (!primary || f_.now + least < safe_until(id_, f_, m_)) return;
   m_.started_at = f_.now;
   m_.was_primary = false;

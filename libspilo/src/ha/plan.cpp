@@ -159,6 +159,11 @@ Duration long_lease_margin(Duration length) noexcept {
   return times::clock_difference(std::max(length, long_lease) - long_lease);
 }
 
+Duration length_of_lease(const Identity& identity, const Facts& facts) noexcept {
+  const auto ttl = timing(identity, facts).ttl;
+  return facts.session_granted > Duration{} ? std::min(ttl, facts.session_granted) : ttl;
+}
+
 Duration lease_margin(const Identity& identity, const Facts& facts) noexcept {
   // Our session might still have an older, longer ttl. Then use that one, because clocks drift
   // further apart during a longer lease.
@@ -274,8 +279,7 @@ Plan::Plan(const Identity& identity, const Facts& facts, const Memory& memory)
       f(facts),
       mem(memory),
       t(timing(identity, facts)),
-      lease_length(facts.session_granted > Duration{} ? std::min(t.ttl, facts.session_granted)
-                                                      : t.ttl),
+      lease_length(length_of_lease(identity, facts)),
       now(facts.now),
       wake(facts.now + t.loop_wait),
       cluster(facts.cluster ? &*facts.cluster : nullptr),

@@ -337,6 +337,8 @@ struct Plan {
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen none.
 const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
 
+// The ttl, or less if the store has granted less.
+Duration length_of_lease(const Identity& identity, const Facts& facts) noexcept;
 // How long before the end of the lease the guard must end the server. This time allows for clocks
 // that run at different rates, and for the duration of a hard stop. The server must also have ended
 // before a watchdog device resets the machine.
