@@ -304,6 +304,7 @@ TEST_CASE("a promoted server is rewound if a long transaction has ended in a ren
   Node b(bench, "n2");
   b.options.parameters.set("archive_mode", "on").set("archive_command", "true");
   b.agent();
+  b.controller->configure(dynamic);
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   const auto session = *a.session();
   for (const char* statement :
