@@ -52,7 +52,8 @@ spilo_plant(no-primary-check "split brain: " "past its lease: ")
 spilo_plant(no-refusal-check "split brain: " "past its lease: ")
 # A node that takes an old lock for its own can also wait for ever, because its agent was not granted that lock.
 # Or the deadline of its guard does not fit the session to which that lock is bound.
-spilo_plant(no-grant-check "split brain: " "past its lease: " "liveness: " "guard: ")
+# If the lock is from a restored store, the node leads without the later commits.
+spilo_plant(no-grant-check "split brain: " "past its lease: " "liveness: " "guard: " "synchronous: ")
 # Leave out seed 338: there a lost renewal costs the primary its lease, whether this mistake is planted or not.
 set(first_seed 339)
 spilo_plant(no-promise-check "split brain: " "past its lease: ")
