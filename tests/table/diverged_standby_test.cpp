@@ -1,0 +1,303 @@
+// Table tests: a standby with WAL that its new leader lacks must not confirm commits.
+#include <doctest/doctest.h>
+
+#include <string>
+#include <vector>
+
+#include "sync_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE(
+    "decide: a standby that may have more than the leader compares histories before it confirms "
+    "commits") {
+  const auto unmatched = [](Case& c) {
+    auto document = json::Value::object();
+    document.set("synchronous_mode", "quorum");
+    c.config() = *parse_dynamic_config(document);
+    c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
+    c.node().upstream.clear();
+    c.node().streaming = false;
+  };
+  const auto followed = [](Case& c, std::uint64_t leader_had) {
+    c.node().upstream = "10.0.0.3:5432";
+    c.cluster().term.timeline = TimelineId{2};
+    c.cluster().term.reserved = TimelineId{3};
+    c.cluster().term.lsn = Lsn{leader_had};
+  };
+  const auto paused_without_vote = [&](Case& c) {
+    unmatched(c);
+    followed(c, 1000);
+    c.config().pause = true;
+    c.cluster().sync.voters = {NodeName("n3")};
+  };
+  const auto without_position = [&](Case& c) {
+    unmatched(c);
+    followed(c, 0);
+    c.config().pause = true;
+    c.cluster().term.timeline = TimelineId{3};
+  };
+  const auto outdated = [](Case& c) {
+    c.cluster().members[1].role = "demoted";
+    auto& leader = c.answered("n2", 0);
+    leader.in_recovery = false;
+    leader.timeline = c.cluster().term.reserved;
+  };
+  check({
+      {"a synchronous standby compares histories before it follows a new leader",
+       [&](Case& c) { unmatched(c); },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby does not compare histories before the new leader is promoted",
+       [&](Case& c) {
+         unmatched(c);
+         c.cluster().members[1].role = "promoted";
+       },
+       "follow",
+       {"probe n2"}},
+      {"a synchronous standby does not compare histories before it has read its own log to the end",
+       [&](Case& c) {
+         unmatched(c);
+         c.node().replays_own_log = true;
+       },
+       "follow",
+       {}},
+      {"a standby that has started without a readable `config` still compares histories",
+       [&](Case& c) {
+         unmatched(c);
+         c.id.last_config = json::Value::object().set("synchronous_mode", true);
+         c.cluster().config.reset();
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby whose replay stands still does not wait for it without end",
+       [&](Case& c) {
+         unmatched(c);
+         c.node().replays = true;
+         c.memory.replay_stands_since = t0 - 7s;
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a standby with the tag nosync lets its queries finish before it follows a new leader",
+       [&](Case& c) {
+         unmatched(c);
+         c.id.tags.nosync = c.node().replays = true;
+         c.memory.replay_stands_since = t0 - 7s;
+       },
+       "follow",
+       {}},
+      {"a synchronous standby whose server refuses the login follows no new leader",
+       [&](Case& c) {
+         unmatched(c);
+         c.node().problem = "password authentication failed";
+       },
+       "follow",
+       {}},
+      {"another standby whose server refuses the login follows the leader without a comparison",
+       [&](Case& c) {
+         unmatched(c);
+         c.cluster().sync.voters = {NodeName("n3")};
+         c.node().problem = "password authentication failed";
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"during a pause an asynchronous replica with less WAL follows a new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.cluster().term.lsn = Lsn{1100};
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"during a pause an asynchronous replica with more WAL follows no new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.cluster().term.lsn = Lsn{900};
+       },
+       "follow",
+       {}},
+      {"during a pause an asynchronous replica with a split record follows no new leader",
+       [&](Case& c) {
+         paused_without_vote(c);
+         c.node().may_have_split_record = true;
+       },
+       "follow",
+       {}},
+      {"without a position in `term` a paused standby waits for `history`",
+       without_position,
+       "follow",
+       {}},
+      {"without a position in `term` a paused standby with more WAL follows no new leader",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{900}});
+       },
+       "follow",
+       {}},
+      {"without a position in `term` a paused standby with the same WAL follows a new leader",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}});
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"a standby that no commit waits for follows the leader without a comparison",
+       [&](Case& c) {
+         unmatched(c);
+         c.config().synchronous_mode = false;
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"a synchronous standby with no more WAL than the new leader had follows without a "
+       "comparison",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"a synchronous standby with more WAL than the new leader had compares histories",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 999);
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby does not follow the new leader during its promotion",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.cluster().members[1].role = "promoted";
+       },
+       "follow",
+       {"probe n2"}},
+      {"a synchronous standby compares histories with a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.cluster().members[1].role = "promoted";
+         auto& leader = c.answered("n2", 0);
+         leader.in_recovery = false;
+         leader.timeline = c.cluster().term.reserved;
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a standby that does not stream is compared with a primary whose member key is outdated",
+       [&](Case& c) {
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.node().streaming = false;
+         c.memory.not_streaming_since = t0 - 7s;
+         outdated(c);
+       },
+       "rejoin",
+       {"start-task rejoin upstream=n2"}},
+      {"a stopped synchronous standby asks a leader whose member key shows no primary",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         c.cluster().members[1].role = "demoted";
+       },
+       "start-server",
+       {"probe n2"}},
+      {"a stopped synchronous standby rejoins a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         outdated(c);
+       },
+       "start-server",
+       {"start-task rejoin upstream=n2"}},
+      {"an empty synchronous standby copies a primary whose member key is outdated",
+       [&](Case& c) {
+         unmatched(c);
+         c.node() = NodeView{};
+         c.node().observed_at = t0 - 100ms;
+         c.memory.last_callback_role.clear();
+         outdated(c);
+       },
+       "clone",
+       {"start-task clone upstream=n2"}},
+      {"a synchronous standby compares histories after it has failed to follow",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.facts.last_task = ha::FinishedTask{
+             .id = ha::TaskId{3}, .task = {.kind = ha::TaskKind::follow}, .finished = t0 - 1s};
+         c.facts.last_task->failure = Error(errc::unavailable, "its upstream lacks some WAL");
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby whose WAL may end with a split record compares histories",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 2000);
+         c.node().may_have_split_record = true;
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby that replays its own log does not follow by its present position",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 2000);
+         c.node().replays_own_log = true;
+       },
+       "follow",
+       {}},
+      {"a synchronous standby with more WAL than the new leader had does not follow in a pause",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 999);
+         c.config().pause = true;
+       },
+       "follow",
+       {}},
+      {"a synchronous standby that has missed a whole term compares histories",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 2000);
+         c.node().timeline = TimelineId{1};
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a synchronous standby is observed again before its position is compared",
+       [&](Case& c) {
+         unmatched(c);
+         followed(c, 1000);
+         c.node().observed_at = t0 - 1s;
+       },
+       "follow",
+       {"observe-postgres"}},
+  });
+}
+
+TEST_CASE(
+    "decide: a standby with a position on the previous timeline does not become synchronous") {
+  const auto effects = [](std::uint64_t flushed, std::uint64_t replayed) {
+    auto c = healthy();
+    leads(c, "on", "", 0, "");
+    c.node().history.push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+    c.cluster().term.lsn = Lsn{950};
+    streams(c, "n2", flushed).replay_lsn = Lsn{replayed};
+    return texts(ha::decide(c.id, c.facts, c.memory));
+  };
+  const auto chosen = effects(1000, 1000);
+  CHECK(effects(950, 900) != chosen);
+  CHECK(effects(950, 950) == chosen);
+  CHECK(effects(1000, 900) == chosen);  // its replay is delayed
+}
+
+TEST_CASE("decide: a replica with WAL beyond the end of its timeline does not become synchronous") {
+  const auto effects = [](std::uint32_t timeline, std::uint64_t reported) {
+    auto c = healthy();
+    leads(c, "on", "", 0, "");
+    c.node().history.push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+    streams(c, "n2", 950).replay_lsn = Lsn{950};
+    c.cluster().members[1].timeline = TimelineId{timeline};
+    c.cluster().members[1].xlog_location = Lsn{reported};
+    return texts(ha::decide(c.id, c.facts, c.memory));
+  };
+  const auto chosen = effects(2, 950);
+  CHECK(effects(1, 950) != chosen);
+  CHECK(effects(1, 900) == chosen);  // its member key is outdated
+}
