@@ -116,9 +116,7 @@ bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
 bool has_diverged(const Plan& plan, const Member& member) {
   // A server that is still starting may report an outdated timeline.
   if (member.state != "running") return false;
-  return std::ranges::any_of(plan.node->history, [&](const HistoryLine& line) {
-    return line.timeline == member.timeline && line.switch_lsn < member.xlog_location;
-  });
+  return is_past_timeline_end(plan.node->history, {member.timeline, member.xlog_location});
 }
 
 // Returns the members that stream from this node and can confirm its commits, the preferred ones

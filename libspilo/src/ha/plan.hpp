@@ -337,6 +337,9 @@ struct Plan {
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen none.
 const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
 
+// Whether `position` is after the point at which `history` has left the timeline of that position.
+bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosition& position);
+
 // The ttl, or less if the store has granted less.
 Duration length_of_lease(const Identity& identity, const Facts& facts) noexcept;
 // How long before the end of the lease the guard must end the server. This time allows for clocks

@@ -3,6 +3,12 @@
 
 namespace spilo::ha {
 
+bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosition& position) {
+  return std::ranges::any_of(history, [&](const HistoryLine& line) {
+    return line.timeline == position.timeline && line.switch_lsn < position.lsn;
+  });
+}
+
 TimelineId Plan::cluster_timeline() const {
   if (cluster == nullptr) return TimelineId{};
   auto newest = cluster->newest_timeline();

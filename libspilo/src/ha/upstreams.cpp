@@ -44,9 +44,7 @@ bool has_passed_timeline_end(const Plan& plan) {
   const auto& history = plan.cluster->history;
   if (plan.standby != nullptr || !history) return false;
   if (leader_of(plan).timeline <= node.timeline) return false;
-  return std::ranges::any_of(*history, [&](const HistoryLine& line) {
-    return line.timeline == node.timeline && line.switch_lsn < node.replayed;
-  });
+  return is_past_timeline_end(*history, {node.timeline, node.replayed});
 }
 
 Upstream leader_of(const Plan& plan) {
