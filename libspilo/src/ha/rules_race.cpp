@@ -82,7 +82,8 @@ bool race_evidence(Plan& plan) {
   else if (plan.f.session.empty() ||
            plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
     why = "; waiting for a session with the store";
-  // A slow store gives both reasons in turns. They share one pattern, so the log shows only the first.
+  // A slow store gives both reasons in turns. The log repeats no sentence with the same format string, so
+  // both reasons share one.
   return !why.empty() && plan.say("no node leads{}", why);
 }
 

@@ -86,10 +86,11 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   // commits that the leader lacks. The members of a standby cluster have no commits of their own.
   if (!plan.synchronous && (plan.cluster->losses.empty() || plan.standby != nullptr)) return false;
   // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
-  // hold back only a standby that commits wait for.
+  // hold back a standby that commits wait for.
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
   if (!node.problem.empty()) return waited_for;
-  // The leader can also choose an asynchronous replica. So hold that back if it shows a sign of such WAL.
+  // During a pause, also hold back an asynchronous replica that may have WAL which the leader lacks. The
+  // leader could choose this replica as a synchronous standby.
   const bool suspect = plan.synchronous && !plan.id.tags.nosync &&
                        (node.may_have_split_record || node.last_lsn() > term.lsn);
   if (plan.paused && !waited_for && !suspect) return false;
