@@ -134,6 +134,14 @@ TEST_CASE(
        },
        "follow",
        {}},
+      {"without a position in `term` a paused standby is observed again before it follows",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{1000}});
+         c.node().observed_at = t0 - 1s;
+       },
+       "follow",
+       {"observe-postgres"}},
       {"without a position in `term` a paused standby with the same WAL follows a new leader",
        [&](Case& c) {
          without_position(c);

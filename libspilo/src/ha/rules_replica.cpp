@@ -53,14 +53,15 @@ bool has_upstream(const Plan& plan) {
          (plan.leads_standby && plan.cluster->term.follows_outside);
 }
 
-// Whether this standby may have WAL beyond the end of its timeline in the key `history`.
+// Whether this standby may have WAL beyond the end of its timeline in the key `history`. An observation from
+// before the last read of the store proves nothing, because more WAL may have arrived since.
 bool may_exceed_history(const Plan& plan) {
   const auto& node = *plan.node;
   if (const auto& history = plan.cluster->history)
     for (const auto& line : *history)
       if (line.timeline == node.timeline)
         return line.switch_lsn < node.last_lsn() || node.may_have_split_record ||
-               node.replays_own_log;
+               node.replays_own_log || node.observed_at < plan.cluster->read_started;
   // A new leader writes `history` shortly after its grant.
   return node.timeline < plan.cluster->term.timeline;
 }
