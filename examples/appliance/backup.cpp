@@ -11,6 +11,8 @@
 #include "variables.hpp"
 #include "wal.hpp"
 
+#include "spilo/model/shell_word.hpp"
+
 namespace appliance {
 namespace {
 
@@ -297,7 +299,7 @@ class Reader {
     }
     std::string text;
     for (const auto& [name, setting] : out)
-      if (!setting.empty()) text += fmt::format("export {}={}\n", name, quoted_word(setting));
+      if (!setting.empty()) text += fmt::format("export {}={}\n", name, spilo::shell_word(setting));
     return text;
   }
 

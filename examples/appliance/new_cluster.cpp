@@ -6,6 +6,8 @@
 #include "spilo/model/postgresql_section.hpp"
 #include "steps.hpp"
 
+#include "spilo/model/shell_word.hpp"
+
 namespace appliance {
 
 using namespace spilo;
@@ -89,17 +91,17 @@ void set_clone(Draft& draft) {
   // one repository.
   if (!draft.out.backups.own.variable.empty())
     draft.out.clone_script = fmt::format("spilo-appliance restore --role=new --own={} || exit 1\n",
-                                         quoted_word(own_conf(draft.out.run_dir)));
+                                         spilo::shell_word(own_conf(draft.out.run_dir)));
   draft.out.clone_script += fmt::format(
       "export PGPASSWORD={}\n"
       "for word; do case $word in --datadir=*) directory=${{word#*=}} ;; esac; done\n"
       "exec {}/pg_basebackup -D \"$directory\" -X stream -c fast --no-password -d {}\n",
-      quoted_word(draft.value("CLONE_PASSWORD")),
-      quoted_word(programs),
-      quoted_word(connection));
+      spilo::shell_word(draft.value("CLONE_PASSWORD")),
+      spilo::shell_word(programs),
+      spilo::shell_word(connection));
   draft.set("bootstrap.method", "clone", "CLONE_METHOD");
   draft.set("bootstrap.clone.command",
-            fmt::format("/bin/sh {}", quoted_word(clone_file(draft.out.run_dir))),
+            fmt::format("/bin/sh {}", spilo::shell_word(clone_file(draft.out.run_dir))),
             "CLONE_METHOD");
   // The recovery only gives the new cluster its own timeline. pg_basebackup has already copied all
   // WAL, so restore_command is `false`: there is no more WAL to get.

@@ -93,16 +93,6 @@ std::string one_line(std::string_view text) {
   return out.size() <= longest ? out : "…" + out.substr(out.size() - longest);
 }
 
-std::string quoted_word(std::string_view text) {
-  std::string out = "'";
-  for (const char letter : text)
-    if (letter == '\'')
-      out += "'\\''";
-    else
-      out += letter;
-  return out + '\'';
-}
-
 std::string Outcome::words() const {
   const auto line = one_line(output);
   return line.empty() ? (status < 0 ? "no answer in time" : "exit status " + std::to_string(status))

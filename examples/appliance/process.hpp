@@ -48,7 +48,4 @@ Outcome run(const Words& command, std::chrono::milliseconds limit, std::string_v
 // returned.
 std::string one_line(std::string_view text);
 
-// Quotes a word for the shell.
-std::string quoted_word(std::string_view text);
-
 }  // namespace appliance

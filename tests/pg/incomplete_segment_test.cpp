@@ -9,11 +9,11 @@ using namespace spilo::test;
 namespace {
 
 struct PartialArchive {  // a primary and its standby
-  PartialArchive() {
+  explicit PartialArchive(const std::string& before_last_program = "") {
     std::filesystem::create_directory(archive);
-    b.options.parameters.set(
-        "restore_command",
-        "cd " + archive + " && cp %f " + b.options.data_dir + "/%p && touch %f.read");
+    b.options.parameters.set("restore_command",
+                             "cd " + archive + " && cp %f " + b.options.data_dir + "/%p && " +
+                                 before_last_program + "touch '%f.read'");
     b.agent();
     REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
     REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
@@ -44,7 +44,19 @@ struct PartialArchive {  // a primary and its standby
 }  // namespace
 
 TEST_CASE("an incomplete segment in the archive does not replace a longer one") {
-  PartialArchive cluster;
+  std::string shell_words;
+  bool has_upstream = true;
+  SUBCASE("with an upstream") {}
+  SUBCASE("without an upstream") {
+    has_upstream = false;
+  }
+  SUBCASE("the command uses exec") {
+    shell_words = "exec ";
+  }
+  SUBCASE("the command sets an EXIT trap") {
+    shell_words = "trap true EXIT && ";
+  }
+  PartialArchive cluster(shell_words);
   auto& b = cluster.b;
   const auto segment = cluster.archive_segment();
   // A recycled segment ends with old WAL.
@@ -56,12 +68,8 @@ TEST_CASE("an incomplete segment in the archive does not replace a longer one") 
   REQUIRE(b.observe_until([&](const NodeView& view) { return view.received >= end; }));
   REQUIRE_OK(cluster.a.stop(ha::StopMode::immediate));
   REQUIRE_OK(b.stop());
-  SUBCASE("with an upstream") {
-    REQUIRE_OK(b.perform(ha::TaskKind::start, cluster.a));
-  }
-  SUBCASE("without an upstream") {
-    REQUIRE_OK(b.perform(ha::TaskKind::start));
-  }
+  REQUIRE_OK(has_upstream ? b.perform(ha::TaskKind::start, cluster.a)
+                          : b.perform(ha::TaskKind::start));
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   CHECK(std::filesystem::exists(segment + ".read"));
   CHECK(b.value("SELECT count(*) FROM t") == "3");

@@ -8,6 +8,8 @@
 
 #include "spilo/model/spelling.hpp"
 
+#include "spilo/model/shell_word.hpp"
+
 namespace spilo {
 namespace {
 
@@ -97,9 +99,7 @@ std::optional<Quantity> with_exponent(const json::Value& value) {
 
 std::string quoted_word(const std::string& word) {
   if (!word.empty() && word.find_first_of(" \t\n\"'\\") == word.npos) return word;
-  std::string out = "'";
-  for (const char letter : word) out += letter == '\'' ? "'\\''" : std::string(1, letter);
-  return out + "'";
+  return shell_word(word);
 }
 
 }  // namespace

@@ -4,13 +4,27 @@
 
 #include <algorithm>
 #include <charconv>
+#include <regex>
 
 #include "files.hpp"
 #include "postmaster.hpp"
+#include "spilo/model/shell_word.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
+
+namespace {
+
+// `exec` or `trap` would remove the checks from the shell, so a command with one of them runs in a subshell.
+// Other commands do not, because end_long_restore() would end the subshell before it has tried an alternative.
+std::string in_subshell_if_needed(const std::string& command) {
+  static const std::regex removes_checks(R"((^|[;&|{)\n]|\b(then|else|do))\s*(exec|trap)\s)");
+  if (!std::regex_search(command, removes_checks)) return command;
+  return "(eval " + shell_word(command) + ")";
+}
+
+}  // namespace
 
 std::string checked_restore_command(const std::string& restore_command) {
   // cmp prints "A B differ: char N, line L", or nothing if it finds no difference up to the end of a
@@ -22,7 +36,7 @@ std::string checked_restore_command(const std::string& restore_command) {
          "cmp - /dev/zero 2>/dev/null)\" ] && exit 1; "
          "exit $status' EXIT; "
          "case %f in *.history) [ -s pg_wal/%f ] && exit 1;; esac; " +
-         restore_command;
+         in_subshell_if_needed(restore_command);
 }
 
 bool is_checked(std::string_view restore_command) {
