@@ -601,6 +601,19 @@ TEST_CASE("decide: a synchronous standby that still replays counts by the WAL in
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
+TEST_CASE("decide: WAL that a restarted server has not replayed yet does not count as lag") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status.optime = Lsn{20'000'000};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.node().replays_own_log = true;
+  c.node().own_log_end = Lsn{10'000'000};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
+  c.node().own_log_end = Lsn{20'000'000};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}
+
 TEST_CASE("decide: a `sync` that was deleted with synchronous mode shows no restore") {
   auto c = healthy();
   c.nobody_leads();

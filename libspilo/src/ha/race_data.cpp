@@ -341,8 +341,10 @@ bool race_behind(Plan& plan) {
         "other members. If none of them comes back, let this node lead: `spiloctl failover "
         "--candidate {}`",
         plan.id.node.str());
+  // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
+  const auto end = std::max(mine, to_int(plan.node->own_log_end));
   const bool too_far =
-      last > mine && static_cast<std::int64_t>(last - mine) > plan.config.maximum_lag_on_failover;
+      last > end && static_cast<std::int64_t>(last - end) > plan.config.maximum_lag_on_failover;
   // A synchronous standby may lead in spite of its lag, because commits that it lacks were never
   // acknowledged. With quorum commit, the race later asks the other voters, which shows whether
   // this node has every acknowledged commit.
@@ -351,7 +353,7 @@ bool race_behind(Plan& plan) {
     return plan.say(
         "not racing: {} bytes behind the last leader, maximum_lag_on_failover is {}. If no member "
         "with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
-        last - mine,
+        last - end,
         plan.config.maximum_lag_on_failover,
         plan.id.node.str());
   return false;
