@@ -2,6 +2,7 @@
 #include <doctest/doctest.h>
 
 #include "rows.hpp"
+#include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;
@@ -609,6 +610,44 @@ TEST_CASE("decide: the primary keeps a configured logical slot that has a member
   const auto* sync = effect_of<ha::SyncSlots>(decision);
   REQUIRE(sync != nullptr);
   CHECK(sync->plan.retired.empty());
+}
+
+TEST_CASE("decide: the next primary does not replace an invalidated logical slot") {
+  const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.i_lead();
+  c.config().logical_slots = {feed};
+  c.memory.slots_at = c.memory.status_at = t0 - 1min;
+  c.node().flushed = Lsn{1100};
+  const auto decide = [&] { return ha::decide(c.id, c.facts, c.memory); };
+  const auto recorded = [&] {
+    const auto decision = decide();
+    const auto* write = effect_of<ha::WriteKey>(decision);
+    REQUIRE(write != nullptr);
+    REQUIRE(write->kind == ha::InFlight::status);
+    return codec::parse_status(write->value).lost_slots;
+  };
+  auto& stored = c.cluster().status.lost_slots;
+  c.node().logical_slots = {feed};
+  c.node().logical_slots[0].lost = true;
+  stored = recorded();
+  CHECK(stored.at("feed") == c.node().timeline);
+
+  // An operator has dropped the slot on this primary.
+  c.node().logical_slots.clear();
+  CHECK(decide().memory.slots_planned.logical.size() == 1);
+
+  // The slot was invalidated on an earlier primary.
+  stored["feed"] = TimelineId{to_int(c.node().timeline) - 1};
+  CHECK(decide().memory.slots_planned.logical.empty());
+  CHECK(effect_of<ha::Warn>(decide()) != nullptr);
+  CHECK(recorded() == stored);
+  c.memory.slots_withheld = decide().memory.slots_withheld;
+  CHECK(effect_of<ha::Warn>(decide()) == nullptr);
+
+  // An operator has created the slot.
+  c.node().logical_slots = {feed};
+  CHECK(recorded().empty());
 }
 
 TEST_CASE("decide: the next primary keeps its logical slots, whichever node it followed") {

@@ -195,6 +195,7 @@ void keep_status(Plan& plan) {
   status.optime = plan.node->last_lsn();
   status.retain_slots.clear();
   status.slots = slot_positions(plan);
+  status.lost_slots = lost_slots(plan);
   status.replayed = replayed_by_standbys(plan);
   status.paused = plan.paused && plan.node->accepts_writes() ? plan.id.node : NodeName();
   for (const auto& [name, seen] : plan.mem.slots_seen) status.retain_slots.push_back(name);

@@ -157,6 +157,35 @@ const LogicalSlot* present(const Plan& plan, const LogicalSlot& slot) {
   return nullptr;
 }
 
+// Whether `slot` is missing here, and was invalidated on another primary. A new slot would let its
+// reader skip changes without an error. If the slot vanishes from a primary that has kept its timeline,
+// an operator has dropped the slot to get a new one.
+bool is_withheld(const Plan& plan, const LogicalSlot& slot) {
+  const auto& node = *plan.node;
+  const auto& lost = plan.cluster->status.lost_slots;
+  const auto entry = lost.find(slot.name);
+  return entry != lost.end() && (!node.accepts_writes() || entry->second != node.timeline) &&
+         std::ranges::count(node.logical_slots, slot.name, &LogicalSlot::name) == 0;
+}
+
+void warn_of_withheld(Plan& plan) {
+  if (!plan.node->problem.empty()) return;  // the server has not listed its slots
+  std::vector<std::string> names;
+  for (const auto& slot : permanent_logical(plan)) {
+    if (!plan.node->accepts_writes() || !is_withheld(plan, slot)) continue;
+    names.push_back(slot.name);
+    if (std::ranges::count(plan.mem.slots_withheld, slot.name) > 0) continue;
+    plan.emit(Warn{fmt::format(
+        "not creating logical slot {0}: PostgreSQL has invalidated it on an earlier primary, so "
+        "its reader has lost changes. Run pg_create_logical_replication_slot('{0}', '{1}') in "
+        "database {2}, and copy the reader's data anew",
+        slot.name,
+        slot.plugin,
+        slot.database)});
+  }
+  plan.mem.slots_withheld = std::move(names);
+}
+
 // Plans which logical slots the server should have. The primary creates missing slots. A replica
 // moves its copies to the positions of the slots' readers. Returns true if there is something to
 // do.
@@ -165,6 +194,7 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
   bool behind = false;
   if (primary || keeps_copies(plan)) {
     for (auto slot : permanent_logical(plan)) {
+      if (is_withheld(plan, slot)) continue;
       const auto at = plan.cluster->status.slots.find(slot.name);
       if (!primary && at != plan.cluster->status.slots.end()) slot.confirmed = at->second;
       const auto* here = present(plan, slot);
@@ -251,6 +281,17 @@ std::map<std::string, Lsn> slot_positions(const Plan& plan) {
   return out;
 }
 
+std::map<std::string, TimelineId> lost_slots(const Plan& plan) {
+  std::map<std::string, TimelineId> out;
+  for (const auto& slot : permanent_logical(plan)) {
+    if (const auto* here = present(plan, slot); here != nullptr && here->lost)
+      out[slot.name] = plan.node->timeline;
+    else if (is_withheld(plan, slot))
+      out[slot.name] = plan.cluster->status.lost_slots.at(slot.name);
+  }
+  return out;
+}
+
 std::vector<std::string> slots_to_copy(const Plan& plan) {
   std::vector<std::string> out;
   if (!keeps_copies(plan)) return out;
@@ -306,6 +347,7 @@ void keep_slots(Plan& plan) {
   next.drop_others = next.drop_retired && !plan.config.ignore_all_slots;
   next.spared = plan.config.ignored_slots;
   const bool logical_due = plan_logical(plan, next);
+  warn_of_withheld(plan);
 
   const auto same = [](const WantedSlot& a, const WantedSlot& b) {
     return a.name == b.name && a.read_here == b.read_here;

@@ -398,6 +398,8 @@ void release_with_status(Plan& plan);  // releases the lock, and writes that val
 // the slot name of the leader itself, returns the position from which the leader would need WAL as
 // a replica.
 std::map<std::string, Lsn> slot_positions(const Plan& plan);
+// Returns the next value of ClusterStatus::lost_slots.
+std::map<std::string, TimelineId> lost_slots(const Plan& plan);
 // Returns the logical slots of which this replica has no copy. It gets them when it starts.
 std::vector<std::string> slots_to_copy(const Plan& plan);
 // Whether `node` keeps copies of the logical slots while it is a replica.

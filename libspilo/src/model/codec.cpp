@@ -377,6 +377,9 @@ ClusterStatus parse_status(std::string_view text) {
     for (const auto& [name, position] : *replayed->as_object())
       if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out.replayed[NodeName(name)] = lsn;
   out.paused = NodeName(data.get_string("paused"));
+  if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
+    for (const auto& [name, timeline] : *lost->as_object())
+      out.lost_slots[name] = TimelineId{static_cast<std::uint32_t>(timeline.as_int().value_or(0))};
   return out;
 }
 
@@ -401,6 +404,12 @@ std::string dump_status(const ClusterStatus& status) {
     out.set("replayed", std::move(positions));
   }
   if (!status.paused.empty()) out.set("paused", status.paused.str());
+  if (!status.lost_slots.empty()) {
+    auto lost = json::Value::object();
+    for (const auto& [name, timeline] : status.lost_slots)
+      lost.set(name, std::int64_t{to_int(timeline)});
+    out.set("lost_slots", std::move(lost));
+  }
   return json::dump(out);
 }
 
