@@ -144,3 +144,18 @@ TEST_CASE_FIXTURE(WithSuccessor,
   CHECK(followed.error().text().find("WAL that its upstream lacks") != std::string::npos);
   CHECK(slurp(b.options.data_dir + "/pg_wal/spilo.upstream.history").starts_with("1\t"));
 }
+
+TEST_CASE_FIXTURE(WithSuccessor,
+                  "a standby keeps the history of an upstream that does not answer") {
+  REQUIRE_OK(b.stop());
+  b.options.parameters.set("restore_command", "false");
+  b.agent();
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, next));
+  const auto history = b.options.data_dir + "/pg_wal/spilo.upstream.history";
+  REQUIRE(slurp(history).starts_with("1\t"));
+  REQUIRE_OK(next.stop());
+  CHECK(b.perform(ha::TaskKind::rejoin, next).has_error());
+  CHECK(slurp(history).starts_with("1\t"));
+}

@@ -205,10 +205,12 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
                                        : TimelineId{};
   auto newest = task.newest_timeline;
   std::vector<TimelineEnd> history;
+  bool silent = false;
   if (newest != own && !task.upstream.conn_url.empty()) {
     // The store also counts a number that is only reserved. Another cluster may use that number.
     const auto state = co_await others.ask(task.upstream, answer_due());
-    if (state.has_value()) {
+    silent = state.has_error();
+    if (!silent) {
       newest = state->timeline;
       history = state->history;
     }
@@ -237,7 +239,8 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   // An external server may go on in the archive while this cluster can't reach it. So hide nothing.
   next.removed = newest == TimelineId{} || task.upstream.remote;
   if (task.upstream.remote) history.clear();
-  files.push_back(upstream_history_file(history));
+  // Keep the history of a member that does not answer: PostgreSQL may connect to that member at any time.
+  if (!silent || task.upstream.remote) files.push_back(upstream_history_file(history));
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
   if (written.has_error()) log.warning("{}", written.error().text());
 }
