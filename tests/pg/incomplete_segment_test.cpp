@@ -53,6 +53,9 @@ TEST_CASE("an incomplete segment in the archive does not replace a longer one") 
   SUBCASE("the command uses exec") {
     shell_words = "exec ";
   }
+  SUBCASE("the command sets a variable for exec") {
+    shell_words = "LANG=C exec ";
+  }
   SUBCASE("the command sets an EXIT trap") {
     shell_words = "trap true EXIT && ";
   }
