@@ -216,6 +216,25 @@ TEST_CASE(
        },
        "start-server",
        {"start-task rejoin upstream=n2"}},
+      {"a stopped synchronous standby rejoins a primary that has not used its reserved timeline",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         outdated(c);
+         c.cluster().term.reserved = TimelineId{32};
+       },
+       "start-server",
+       {"start-task rejoin upstream=n2"}},
+      {"a stopped synchronous standby ignores an answer that may be from an earlier term",
+       [&](Case& c) {
+         unmatched(c);
+         c.stopped();
+         outdated(c);
+         c.cluster().term.reserved = TimelineId{32};
+         c.facts.peers[NodeName("n2")].asked_at = t0 - 500ms;
+       },
+       "start-server",
+       {}},
       {"an empty synchronous standby copies a primary whose member key is outdated",
        [&](Case& c) {
          unmatched(c);

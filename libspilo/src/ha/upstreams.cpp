@@ -56,9 +56,11 @@ bool answers_as_primary(Plan& plan, const Member& leader) {
   probe(plan, {&leader}, plan.now - 1s);
   plan.wake_at(plan.now + 1s);
   const auto answer = plan.f.peers.find(leader.name);
-  // An answer from an earlier term of this leader has an older timeline.
-  return answer != plan.f.peers.end() && !answer->second.in_recovery &&
-         answer->second.timeline >= plan.cluster->term.reserved;
+  if (answer == plan.f.peers.end() || answer->second.in_recovery) return false;
+  // An answer with an older timeline may be from an earlier term of this leader. But a primary that
+  // has started without a promotion stays on that timeline, so a new answer counts, too.
+  return answer->second.timeline >= plan.cluster->term.reserved ||
+         answer->second.asked_at >= plan.cluster->read_started;
 }
 
 CopySource copy_source(Plan& plan) {
