@@ -195,6 +195,17 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "server-starting",
        {}},
+      {"a replica that waits for WAL is started again although the leader's member key is outdated",
+       [&](Case& c) {
+         waits(c);
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.node().upstream.clear();
+         c.cluster().members[1].state = "starting";
+         c.answered("n2", 0).in_recovery = false;
+       },
+       "started-alone",
+       {"start-task stop"}},
       {"a replica that follows the leader can take any time to start",
        waits,
        "server-starting",

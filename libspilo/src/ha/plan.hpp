@@ -527,7 +527,7 @@ inline constexpr Duration streaming_patience = 6s;
 bool follows(const Plan& plan, const Upstream& upstream);
 // Whether this server accepts no connections before it gets WAL, and can't get any. Either no node
 // leads, and this server can be promoted, or it does not follow the leader, or can't follow it.
-bool waits_in_vain(const Plan& plan);
+bool waits_in_vain(Plan& plan);
 // Whether this server has replayed WAL of its timeline that the leader's history lacks. False in a standby cluster.
 bool has_passed_timeline_end(const Plan& plan);
 // Returns the member of this cluster whose address the configuration gives as the external server;

@@ -26,17 +26,18 @@ bool follows(const Plan& plan, const Upstream& upstream) {
   return plan.node->upstream == (upstream.remote ? plan.standby->endpoint() : endpoint(upstream));
 }
 
-bool waits_in_vain(const Plan& plan) {
+bool waits_in_vain(Plan& plan) {
   if (!plan.node->waits_for_primary || plan.paused) return false;
   if (plan.unlocked) return plan.node->has_started();
   // While the leader still recovers, this replica goes on: it can take over if the leader does not
   // finish its recovery.
   const auto upstream = upstream_of(plan);
   const auto* leader = plan.leader_other ? plan.leader_member() : nullptr;
-  if (leader == nullptr || leader->state != "running" || upstream.conn_url.empty()) return false;
+  if (leader == nullptr || upstream.conn_url.empty()) return false;
   const auto since = plan.mem.not_streaming_since;
-  return !follows(plan, upstream) ||
-         (since != TimePoint{} && plan.now >= since + streaming_patience);
+  const bool gets_no_wal =
+      !follows(plan, upstream) || (since != TimePoint{} && plan.now >= since + streaming_patience);
+  return gets_no_wal && (leader->state == "running" || answers_as_primary(plan, *leader));
 }
 
 bool has_passed_timeline_end(const Plan& plan) {
