@@ -35,6 +35,10 @@ enum class Released {
 // as long as two clocks differ by less than `margin` after one ttl. After the deadline another
 // participant might lead.
 //
+// Exception: do not lower ZooKeeper's `maxSessionTimeout` below `ttl` while participants run. The
+// holder relies on the longer lease until its next renewal. The store then replaces the session, and
+// the holder gets `lost` without `at_risk`. The lock becomes free when the old session expires.
+//
 // There are two ways to protect work that must not be done twice. Either it ends before the
 // deadline, or it sends the token to the service that it changes. The token grows with each grant
 // of the lock, so the service can refuse requests with an older token.
