@@ -63,6 +63,17 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
        },
        "acquire-lock",
        {}},
+      {"a last leader that has kept its timeline does not lead while a member has more of its log",
+       [&](Case& c) {
+         alone(c, "n1");
+         c.cluster().status.optime = Lsn{900};
+         c.cluster().term.timeline = c.node().timeline;
+         c.cluster().term.reserved = TimelineId{32};
+         c.cluster().term.keeps_timeline = true;
+         c.answered("n3", 1100).nofailover = true;
+       },
+       "acquire-lock",
+       {}},
       {"the last leader leads again if a member only has a part of a record that recovery removed",
        [&](Case& c) {
          alone(c, "n1");
@@ -359,4 +370,19 @@ TEST_CASE(
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "older-data");
   c.node().timeline = c.cluster().term.timeline = c.cluster().term.reserved = TimelineId{4};
   CHECK(ha::decide(c.id, c.facts, c.memory).rule != "older-data");
+}
+
+TEST_CASE("decide: a grant records that a primary stays below the reserved timeline") {
+  for (const std::uint32_t reserved : {2U, 32U}) {
+    auto c = healthy();
+    was_down(c);
+    c.node().flushed = Lsn{1000};
+    c.answered("n2", 1000);
+    c.answered("n3", 1000);
+    c.cluster().term.reserved = TimelineId{reserved};
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* order = effect_of<ha::AcquireLock>(decision);
+    REQUIRE(order != nullptr);
+    CHECK(order->next.keeps_timeline == (reserved == 32));
+  }
 }

@@ -432,6 +432,9 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   order.next.follows_outside =
       !writable && (standby != nullptr || stopped_to_follow() || yields_to_outside() ||
                     term.follows_outside || lost_standby_term());
+  order.next.keeps_timeline =
+      node->role == NodeView::Role::primary && !order.next.follows_outside &&
+      node->timeline == order.next.timeline && node->timeline < order.next.reserved;
   // An emptied store has forgotten `own_history`, but the data directory has not.
   const bool had_own = term.own_history || mem.remembered.own_history;
   order.next.own_history =

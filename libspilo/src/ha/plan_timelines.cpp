@@ -180,7 +180,7 @@ bool Plan::has_unused_grant() const {
   const bool has_timeline =
       node->timeline >= term.timeline ||
       (term.lsn_timeline != TimelineId{} && node->timeline == term.lsn_timeline);
-  return term.holder == id.node && !restored && term.lsn != Lsn{} &&
+  return term.holder == id.node && !restored && term.lsn != Lsn{} && !term.keeps_timeline &&
          term.reserved > std::max(cluster_timeline(), node->timeline) && has_timeline &&
          node->last_lsn() >= within_lag_of(term.lsn);
 }

@@ -57,8 +57,9 @@ bool needs_no_answer(const Plan& plan) {
 // Whether the log of `peer` is the one that this node wrote while it led.
 bool has_our_log(const Plan& plan, const PeerStatus& peer) {
   const auto& term = plan.cluster->term;
-  return plan.standby == nullptr && term.holder == plan.id.node &&
-         plan.node->timeline >= term.reserved && peer.timeline == plan.node->timeline;
+  const auto written = term.keeps_timeline ? term.timeline : term.reserved;
+  return plan.standby == nullptr && term.holder == plan.id.node && plan.node->timeline >= written &&
+         peer.timeline == plan.node->timeline;
 }
 
 // Whether the log of `peer` is longer than this node's log. If this node led and crashed, its recovery

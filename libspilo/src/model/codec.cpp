@@ -475,6 +475,7 @@ Term parse_term(std::string_view text) {
   out.lsn = lsn_of(data.find("lsn"));
   out.lsn_timeline = timeline_of(data.find("lsn_timeline"));
   out.reserved = timeline_of(data.find("reserved"));
+  out.keeps_timeline = set_to_true(data, "keeps_timeline");
   out.released = set_to_true(data, "released");
   out.end = lsn_of(data.find("end"));
   out.end_timeline = timeline_of(data.find("end_timeline"));
@@ -504,6 +505,7 @@ std::string dump_term(const Term& term) {
   if (term.lsn != Lsn{}) out.set("lsn", number(term.lsn));
   if (term.lsn_timeline != TimelineId{}) out.set("lsn_timeline", number(term.lsn_timeline));
   if (term.reserved != TimelineId{}) out.set("reserved", number(term.reserved));
+  if (term.keeps_timeline) out.set("keeps_timeline", true);
   if (term.released) out.set("released", true);
   if (term.end != Lsn{}) out.set("end", number(term.end));
   if (term.end_timeline != TimelineId{}) out.set("end_timeline", number(term.end_timeline));

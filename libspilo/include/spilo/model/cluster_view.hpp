@@ -219,6 +219,9 @@ struct Term {
   Election election;
   // The holder's own timeline at `lsn`, if that is older than `timeline`. Otherwise 0.
   TimelineId lsn_timeline{};
+  // True if the holder continues as a primary on `timeline`, although `reserved` is higher. This
+  // happens after a restore of the store, for example.
+  bool keeps_timeline = false;
 
   // False if the key is absent or damaged.
   bool has_grant() const noexcept { return number != 0; }
