@@ -172,6 +172,14 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "own-history",
        {}},
+      {"the restart of a replica that waits for WAL is cancelled if it follows the last leader",
+       [&](Case& c) {
+         waits(c);
+         c.node().upstream = "10.0.0.3:5432";
+         c.task(ha::TaskKind::restart);
+       },
+       "task-running",
+       {"cancel-task"}},
       {"a replica that waits for WAL is started again if it follows the last leader",
        [&](Case& c) {
          waits(c);

@@ -253,7 +253,7 @@ bool task_running(Plan& plan) {
   // The start of a replica does not end while its server waits for WAL that no primary sends.
   // A rejoin can also start the server without an upstream for a while, to make its data consistent.
   const bool starts =
-      running.task.kind == TaskKind::start ||
+      running.task.kind == TaskKind::start || running.task.kind == TaskKind::restart ||
       (starts_server(running.task.kind) && (plan.unlocked || follows(plan, upstream_of(plan))));
   if (starts && waits_in_vain(plan) && plan.node->observed_at > running.started) {
     plan.emit(CancelTask{running.id});
