@@ -328,3 +328,22 @@ TEST_CASE("decide: a replica with WAL beyond the end of its timeline does not be
   CHECK(effects(1, 950) != chosen);
   CHECK(effects(1, 900) == chosen);  // its member key is outdated
 }
+
+TEST_CASE("decide: a diverged replica does not become synchronous while it starts") {
+  const auto is_chosen = [](std::uint32_t timeline) {
+    auto c = healthy();
+    leads(c, "on", "", 0, "__patroni_strict_sync_replica_placeholder__");
+    c.config().synchronous_mode_strict = true;
+    c.node().history.push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
+    streams(c, "n2", 950).replay_lsn = Lsn{950};
+    auto& member = c.cluster().members[1];
+    member.state = "starting";
+    member.timeline = TimelineId{timeline};
+    member.xlog_location = Lsn{};
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* set = effect_of<ha::SetSyncNames>(decision);
+    return set != nullptr && set->names.names.contains(member.name);
+  };
+  CHECK(is_chosen(2));
+  CHECK_FALSE(is_chosen(1));
+}

@@ -113,10 +113,11 @@ bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
 // Whether `member` reports WAL beyond the end of an earlier timeline. Such a replica connects without a
 // rewind if a person has promoted this server during a pause. The replica counts as streaming while it
 // receives the end of that timeline again, and would confirm our commits up to its own position.
-bool has_diverged(const Plan& plan, const Member& member) {
-  // A server that is still starting may report an outdated timeline.
-  if (member.state != "running") return false;
-  return is_past_timeline_end(plan.node->history, {member.timeline, member.xlog_location});
+bool has_diverged(const Plan& plan, const Member& member, const WalSender& sender) {
+  // The agent of a starting server reports a position only while the replay waits for WAL. Until then
+  // the member's timeline may be outdated, which only delays the choice of this standby.
+  const auto end = member.state == "running" ? member.xlog_location : sender.flush_lsn;
+  return is_past_timeline_end(plan.node->history, {member.timeline, end});
 }
 
 // Returns the members that stream from this node and can confirm its commits, the preferred ones
@@ -133,7 +134,7 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     if (!may_confirm(plan, *member) && !may_confirm_early(plan, *member)) continue;
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
     if (sender.sync_state == "async" && may_report_old_timeline(plan, sender)) continue;
-    if (sender.sync_state == "async" && has_diverged(plan, *member)) continue;
+    if (sender.sync_state == "async" && has_diverged(plan, *member, sender)) continue;
     // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
     // dead. So use the member's slowest connection.
     const auto twin = std::ranges::find(out, &*member, &Standby::member);
