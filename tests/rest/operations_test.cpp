@@ -75,8 +75,9 @@ TEST_CASE("operations: a request that the leader refuses fails at once, with the
     f.world.after(20ms, [&f] {
       DecisionRecord record;
       record.rule = "switchover";
-      record.sentence = "switchover refused: n2 is 5 MB behind";
+      record.sentence = "switchover: asking n2 whether it can lead";
       f.board.record(record);
+      f.board.restate("switchover refused: n2 is 5 MB behind");
       f.put("failover", "{}");
     });
   });

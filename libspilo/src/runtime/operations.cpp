@@ -148,7 +148,7 @@ std::string Operations::explanation(std::uint64_t since) const {
   const auto& records = board_->records();
   for (auto at = records.rbegin(); at != records.rend() && at->sequence > since; ++at)
     if (at->rule == "switchover" || at->rule == "handover-failed" || at->rule == "handover-release")
-      return at->sentence;
+      return at->last_sentence.empty() ? at->sentence : at->last_sentence;
   return {};
 }
 
