@@ -592,4 +592,5 @@ TEST_CASE("decide: a paused candidate says why a failover request must be repeat
   c.answered("n3", 1000);
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.find("made while n2 held the lock") != std::string::npos, summary);
+  CHECK(summary.find("applies only if n2 leads again") != std::string::npos);
 }

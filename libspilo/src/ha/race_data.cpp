@@ -107,9 +107,9 @@ bool race_excluded(Plan& plan) {
     const auto& stored = plan.cluster->failover;
     if (stored.candidate == plan.id.node && !stored.led_by.empty())
       return plan.say(
-          "paused: the failover request no longer applies, because it was made while {0} held the "
-          "lock. If the PostgreSQL of {0} certainly does not run, repeat the request: `spiloctl "
-          "failover --candidate {1}`",
+          "paused: the failover request applies only if {0} leads again, because it was made while "
+          "{0} held the lock. If the PostgreSQL of {0} certainly does not run, repeat the request: "
+          "`spiloctl failover --candidate {1}`",
           stored.led_by.str(),
           plan.id.node.str());
     return plan.say(
