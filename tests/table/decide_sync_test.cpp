@@ -286,6 +286,15 @@ TEST_CASE("decide: commits wait for one standby, which then may lead") {
        },
        "keep-lock",
        {"set-sync-names 'n2'"}},
+      {"in strict mode commits wait for a restarting standby if there is no other one",
+       [](Case& c) {
+         leads(c, "on", "", 0, "__patroni_strict_sync_replica_placeholder__");
+         c.config().synchronous_mode_strict = true;
+         c.cluster().members[1].state = "restarting";
+         streams(c, "n2");
+       },
+       "keep-lock",
+       {"set-sync-names 'n2'"}},
       {"in strict mode a running standby comes before a starting one",
        [](Case& c) {
          leads(c, "on", "", 0, "__patroni_strict_sync_replica_placeholder__");

@@ -62,7 +62,8 @@ bool may_confirm(const Plan& plan, const Member& member) {
 // connections while a transaction with more than 64 subtransactions is open. In strict mode this
 // transaction ends only when a standby confirms its commit.
 bool may_confirm_early(const Plan& plan, const Member& member) {
-  return plan.config.synchronous_mode_strict && member.state == "starting" && !member.tags.nosync;
+  const bool starts = member.state == "starting" || member.state == "restarting";
+  return plan.config.synchronous_mode_strict && starts && !member.tags.nosync;
 }
 
 // Whether the confirmations under the name of `member` count as its own. If the member reports that it
