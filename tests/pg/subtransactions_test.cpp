@@ -174,6 +174,22 @@ TEST_CASE_FIXTURE(
   CHECK(b.observe_until(Node::streams));
 }
 
+TEST_CASE_FIXTURE(StoppedReplica, "a rejoin during the leader's promotion ends after the replay") {
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(a.perform(ha::TaskKind::start));  // as a standby
+  ha::Task task;
+  task.kind = ha::TaskKind::rejoin;
+  task.upstream = a.as_upstream();
+  task.synchronous = true;
+  std::optional<Result<void>> joined;
+  boost::asio::co_spawn(
+      bench.io,
+      b.controller->perform(task),
+      [&](const std::exception_ptr&, const Result<void>& done) { joined = done; });
+  REQUIRE(b.observe_until([&](const NodeView&) { return joined.has_value(); }));
+  REQUIRE_OK(*joined);
+}
+
 TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
   Bench bench;
   Node a(bench, "n1");

@@ -194,6 +194,16 @@ TEST_CASE("decide: a primary that is not ready hands over") {
        },
        "started-alone",
        {"start-task stop"}},
+      {"in synchronous mode a replica that waits for WAL goes on during the leader's promotion",
+       [&](Case& c) {
+         waits(c);
+         c.node().upstream.clear();
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().members[1].role = "promoted";
+       },
+       "server-starting",
+       {}},
       {"a replica that waits for WAL goes on while the leader still recovers",
        [&](Case& c) {
          waits(c);

@@ -212,7 +212,9 @@ struct PgController::Impl {
   // Marks a former primary's segments before `end` for the archive, if their status files are lost.
   boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
   boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
-  Async<void> start_standby(ha::Task task, std::optional<Following> wanted);
+  Async<void> start_standby(ha::Task task,
+                            std::optional<Following> wanted,
+                            bool only_replay = false);
   // Starts the server on its present data, as a replica that follows no other server.
   Async<void> start_alone(ha::Task task);
   // The same, and returns the reason as an error.

@@ -502,7 +502,9 @@ Async<void> PgController::Impl::repair(ha::Task task,
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
-  auto started = co_await start_standby(std::move(task), wanted);
+  // During the leader's promotion the server gets no upstream, so it may never accept connections.
+  const bool only_replay = task.synchronous && !task.follow && upstream_answers;
+  auto started = co_await start_standby(std::move(task), wanted, only_replay);
   // The server may have refused the copied slots. Then the next start must not find them.
   if (started.has_error() && !postmaster.live()) slot_files.remove(copied);
   co_return started;

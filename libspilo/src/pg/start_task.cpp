@@ -262,13 +262,16 @@ boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId 
 // archive, for example a second site that was promoted for a test. PostgreSQL chooses the newest
 // timeline in the archive. If that timeline left this cluster's WAL after the last checkpoint, the
 // standby would drop the end of its own WAL. If it left earlier, PostgreSQL refuses to start.
-Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Following> wanted) {
-  if (!configuration.restores()) co_return co_await start_server(false, wanted, task.timeout);
+Async<void> PgController::Impl::start_standby(ha::Task task,
+                                              std::optional<Following> wanted,
+                                              bool only_replay) {
+  std::vector<std::string> more;
+  if (!configuration.restores())
+    co_return co_await start_server(false, wanted, task.timeout, more, only_replay);
   archive_hangs = archive_refused = false;
   const auto foreign = co_await foreign_timeline(task);
   co_await hide_new_timelines(task);
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
-  std::vector<std::string> more;
   // A standby cluster may get all its WAL from the archive.
   const bool will_stream = task.upstream.remote && !task.upstream.conn_url.empty();
   const bool only_archive =
@@ -296,7 +299,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
                    limited_restore_command(configuration.restore_command(), foreign));
   }
   const auto own = marks.newest();
-  auto started = co_await start_server(false, wanted, task.timeout, std::move(more));
+  auto started = co_await start_server(false, wanted, task.timeout, std::move(more), only_replay);
   const bool called_off = co_await cancelled();
   if (started.has_value() || called_off || postmaster.live() || !postmaster.refused())
     co_return started;
@@ -308,7 +311,8 @@ Async<void> PgController::Impl::start_standby(ha::Task task, std::optional<Follo
   marks.remove_above(own);  // restored from the archive by the first start
   std::vector<std::string> none;
   none.emplace_back("--restore_command=");
-  co_return co_await start_server(false, std::move(wanted), task.timeout, std::move(none));
+  co_return co_await start_server(
+      false, std::move(wanted), task.timeout, std::move(none), only_replay);
 }
 
 Async<void> PgController::Impl::start_alone(ha::Task task) {
