@@ -71,7 +71,7 @@ struct Parts {
   pg::OtherServers others{options, places, programs, clock, log};
   pg::UpstreamLog upstream_log{options, places, others, clock, log};
   pg::KeptFiles kept_files{places, data, clock, log, say};
-  pg::OwnLog own_log{places, programs, postmaster, session, clock};
+  pg::OwnLog own_log{places, programs, postmaster, session, clock, log};
 };
 
 // Options for parts that use PostgreSQL's programs on a data directory, but no server.

@@ -73,6 +73,22 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   CHECK(parts.postmaster.pid() == 0);
 }
 
+TEST_CASE("parts: a failure of pg_waldump is logged") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  Parts parts(bench, node.options);
+  REQUIRE_OK(run(parts.io, parts.programs.look()));
+  const Lsn missing{0x1000};  // PostgreSQL never uses segment 0
+  const pg::Divergence parted{TimelineId{1}, missing};
+  const auto dead =
+      run(parts.io, parts.own_log.may_have_dead_index_entries(parted, {TimelineId{}, missing}));
+  REQUIRE_OK(dead);
+  CHECK(*dead);
+  CHECK(parts.has_logged("000000010000000000000000"));
+}
+
 TEST_CASE("parts: questions to another server") {
   Bench bench;
   Node node(bench, "n1");

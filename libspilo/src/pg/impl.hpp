@@ -322,7 +322,7 @@ struct PgController::Impl {
   KeptFiles kept_files{places, data, clock, log, tell};
   Copier copier{options, places, data, copy, programs, others, configuration, clock, log, tell};
   SlotFiles slot_files{options, places, configuration.settings(), others, clock, log};
-  OwnLog own_log{places, programs, postmaster, session, clock};
+  OwnLog own_log{places, programs, postmaster, session, clock, log};
   GivingWay giving_way{options, places, own_log, others, upstream_log, clock};
   Rewinder rewinder{options,
                     places,

@@ -78,7 +78,7 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   if (!all.empty()) checkpoint.timeline = all.front().timeline;
   auto first = wal_dump(*control, checkpoint);
   first.arg("--limit=1");
-  const auto record = co_await run_program(clock_, first, clock_.now() + 30s);
+  const auto record = co_await read_wal(first, 30s);
   if (record.has_error()) co_return record.error();
   // A checkpoint record has "; xid EPOCH:NUMBER;". NUMBER is the next unused transaction id.
   const std::string_view text = record->output;
@@ -107,7 +107,7 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
       if (span.begin == span.end) continue;
       auto lists = wal_dump(*control, {span.timeline, span.begin}, span.end);
       lists.arg("--rmgr=Standby");
-      const auto outcome = co_await run_program(clock_, lists, clock_.now() + 1h, read_lists);
+      const auto outcome = co_await read_wal(lists, 1h, read_lists);
       if (outcome.has_error()) co_return outcome.error();
     }
     if (late) co_return true;
@@ -117,7 +117,7 @@ Async<bool> OwnLog::replayed_end_of_long_transaction(Divergence parted,
   for (const auto& span : readable) {
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=Transaction");
-    const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h, read_lines);
+    const auto outcome = co_await read_wal(command, 1h, read_lines);
     if (outcome.has_error()) co_return outcome.error();
     if (late || !outcome->ok()) co_return true;
   }
@@ -187,7 +187,7 @@ Async<bool> OwnLog::may_have_records(ControlData control,
   for (const auto& span : spans) {
     auto command = wal_dump(control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=" + types.front().substr(0, types.front().find('/'))).arg("--stats=record");
-    const auto outcome = co_await run_program(clock_, command, clock_.now() + 1h);
+    const auto outcome = co_await read_wal(command, 1h);
     if (outcome.has_error()) co_return outcome.error();
     if (!outcome->ok()) co_return true;
     for (const auto& type : types)

@@ -38,6 +38,19 @@ Command OwnLog::wal_dump(const ControlData& control, LogPosition start, Lsn end)
   return command;
 }
 
+Async<Outcome> OwnLog::read_wal(Command command,
+                                Duration limit,
+                                std::function<void(std::string_view)> on_output) const {
+  auto outcome = co_await run_program(clock_, command, clock_.now() + limit, on_output);
+  if (outcome.has_error() || outcome->ok()) co_return outcome;
+  // pg_waldump buffers the records, so its error message can be followed by records.
+  auto message = *outcome;
+  if (const auto at = message.output.rfind("pg_waldump: "); at != std::string::npos)
+    message.output = message.output.substr(at, message.output.find('\n', at) - at);
+  log_.warning("could not read this server's WAL ({}): {}", message.how(), message.last_words());
+  co_return outcome;
+}
+
 std::vector<TimelineEnd> OwnLog::history_of(TimelineId timeline) const {
   const auto text =
       read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(timeline)));

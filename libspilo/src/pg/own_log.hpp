@@ -20,12 +20,14 @@ class OwnLog {
          const Programs& programs,
          Postmaster& postmaster,
          LocalSession& session,
-         Clock& clock)
+         Clock& clock,
+         Logger log)
       : places_(places),
         programs_(programs),
         postmaster_(postmaster),
         session_(session),
-        clock_(clock) {}
+        clock_(clock),
+        log_(std::move(log)) {}
 
   // The local server's timeline with its history, and the end of its WAL. An Error if the server is
   // a standby or did not shut down cleanly.
@@ -69,6 +71,10 @@ class OwnLog {
                                Lsn begin,
                                Lsn end,
                                std::vector<std::string> types) const;
+  // Runs a call of pg_waldump that should find all its WAL. Logs a failure, which can cause a full copy.
+  Async<Outcome> read_wal(Command command,
+                          Duration limit,
+                          std::function<void(std::string_view)> on_output = {}) const;
   // A call of pg_waldump. Without `end`, it reads to the end of the timeline's WAL.
   Command wal_dump(const ControlData& control, LogPosition start, Lsn end = {}) const;
   std::vector<TimelineEnd> history_of(TimelineId timeline) const;  // empty if it can't be read
@@ -78,6 +84,7 @@ class OwnLog {
   Postmaster& postmaster_;
   LocalSession& session_;
   Clock& clock_;
+  Logger log_;
 };
 
 }  // namespace spilo::pg
