@@ -1,5 +1,7 @@
 // Tests standbys that have received only a part of a large WAL record.
 #include <csignal>
+#include <fstream>
+#include <regex>
 
 #include "pg/node.hpp"
 
@@ -158,4 +160,23 @@ TEST_CASE_FIXTURE(WithSuccessor,
   REQUIRE_OK(next.stop());
   CHECK(b.perform(ha::TaskKind::rejoin, next).has_error());
   CHECK(slurp(history).starts_with("1\t"));
+}
+
+TEST_CASE_FIXTURE(LargeRecord, "a standby restores no segment that its next upstream has left") {
+  REQUIRE_OK(b.stop());
+  b.options.parameters.set("restore_command", "[ %p = wanted ]");
+  b.agent();
+  DynamicConfig dynamic;
+  dynamic.document = json::Value::object();
+  dynamic.synchronous_mode = true;
+  b.controller->configure(dynamic);
+  REQUIRE_OK(b.perform(ha::TaskKind::start));
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.running(); }));
+  auto call = "cd " + b.options.data_dir + "; " + b.value("SHOW restore_command");
+  call = std::regex_replace(call, std::regex("%f"), "000000010000000000000009");
+  call = std::regex_replace(call, std::regex("%p"), "wanted");
+  call = std::regex_replace(call, std::regex("%%"), "%");
+  CHECK(std::system(call.c_str()) == 0);
+  std::ofstream(b.options.data_dir + "/pg_wal/spilo.upstream.history") << "1\t0/9FF0000\n";
+  CHECK(std::system(call.c_str()) != 0);
 }

@@ -196,12 +196,21 @@ Result<std::vector<NewFile>> Configuration::files_for(
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery) {
     if (!following || name != "restore_command" || value.empty()) continue;
+    const auto control = read_control_file(options_.data_dir);
     if (following->conninfo.empty()) {
       value = checked_restore_command(value);
+      // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
+      // sets the upstream. A start without an upstream removes the file.
+      const bool may_confirm =
+          dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
+      if (may_confirm && control.has_value())
+        value = fmt::format("if [ -e {} ]; then {}fi; {}",
+                            upstream_history_path,
+                            without_left_segments("", control->wal_segment_size),
+                            value);
       continue;
     }
     // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
-    const auto control = read_control_file(options_.data_dir);
     if (control.has_value() && site_restore_command_.empty())
       value = without_left_segments(value, control->wal_segment_size);
     value = restore_command_for_standby(value);

@@ -18,6 +18,8 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // The file with the newest history that the archive had when a standby was started with
 // limited_restore_command(). The path is relative to the data directory.
 constexpr const char* foreign_history_file = "pg_wal/spilo.foreign_history";
+// The file with the history of a standby's upstream. The path is relative to the data directory.
+constexpr const char* upstream_history_path = "pg_wal/spilo.upstream.history";
 
 // Returns the restore_command for any standby. A file also counts as missing in these cases:
 // - A program of the command was killed. PostgreSQL would end instead.

@@ -250,7 +250,8 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
 boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId first) {
   const bool hidden =
       configuration.restores() &&
-      (!seen || seen->restore_command != checked_restore_command(configuration.restore_command()));
+      (!seen || first_hidden_by(seen->restore_command) != TimelineId{} ||
+       !seen->restore_command.ends_with(checked_restore_command(configuration.restore_command())));
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
   if (!hidden || first == TimelineId{}) co_return first;

@@ -60,7 +60,7 @@ bool PgController::Impl::follows(const ha::Upstream& upstream) const {
 // Returns the file in which without_left_segments() finds the upstream's history.
 NewFile PgController::Impl::upstream_history_file(const std::vector<TimelineEnd>& history) const {
   NewFile file;
-  file.path = options.data_dir + "/pg_wal/spilo.upstream.history";
+  file.path = options.data_dir + "/" + upstream_history_path;
   for (const auto& earlier : history)
     file.content += fmt::format("{}\t{}\n", to_int(earlier.timeline), spilo::to_text(earlier.end));
   file.removed = history.empty();
