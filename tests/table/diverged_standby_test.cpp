@@ -311,7 +311,8 @@ TEST_CASE(
   const auto chosen = effects(1000, 1000);
   CHECK(effects(950, 900) != chosen);
   CHECK(effects(950, 950) == chosen);
-  CHECK(effects(1000, 900) == chosen);  // its replay is delayed
+  CHECK(effects(1000, 900) != chosen);  // it has skipped the first segment of the timeline
+  CHECK(effects(1000, 800) == chosen);  // its replay is delayed
 }
 
 TEST_CASE("decide: a replica with WAL beyond the end of its timeline does not become synchronous") {

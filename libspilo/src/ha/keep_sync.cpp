@@ -107,8 +107,11 @@ std::vector<Standby> standbys_untold(const Plan& plan) {
 bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
   if (plan.node->history.empty()) return false;
   const auto began = plan.node->history.back().switch_lsn;
-  return sender.replay_lsn <= began && began < sender.flush_lsn &&
-         sender.flush_lsn <= plan.cluster->term.lsn;
+  if (sender.flush_lsn <= began) return false;
+  // The replay stops where such a record begins, even if the standby receives our later segments. Any
+  // other standby replays the first record of our timeline without a delay.
+  if (sender.replay_lsn == began) return true;
+  return sender.replay_lsn < began && sender.flush_lsn <= plan.cluster->term.lsn;
 }
 
 // Whether `member` reports WAL beyond the end of an earlier timeline. Such a replica connects without a
