@@ -134,6 +134,14 @@ TEST_CASE(
        },
        "follow",
        {}},
+      {"without a position in `term` a paused replica with a split record follows no new leader",
+       [&](Case& c) {
+         without_position(c);
+         c.cluster().sync.voters = {NodeName("n3")};
+         c.node().may_have_split_record = true;
+       },
+       "follow",
+       {}},
       {"without a position in `term` a paused standby is observed again before it follows",
        [&](Case& c) {
          without_position(c);

@@ -97,7 +97,8 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (plan.paused && !waited_for && !suspect) return false;
   // `term` has no position if a person has promoted the leader, or has deleted that key.
   if (plan.paused && term.lsn == Lsn{})
-    return waited_for && !follows(plan, leader_of(plan)) && may_exceed_history(plan);
+    return (waited_for || node.may_have_split_record) && !follows(plan, leader_of(plan)) &&
+           may_exceed_history(plan);
   if (node.upstream.empty() && !plan.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
   const auto& last = plan.f.last_task;
