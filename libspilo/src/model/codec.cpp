@@ -379,7 +379,7 @@ ClusterStatus parse_status(std::string_view text) {
   out.paused = NodeName(data.get_string("paused"));
   if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
     for (const auto& [name, timeline] : *lost->as_object())
-      out.lost_slots[name] = TimelineId{static_cast<std::uint32_t>(timeline.as_int().value_or(0))};
+      out.lost_slots[name] = timeline_of(&timeline);
   return out;
 }
 
@@ -406,8 +406,7 @@ std::string dump_status(const ClusterStatus& status) {
   if (!status.paused.empty()) out.set("paused", status.paused.str());
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();
-    for (const auto& [name, timeline] : status.lost_slots)
-      lost.set(name, std::int64_t{to_int(timeline)});
+    for (const auto& [name, timeline] : status.lost_slots) lost.set(name, number(timeline));
     out.set("lost_slots", std::move(lost));
   }
   return json::dump(out);
