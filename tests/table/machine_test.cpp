@@ -363,3 +363,17 @@ TEST_CASE("machine: a primary whose lease runs out when a pause ends can still r
     }
   }
 }
+
+TEST_CASE("machine: a leader reads the pause that it has written without waiting for its watch") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  machine.step(t0, {}, ha::LeaseRenewed{SessionId("s1"), t0 + 10s});
+  // The session can cause a second read.
+  for (int read = 0; read < 2; ++read) machine.step(t0, {}, ha::ClusterRead{c.cluster()});
+  const auto reads_after = [&](const char* status) {
+    return emitted<ha::ReadCluster>(
+        machine.step(t0, {}, ha::Written{ha::InFlight::status, status, {}, {}}));
+  };
+  CHECK_FALSE(reads_after("{}"));
+  CHECK(reads_after(R"({"paused":"n1"})"));
+}
