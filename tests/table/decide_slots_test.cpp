@@ -531,6 +531,7 @@ TEST_CASE("decide: logical slots outlive a failover") {
          wanted(c);
          c.node().logical_slots = {feed};
          c.node().logical_slots[0].lost = true;
+         c.memory.status_written.lost_slots["feed"] = c.node().timeline;
          c.memory.slots_planned.logical = {feed};
          c.memory.slots_at = t0 - 10s;
        },
