@@ -139,6 +139,22 @@ TEST_CASE_FIXTURE(
   CHECK_FALSE(restores());
 }
 
+TEST_CASE_FIXTURE(StoppedCopy,
+                  "the promotion of a standby leader restores the last segment of a timeline") {
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  const auto end = other.primary.value("SELECT pg_current_wal_lsn()");
+  REQUIRE_OK(other.primary.stop());
+  const auto link = bench.directory / "link";
+  start_for_promotion(leader, "cp " + link + "/%f %p");
+  // A standby leader keeps this file from its time as a replica.
+  std::ofstream(leader.options.data_dir + "/pg_wal/spilo.upstream.history") << "1\t" << end << "\n";
+  leader.controller->configure(*parse_dynamic_config(*json::parse(R"({"synchronous_mode":true})")));
+  REQUIRE_OK(leader.perform(ha::TaskKind::reload));
+  std::filesystem::create_directory_symlink(other.archive, link);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE("a replica that is promoted instead of the standby leader restores the archive") {
   Bench bench;
   OtherSite other(bench);

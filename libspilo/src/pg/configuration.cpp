@@ -197,22 +197,22 @@ Result<std::vector<NewFile>> Configuration::files_for(
   for (auto& [name, value] : used.recovery) {
     if (!following || name != "restore_command" || value.empty()) continue;
     const auto control = read_control_file(options_.data_dir);
+    // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
+    const bool may_hide = control.has_value() && site_restore_command_.empty();
     if (following->conninfo.empty()) {
       value = checked_restore_command(value);
       // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
       // sets the upstream. A start without an upstream removes the file.
       const bool may_confirm =
           dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
-      if (may_confirm && control.has_value())
+      if (may_confirm && may_hide)
         value = fmt::format("if [ -e {} ]; then {}fi; {}",
                             upstream_history_path,
                             without_left_segments("", control->wal_segment_size),
                             value);
       continue;
     }
-    // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
-    if (control.has_value() && site_restore_command_.empty())
-      value = without_left_segments(value, control->wal_segment_size);
+    if (may_hide) value = without_left_segments(value, control->wal_segment_size);
     value = restore_command_for_standby(value);
   }
   auto text = render_postgresql_conf(used, included, following, hba, ident);
