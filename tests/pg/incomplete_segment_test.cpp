@@ -56,6 +56,12 @@ TEST_CASE("an incomplete segment in the archive does not replace a longer one") 
   SUBCASE("the command sets a variable for exec") {
     shell_words = "LANG=C exec ";
   }
+  SUBCASE("a part of the variable's value is quoted") {
+    shell_words = "A=/'b c' exec ";
+  }
+  SUBCASE("the command sets many variables") {
+    for (int i = 0; i < 40; ++i) shell_words += "A='b' ";
+  }
   SUBCASE("the command sets an EXIT trap") {
     shell_words = "trap true EXIT && ";
   }
