@@ -364,16 +364,19 @@ TEST_CASE("machine: a primary whose lease runs out when a pause ends can still r
   }
 }
 
-TEST_CASE("machine: a leader reads the pause that it has written without waiting for its watch") {
+TEST_CASE("machine: a leader needs no lease once it has written the pause into `status`") {
   auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.cluster().term.holder = c.id.node;
   ha::Machine machine(c.id);
   machine.step(t0, {}, ha::LeaseRenewed{SessionId("s1"), t0 + 10s});
-  // The session can cause a second read.
-  for (int read = 0; read < 2; ++read) machine.step(t0, {}, ha::ClusterRead{c.cluster()});
-  const auto reads_after = [&](const char* status) {
-    return emitted<ha::ReadCluster>(
-        machine.step(t0, {}, ha::Written{ha::InFlight::status, status, {}, {}}));
+  machine.step(t0, {}, ha::ClusterRead{c.cluster()});
+  machine.step(t0, {}, ha::PostgresObserved{c.node()});
+  const auto fenced_after = [&](const char* status) {
+    machine.step(t0, {}, ha::Written{ha::InFlight::status, status, {}, {}});
+    return ha::guard_deadline(c.id, machine.facts(), machine.memory()).has_value();
   };
-  CHECK_FALSE(reads_after("{}"));
-  CHECK(reads_after(R"({"paused":"n1"})"));
+  CHECK(fenced_after("{}"));
+  CHECK_FALSE(fenced_after(R"({"paused":"n1"})"));
 }

@@ -118,9 +118,8 @@ void AddEvent::operator()(Written& event) {
       m_.status_written = codec::parse_status(event.value);
       m_.status_version = event.version;
       m_.status_at = f_.now;
-      // The lease applies until we have read the pause in `status`, and a broken watch would not report it.
-      if (f_.cluster && f_.cluster->status.paused != m_.status_written.paused)
-        f_.cluster_stale = true;
+      // The store has recorded the pause, even if our next read fails: see is_unfenced().
+      if (m_.status_written.paused == id_.node) m_.pause_told = true;
       break;
     case InFlight::initialize:
       m_.claim_written_at = f_.now;
