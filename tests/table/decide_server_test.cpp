@@ -220,6 +220,7 @@ TEST_CASE("decide: a primary that is not ready hands over") {
          c.cluster().sync.leader = NodeName("n2");
          c.node().upstream.clear();
          c.cluster().members[1].state = "starting";
+         c.cluster().members[1].role = "replica";
          c.answered("n2", 0).in_recovery = false;
        },
        "started-alone",

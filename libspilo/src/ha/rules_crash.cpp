@@ -399,8 +399,9 @@ bool keeps_own_data(Plan& plan) {
 bool started_alone(Plan& plan) {
   if (!plan.leader_other || !waits_in_vain(plan) || keeps_own_data(plan)) return false;
   // During the leader's promotion, the next start would get no upstream either.
-  const auto& role = plan.leader_member()->role;
-  if (plan.synchronous && (role == "replica" || role == "promoted")) return false;
+  const auto& leader = *plan.leader_member();
+  const bool promotes = leader.role == "replica" || leader.role == "promoted";
+  if (plan.synchronous && promotes && !answers_as_primary(plan, leader)) return false;
   plan.start(Task{.kind = TaskKind::stop, .reason = "it gets no WAL from the leader"});
   return plan.say("PostgreSQL waits for WAL from a primary: starting it again to follow {}",
                   plan.cluster->leader->holder.str());
