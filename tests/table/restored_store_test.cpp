@@ -473,3 +473,16 @@ TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.starts_with("not racing: n4 runs as a primary"));
 }
+
+TEST_CASE("decide: a primary that starts under a restored lock reserves no timeline") {
+  auto c = healthy();
+  was_down(c);
+  store_restored(c);
+  c.node().flushed = Lsn{1000};
+  c.answered("n2", 1000);
+  c.answered("n3", 1000);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* order = effect_of<ha::AcquireLock>(decision);
+  REQUIRE_MESSAGE(order != nullptr, decision.summary);
+  CHECK(order->next.reserved == c.node().timeline);
+}

@@ -64,9 +64,10 @@ TimelineId Plan::timeline_to_reserve() const {
   const auto highest = std::max(
       {cluster->timeline(), cluster->term.timeline, cluster->term.reserved, node->timeline});
   // A primary that starts again under its lock is not promoted. With a new number, `term` would no
-  // longer show that this node has written its present timeline: see has_our_log().
+  // longer show that this node has written its present timeline: see has_our_log(). In a restored
+  // store, lock_of_before() has checked that no member has a newer timeline.
   const bool restarts = lock_mine && node->down() && node->role == NodeView::Role::primary &&
-                        outside == nullptr && !restored && !cluster->term.follows_outside;
+                        outside == nullptr && !cluster->term.follows_outside;
   if (writable || restarts) return highest;
   auto next = to_int(highest) + 1;
   // If the external server is promoted, it gives the next number to its new timeline. That timeline
