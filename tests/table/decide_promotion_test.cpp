@@ -23,6 +23,14 @@ TEST_CASE("decide: the promotion") {
        },
        "promote",
        {"start-task promote"}},
+      {"a replica reserves another timeline if it got its grant as a primary",
+       [](Case& c) {
+         c.lead("n1", "s1");
+         c.cluster().term.reserved = TimelineId{3};
+         c.cluster().term.keeps_timeline = true;
+       },
+       "promote",
+       {"acquire-lock rebind term=3"}},
       {"a replica reserves another timeline if an earlier promotion has used the reserved one",
        [](Case& c) {
          c.lead("n1", "s1");

@@ -529,7 +529,9 @@ bool promote(Plan& plan) {
   // begin another timeline with the same number. If the cluster followed an external server, leave
   // one more number out, because that server might have used it for its own promotion.
   const std::uint32_t others = plan.cluster->term.follows_outside ? 1 : 0;
-  if (to_int(reserved) <= to_int(plan.node->timeline) + others || plan.lost_standby_term()) {
+  const bool used = to_int(reserved) <= to_int(plan.node->timeline) + others;
+  // With `keeps_timeline`, the other members expect no promotion under this grant.
+  if (used || plan.cluster->term.keeps_timeline || plan.lost_standby_term()) {
     plan.take_lock(plan.cluster->leader->version);
     return plan.say("reserving a timeline for our promotion");
   }
