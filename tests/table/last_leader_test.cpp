@@ -293,6 +293,13 @@ TEST_CASE("decide: a promotion can outlive its agent and its guard") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a replica does not wait for such a standby if it got its grant as a primary",
+       [&](Case& c) {
+         stands_by(c);
+         c.cluster().term.keeps_timeline = true;
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
       {"a replica does not wait for such a standby once it has been stopped",
        [&](Case& c) {
          stands_by(c);

@@ -112,7 +112,7 @@ bool may_become_primary(Plan& plan) {
   const bool promoted = key != nullptr && key->role == "promoted";
   const auto& term = plan.cluster->term;
   const bool unrecorded = term.holder == last && term.reserved > TimelineId{1} &&
-                          term.reserved > plan.cluster->newest_timeline() &&
+                          term.reserved > plan.cluster->newest_timeline() && !term.keeps_timeline &&
                           plan.cluster->member(last) == nullptr;
   return stands_by && last != plan.id.node && !term.released_by(last) && (promoted || unrecorded) &&
          agents_denial(plan) == nullptr;
