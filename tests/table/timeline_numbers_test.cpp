@@ -182,3 +182,21 @@ TEST_CASE("decide: an agent that has just started skips timeline numbers if a me
   }
   CHECK(reserved() == 3);
 }
+
+TEST_CASE("decide: a replica leaves the lock to a last leader that has kept its timeline") {
+  for (const bool kept : {false, true}) {
+    auto c = healthy();
+    c.nobody_leads();
+    auto& term = c.cluster().term;
+    term.holder = NodeName("n2");
+    term.timeline = TimelineId{2};
+    term.reserved = TimelineId{3};
+    term.keeps_timeline = kept;
+    term.released = true;
+    c.memory.unlocked_since = t0 - 5s;
+    c.answered("n2", 1100);
+    c.answered("n3", 900);
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    CHECK((effect_of<ha::AcquireLock>(decision) == nullptr) == kept);
+  }
+}

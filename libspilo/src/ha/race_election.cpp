@@ -6,11 +6,16 @@
 namespace spilo::ha {
 namespace {
 
+// The timeline on which the holder of this grant writes.
+TimelineId timeline_of_holder(const Term& term) {
+  return term.keeps_timeline ? term.timeline : term.reserved;
+}
+
 // Whether `peer` has led on its present timeline. The timeline alone does not show this: a promotion
 // can fail after it has begun the timeline that was reserved for it. But a new leader immediately
 // records its timeline in `history`.
 bool has_led(const Plan& plan, const PeerStatus& peer) {
-  return peer.timeline >= plan.cluster->term.reserved &&
+  return peer.timeline >= timeline_of_holder(plan.cluster->term) &&
          peer.timeline <= std::max(plan.cluster->newest_timeline(), TimelineId{1});
 }
 
@@ -57,9 +62,8 @@ bool needs_no_answer(const Plan& plan) {
 // Whether the log of `peer` is the one that this node wrote while it led.
 bool has_our_log(const Plan& plan, const PeerStatus& peer) {
   const auto& term = plan.cluster->term;
-  const auto written = term.keeps_timeline ? term.timeline : term.reserved;
-  return plan.standby == nullptr && term.holder == plan.id.node && plan.node->timeline >= written &&
-         peer.timeline == plan.node->timeline;
+  return plan.standby == nullptr && term.holder == plan.id.node &&
+         plan.node->timeline >= timeline_of_holder(term) && peer.timeline == plan.node->timeline;
 }
 
 // Whether the log of `peer` is longer than this node's log. If this node led and crashed, its recovery
