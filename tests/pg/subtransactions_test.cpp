@@ -190,6 +190,24 @@ TEST_CASE_FIXTURE(StoppedReplica, "a rejoin during the leader's promotion ends a
   REQUIRE_OK(*joined);
 }
 
+TEST_CASE_FIXTURE(StoppedReplica, "a rejoin without an upstream ends when the leader answers") {
+  REQUIRE_OK(a.stop());
+  ha::Task task;
+  task.kind = ha::TaskKind::rejoin;
+  task.upstream = a.as_upstream();
+  task.synchronous = true;
+  task.follow = false;
+  task.timeout = 1h;
+  bool ended = false;
+  boost::asio::co_spawn(bench.io,
+                        b.controller->perform(task),
+                        [&](const std::exception_ptr&, const Result<void>&) { ended = true; });
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.waits_for_primary; }));
+  CHECK_FALSE(ended);
+  REQUIRE_OK(a.perform(ha::TaskKind::start));
+  REQUIRE(b.observe_until([&](const NodeView&) { return ended; }));
+}
+
 TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
   Bench bench;
   Node a(bench, "n1");

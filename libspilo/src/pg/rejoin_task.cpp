@@ -502,9 +502,18 @@ Async<void> PgController::Impl::repair(ha::Task task,
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
-  // During the leader's promotion the server gets no upstream, so it may never accept connections.
-  const bool only_replay = task.synchronous && !task.follow && upstream_answers;
-  auto started = co_await start_standby(std::move(task), wanted, only_replay);
+  // A server without an upstream may never accept connections.
+  const bool only_replay = task.synchronous && !task.follow;
+  auto started = co_await start_standby(task, wanted, only_replay);
+  // The rule started-alone restarts such a server. That helps only after the upstream has answered.
+  const bool waits = only_replay && started.has_value();
+  const auto until = clock.now() + 1min;
+  while (waits && !upstream_answers && clock.now() < until) {
+    started = co_await wait_until_ready(clock.now() + 1s);
+    if (started.has_value() || !started.error().is(errc::timed_out)) break;
+    const auto answer = co_await others.ask(task.upstream, answer_due());
+    upstream_answers = answer.has_value();
+  }
   // The server may have refused the copied slots. Then the next start must not find them.
   if (started.has_error() && !postmaster.live()) slot_files.remove(copied);
   co_return started;
