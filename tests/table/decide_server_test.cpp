@@ -203,7 +203,7 @@ TEST_CASE("decide: a primary that is not ready hands over") {
          c.cluster().members[1].role = "promoted";
        },
        "server-starting",
-       {}},
+       {"probe n2"}},
       {"a replica that waits for WAL goes on while the leader still recovers",
        [&](Case& c) {
          waits(c);

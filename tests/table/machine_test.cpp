@@ -375,7 +375,7 @@ TEST_CASE("machine: a leader needs no lease once it has written the pause into `
   machine.step(t0, {}, ha::PostgresObserved{c.node()});
   const auto fenced_after = [&](const char* status) {
     machine.step(t0, {}, ha::Written{ha::InFlight::status, status, {}, {}});
-    return ha::guard_deadline(c.id, machine.facts(), machine.memory()).has_value();
+    return ha::guard_deadline(c.id, machine.facts(), machine.memory()) != TimePoint{};
   };
   CHECK(fenced_after("{}"));
   CHECK_FALSE(fenced_after(R"({"paused":"n1"})"));
