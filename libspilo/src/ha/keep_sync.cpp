@@ -445,8 +445,7 @@ bool has_all_commits(const Plan& plan, const NodeName& node) {
   if (!same_name(sync.leader, node.str()) && !sync.names(node)) return false;
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
   if (node == plan.id.node)
-    return has_its_commits(
-        plan, node, plan.node->home, std::max(plan.node->last_lsn(), plan.node->own_log_end));
+    return has_its_commits(plan, node, plan.node->home, plan.node->end_of_wal_files());
   const auto member = plan.f.known_members.find(node);
   return member == plan.f.known_members.end() || sync.means(node, member->second.home);
 }

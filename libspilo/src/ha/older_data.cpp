@@ -97,7 +97,7 @@ bool restores_other_site(const Plan& plan) {
 
 bool replays_older_data(const Plan& plan) {
   const auto& node = *plan.node;
-  const LogPosition end{node.timeline, std::max(node.last_lsn(), node.own_log_end)};
+  const LogPosition end{node.timeline, node.end_of_wal_files()};
   return node.replays && age_matters(plan) && is_older(end, last_led(plan), true);
 }
 

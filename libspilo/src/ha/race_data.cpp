@@ -342,7 +342,7 @@ bool race_behind(Plan& plan) {
         "--candidate {}`",
         plan.id.node.str());
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
-  const auto end = std::max(mine, to_int(plan.node->own_log_end));
+  const auto end = to_int(plan.node->end_of_wal_files());
   const bool too_far =
       last > end && static_cast<std::int64_t>(last - end) > plan.config.maximum_lag_on_failover;
   // A synchronous standby may lead in spite of its lag, because commits that it lacks were never

@@ -442,7 +442,7 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && may_vote(plan, *peer) && is_behind(plan, *peer);
   });
-  const auto end = std::max(plan.node->last_lsn(), plan.node->own_log_end);
+  const auto end = plan.node->end_of_wal_files();
   const bool has_own = has_its_commits(plan, plan.id.node, plan.node->home, end);
   const bool knows_all =
       !plan.synchronous || sync.quorum == 0 || (sync.leader == plan.id.node && has_own) ||

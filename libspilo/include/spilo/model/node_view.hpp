@@ -190,6 +190,10 @@ struct NodeView {
     if (role == Role::primary) return flushed;
     return received > replayed ? received : replayed;
   }
+  // Like last_lsn(), but includes the WAL that a restarted replica has not replayed yet.
+  Lsn end_of_wal_files() const noexcept {
+    return own_log_end > last_lsn() ? own_log_end : last_lsn();
+  }
   bool operator==(const NodeView&) const = default;
 };
 
