@@ -1,0 +1,53 @@
+// Table tests of a node's decisions: how WAL that its server has not replayed yet counts in an election.
+#include <doctest/doctest.h>
+
+#include "rows.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("decide: a synchronous standby that still replays counts by the WAL in its files") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
+  c.cluster().status.replayed[c.id.node] = Lsn{2000};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.node().replays_own_log = true;
+  c.node().own_log_end = Lsn{1900};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-synchronous");
+  c.node().own_log_end = Lsn{2000};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}
+
+TEST_CASE("decide: WAL that a restarted server has not replayed yet does not count as lag") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status.optime = Lsn{20'000'000};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.node().replays_own_log = true;
+  c.node().own_log_end = Lsn{10'000'000};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
+  c.node().own_log_end = Lsn{20'000'000};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}
+
+TEST_CASE("decide: a quorum standby that still replays counts by the WAL in its files") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().synchronous_mode = c.config().quorum_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"),
+                      .voters = {NodeName("n1"), NodeName("n3")},
+                      .quorum = 1,
+                      .version = {9, 9}};
+  c.cluster().status.replayed[c.id.node] = Lsn{2000};
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.node().replays_own_log = true;
+  c.node().own_log_end = Lsn{1900};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.node().own_log_end = Lsn{2000};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}
