@@ -200,10 +200,7 @@ TEST_CASE("a server starts even if PostgreSQL refuses a part of its configuratio
         programs_directory(),
         a.options.data_dir);
     REQUIRE(std::system(start.c_str()) == 0);
-    DynamicConfig dynamic;
-    dynamic.document = json::Value::object();
-    dynamic.synchronous_mode = true;
-    a.controller->configure(dynamic);
+    a.use_synchronous_mode();
     CHECK(problem("PostgreSQL was started with -c synchronous_standby_names"));
     CHECK(a.last.pending_restart_reason.find("config_file") != nullptr);
     REQUIRE_OK(a.perform(ha::TaskKind::restart));

@@ -133,10 +133,7 @@ TEST_CASE_FIXTURE(WithSuccessor,
                   "a synchronous standby with an archive checks its WAL files before it follows") {
   b.options.parameters.set("restore_command", "false");
   b.agent();
-  DynamicConfig dynamic;
-  dynamic.document = json::Value::object();
-  dynamic.synchronous_mode = true;
-  b.controller->configure(dynamic);
+  b.use_synchronous_mode();
   REQUIRE(b.observe_until(Node::streams));
   begin_record();
   REQUIRE_OK(a.controller->kill_now());
@@ -166,10 +163,7 @@ TEST_CASE_FIXTURE(LargeRecord, "a standby restores no segment that its next upst
   REQUIRE_OK(b.stop());
   b.options.parameters.set("restore_command", "[ %p = wanted ]");
   b.agent();
-  DynamicConfig dynamic;
-  dynamic.document = json::Value::object();
-  dynamic.synchronous_mode = true;
-  b.controller->configure(dynamic);
+  b.use_synchronous_mode();
   REQUIRE_OK(b.perform(ha::TaskKind::start));
   REQUIRE(b.observe_until([](const NodeView& view) { return view.running(); }));
   auto call = "cd " + b.options.data_dir + "; " + b.value("SHOW restore_command");

@@ -125,6 +125,13 @@ class Node {
     controller->on_change([this] { ++changes; });
   }
 
+  void use_synchronous_mode() const {
+    DynamicConfig dynamic;
+    dynamic.document = json::Value::object();
+    dynamic.synchronous_mode = true;
+    controller->configure(dynamic);
+  }
+
   static bool streams(const NodeView& view) { return view.streaming; }
   NodeView observe(Duration limit = std::chrono::seconds(30)) {
     auto view = run(bench_.io, controller->observe(bench_.clock.now() + limit));

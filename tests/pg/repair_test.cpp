@@ -331,10 +331,7 @@ TEST_CASE("a standby with synchronous standbys on its command line can be promot
       programs_directory(),
       b.options.data_dir);
   REQUIRE(std::system(start.c_str()) == 0);
-  DynamicConfig dynamic;
-  dynamic.document = json::Value::object();
-  dynamic.synchronous_mode = true;
-  b.controller->configure(dynamic);
+  b.use_synchronous_mode();
   REQUIRE(b.observe_until([](const NodeView& view) {
     return view.pending_restart_reason.find("config_file") != nullptr;
   }));
