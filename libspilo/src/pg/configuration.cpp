@@ -202,7 +202,7 @@ Result<std::vector<NewFile>> Configuration::files_for(
     if (following->conninfo.empty()) {
       value = checked_restore_command(value);
       // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
-      // sets the upstream. A start without an upstream removes the file.
+      // sets the upstream. A start without an upstream removes the history file.
       const bool may_confirm =
           dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
       if (may_confirm && may_hide)

@@ -505,7 +505,7 @@ Async<void> PgController::Impl::repair(ha::Task task,
   // A server without an upstream may never accept connections.
   const bool only_replay = task.synchronous && !task.follow;
   auto started = co_await start_standby(task, wanted, only_replay);
-  // The rule started-alone restarts such a server. That helps only after the upstream has answered.
+  // The rule started-alone restarts such a server. The restart helps only if the upstream answers, so wait for it.
   const bool waits = only_replay && started.has_value();
   const auto until = clock.now() + 1min;
   while (waits && !upstream_answers && clock.now() < until) {

@@ -220,7 +220,7 @@ struct Term {
   // The holder's own timeline at `lsn`, if that is older than `timeline`. Otherwise 0.
   TimelineId lsn_timeline{};
   // True if the holder continues as a primary on `timeline`, although `reserved` is higher. This
-  // happens after a restore of the store, for example.
+  // happens if an earlier grant has reserved a number, and its promotion has failed.
   bool keeps_timeline = false;
 
   // False if the key is absent or damaged.
