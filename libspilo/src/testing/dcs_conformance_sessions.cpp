@@ -144,8 +144,15 @@ awaitable<void> lost_session(Bench& b) {
   co_await b.put(store, "leader", "n1", Binding::session);
   b.subject().silence(store);
   co_await wait_for_loss(b, store, first.valid_until + b.ttl() + b.subject().expiry_slack());
-  const auto gone = co_await b.get(other, "leader");
-  expect(!gone, "the session is lost, but its key still exists");
+  // ZooKeeper refuses the writes of an expired session before it has deleted the session's keys.
+  const TimePoint limit = b.now() + b.subject().patience();
+  for (;;) {
+    const Snapshot seen = co_await b.read(other);
+    if (seen.find("leader") == nullptr) break;
+    expect(b.now() < limit, "the session is lost, but its key still exists");
+    auto changed = co_await other.changed_since(seen.index(), limit);
+    expect(changed.has_value(), "the session is lost, but no deletion of its key was reported");
+  }
 
   auto lost = co_await store.renew(b.ttl(), b.soon());
   must_fail(lost, errc::session_lost, "renew() of a lost session");

@@ -160,7 +160,7 @@ class Store {
 
   // The first call opens the session, and each later call extends it.
   //   session_lost  the session has ended, and all keys bound to it are gone; the next call opens a
-  //                 new session
+  //                 new session (ZooKeeper may delete the keys a moment after this answer)
   // If `ttl` has changed, the store applies it immediately or opens another session. In the second
   // case, keys stay bound to the old session, which expires by itself. The store may also open
   // another session after a server has shortened the lease.
