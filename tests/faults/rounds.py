@@ -169,6 +169,7 @@ class Rounds:
               (select count(*) from pg_extension) from {TABLE}''', 60)
             for node in self.cluster.nodes:
                 query(node.address, f"select bt_index_check('{TABLE}_pkey', true)")
+                wait_for_removal_of_old_data(node)
         except (TimeoutError, DatabaseError) as error:
             failures.append(str(error))
         self.cluster.stop_all()
@@ -176,6 +177,12 @@ class Rounds:
         for failure in failures:
             self.say(f'FAILURE: {failure}')
         self.figures.failures += failures
+
+
+def wait_for_removal_of_old_data(node: Node) -> None:
+    """The agent keeps replaced data and interrupted copies until its server streams steadily."""
+    wait_until(lambda: not any(path.is_dir() for path in node.disk.top.glob('data.*')), 60,
+               f'{node.name} has removed the directories beside its data directory')
 
 
 def left_behind(node: Node) -> list[str]:
