@@ -159,6 +159,19 @@ TEST_CASE_FIXTURE(WithSuccessor,
   CHECK(slurp(history).starts_with("1\t"));
 }
 
+TEST_CASE_FIXTURE(WithSuccessor,
+                  "a standby has the history of an upstream that stops after the comparison") {
+  REQUIRE_OK(b.stop());
+  // The agent asks the archive between the comparison and the start.
+  const auto stop_upstream = "kill -INT $(head -n 1 " + next.options.data_dir + "/postmaster.pid)";
+  b.options.parameters.set("restore_command", stop_upstream + " && sleep 1; false");
+  b.agent();
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, next));
+  CHECK(slurp(b.options.data_dir + "/pg_wal/spilo.upstream.history").starts_with("1\t"));
+}
+
 TEST_CASE_FIXTURE(LargeRecord, "a standby restores no segment that its next upstream has left") {
   REQUIRE_OK(b.stop());
   b.options.parameters.set("restore_command", "[ %p = wanted ]");

@@ -376,6 +376,14 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       if (trimmed.has_error()) co_return trimmed.error().in("rejoin");
       decision.step = RejoinStep::follow;
     }
+    // Write the compared history now, because the upstream may not answer in hide_new_timelines().
+    if (decision.step == RejoinStep::follow && !silent && !task.upstream.remote &&
+        configuration.restores()) {
+      std::vector<NewFile> files;
+      files.push_back(upstream_history_file(facts->upstream_history));
+      const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
+      if (written.has_error()) log.warning("{}", written.error().text());
+    }
     if (decision.step != RejoinStep::recover_first)
       co_return co_await repair(task, decision, !silent);
     if (!facts->local.was_in_recovery()) {
