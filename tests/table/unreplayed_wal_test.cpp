@@ -51,3 +51,18 @@ TEST_CASE("decide: a quorum standby that still replays counts by the WAL in its 
   c.node().own_log_end = Lsn{2000};
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
+
+TEST_CASE("decide: a replica that still replays does not wait for a member with less WAL") {
+  const auto takes_lock = [](std::uint64_t other) {
+    auto c = healthy();
+    c.nobody_leads();
+    c.cluster().status.optime = Lsn{20'000'000};
+    c.unreachable("n2");
+    c.answered("n3", other);
+    c.node().replays_own_log = true;
+    c.node().own_log_end = Lsn{20'000'000};
+    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK(takes_lock(10'000'000));
+  CHECK_FALSE(takes_lock(20'000'000));
+}

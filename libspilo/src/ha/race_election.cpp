@@ -388,7 +388,11 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
         peer.node.str(),
         to_int(peer.timeline),
         to_int(plan.node->timeline));
-  if (is_ahead(plan, peer))
+  // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much to
+  // be elected. A promotion replays all our WAL files.
+  const bool has_less = !plan.synchronous && plan.standby == nullptr && !peer.has_more &&
+                        peer.lsn < plan.node->end_of_wal_files();
+  if (is_ahead(plan, peer) && !has_less)
     return plan.say(
         "following a different leader because i am not the healthiest node: Wal position of {} "
         "is ahead "
