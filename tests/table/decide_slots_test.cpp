@@ -646,6 +646,11 @@ TEST_CASE("decide: the next primary does not replace an invalidated logical slot
   c.memory.slots_withheld = decide().memory.slots_withheld;
   CHECK(effect_of<ha::Warn>(decide()) == nullptr);
 
+  // An operator switches `use_slots` off for a while.
+  c.config().use_slots = false;
+  CHECK(recorded() == stored);
+  c.config().use_slots = true;
+
   // An operator has created the slot.
   c.node().logical_slots = {feed};
   CHECK(recorded().empty());

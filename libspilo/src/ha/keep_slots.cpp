@@ -282,6 +282,8 @@ std::map<std::string, Lsn> slot_positions(const Plan& plan) {
 }
 
 std::map<std::string, TimelineId> lost_slots(const Plan& plan) {
+  // Keep the entries, because an operator may switch `use_slots` on again.
+  if (!plan.config.use_slots) return plan.cluster->status.lost_slots;
   std::map<std::string, TimelineId> out;
   for (const auto& slot : permanent_logical(plan)) {
     if (const auto* here = present(plan, slot); here != nullptr && here->lost)
