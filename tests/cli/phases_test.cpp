@@ -57,7 +57,7 @@ TEST_CASE("decisions from before the command began are not shown") {
 TEST_CASE("a phase is shown with its time since the first one") {
   const auto decisions = *parse_decisions(ring);
   CHECK(phase_line(decisions[1], decisions[0].time) ==
-        "    0.150 s  n1           lock handed over   n2 has everything");
+        "    0.150 s  n1           handing over       n2 has everything");
 }
 
 TEST_CASE("every rule in the table of phases exists") {
