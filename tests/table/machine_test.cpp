@@ -380,3 +380,18 @@ TEST_CASE("machine: a leader needs no lease once it has written the pause into `
   CHECK(fenced_after("{}"));
   CHECK_FALSE(fenced_after(R"({"paused":"n1"})"));
 }
+
+TEST_CASE("machine: a leader does not rely on a pause that it is removing from `status`") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().status.paused = c.memory.status_written.paused = c.id.node;
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  // The next pause begins before the removal has reached the store.
+  c.config().pause = true;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(ha::guard_deadline(c.id, c.facts, decision.memory).value_or(TimePoint{}) > t0);
+  CHECK(std::ranges::any_of(decision.effects, [](const ha::Effect& effect) {
+    const auto* write = std::get_if<ha::WriteKey>(&effect);
+    return write != nullptr && write->value.find(R"("paused":"n1")") != std::string::npos;
+  }));
+}

@@ -30,7 +30,7 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
     plan.mem.outside = *plan.standby;
     plan.mem.unpromoted = true;
   }
-  plan.mem.pause_told = plan.paused && plan.writable &&
+  plan.mem.pause_told = plan.paused && plan.writable && !memory.pause_withdrawn &&
                         (memory.pause_told || plan.cluster->status.paused == identity.node);
   gather(plan);
   remember_cluster(plan);

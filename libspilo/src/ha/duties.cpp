@@ -233,9 +233,14 @@ bool note_pause(Plan& plan) {
   auto status = plan.cluster->status;
   const bool read_since = plan.cluster->read_started >= plan.mem.status_at;
   const bool named = status.paused == plan.id.node;
+  // After a pause, this function or keep_status() removes the name.
+  auto& withdrawn = plan.mem.pause_withdrawn;
+  if (!plan.paused && (named || plan.mem.status_written.paused == plan.id.node)) withdrawn = true;
+  if (!named && read_since && !plan.busy(InFlight::status)) withdrawn = false;
   const bool keeps_status =
       !is_transient(plan) && plan.node->accepts_writes() && plan.node->problem.empty();
-  const bool begins = plan.paused && plan.writable && !named && !keeps_status;
+  // Write a withdrawn name again. This changes the key's version, so a late removal fails.
+  const bool begins = plan.paused && plan.writable && (named ? withdrawn : !keeps_status);
   if (!read_since || !(begins || (named && !plan.paused))) return false;
   status.paused = begins ? plan.id.node : NodeName();
   write(plan,

@@ -119,7 +119,10 @@ void AddEvent::operator()(Written& event) {
       m_.status_version = event.version;
       m_.status_at = f_.now;
       // The store has recorded the pause, even if our next read fails: see is_unfenced().
-      if (m_.status_written.paused == id_.node) m_.pause_told = true;
+      if (m_.status_written.paused == id_.node) {
+        m_.pause_told = true;
+        m_.pause_withdrawn = false;
+      }
       break;
     case InFlight::initialize:
       m_.claim_written_at = f_.now;

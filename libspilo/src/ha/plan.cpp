@@ -108,7 +108,8 @@ bool is_unfenced(const Identity& identity, const Facts& facts, const Memory& mem
   const bool has_lease = had_lease || safe_until(identity, facts, memory) != TimePoint{};
   const bool leads = (!facts.node || may_be_writable(facts)) && has_lease &&
                      cluster.term.holder == identity.node && !cluster.term.released;
-  return !leads || memory.pause_told || cluster.status.paused == identity.node;
+  const bool named = cluster.status.paused == identity.node && !memory.pause_withdrawn;
+  return !leads || memory.pause_told || named;
 }
 
 const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory) noexcept {

@@ -35,11 +35,13 @@ void PauseChecker::after_step(NodeId node,
     return;
   }
   // The lease applies until the store has recorded the pause. Without its lock, a leader can't record it.
-  const bool has_lock = facts.cluster->leader || facts.cluster->status.paused.str() == name;
+  const bool named =
+      facts.cluster->status.paused.str() == name && !machine.memory().pause_withdrawn;
+  const bool has_lock = facts.cluster->leader || named;
   if (has_lock || !machine.memory().was_primary) paused_.insert(name);
   // A leader whose calls to the store fail can't record the pause either. After a failed write it needs
   // a new read, so a later call that succeeds is not enough.
-  const bool recorded = machine.memory().pause_told || facts.cluster->status.paused.str() == name;
+  const bool recorded = machine.memory().pause_told || named;
   if (!facts.store_answers || facts.read_failed_at != TimePoint{}) store_failed_[name] = facts.now;
   const auto failed = store_failed_.find(name);
   const bool lately = failed != store_failed_.end() &&
