@@ -612,6 +612,21 @@ TEST_CASE("a program that outlives its agent does not write into the next data d
   }
 }
 
+TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
+  Bench bench;
+  Node a(bench, "n1");
+  const auto& dir = a.options.data_dir;
+  std::filesystem::create_directories(dir);
+  std::ofstream(dir + "/patroni.dynamic.json") << R"({"pause":true})";
+  a.controller->set_aside_interrupted_creation();
+  REQUIRE(a.controller->last_config().has_value());
+  SUBCASE("of a new cluster") {
+    std::ofstream(dir + ".creating") << "a new cluster is being created in data_dir\n";
+    a.controller->set_aside_interrupted_creation();
+  }
+  CHECK_FALSE(a.controller->last_config().has_value());
+}
+
 TEST_CASE("a copy program that hangs is ended, and the next method is used") {
   Bench bench;
   Source source(bench);

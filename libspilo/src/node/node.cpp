@@ -135,6 +135,8 @@ awaitable<int> Node::Impl::work() {
   // more. By now the lease of that server has expired. End that server during a pause, too, as a
   // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
   postgres->end_moved_server();
+  // An incomplete restore has the backup's configuration, which must not replace `bootstrap.dcs`.
+  if (!view->config) postgres->set_aside_interrupted_creation();
   if (!view->config && !view->term.has_grant()) prefer_planned_standby();
   // Remember the cluster's configuration. If the store loses it, or does not answer later, this
   // node uses it instead of the initial one (`bootstrap.dcs`).

@@ -391,6 +391,15 @@ Async<bool> PgController::member_leads(NodeName member, std::string conn_url, Ti
     co_return Error(errc::conflict, "it did not confirm the demotion: " + answer.error().text());
   co_return answer.error();
 }
+void PgController::set_aside_interrupted_creation() {
+  impl_->places.choose();
+  if (!exists(impl_->places.creating_marker())) return;
+  impl_->copy.finish_swap();
+  impl_->set_aside_unfinished();
+  NodeView view;
+  impl_->look_at_directory(view);
+  if (view.data_dir != NodeView::DataDir::unusable) impl_->recover_interrupted_bootstrap();
+}
 void PgController::end_moved_server() {
   if (impl_->postmaster.alive()) return;
   impl_->postmaster.find_moved();

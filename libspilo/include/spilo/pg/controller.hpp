@@ -62,6 +62,9 @@ class PgController final : public Postgres {
   // Ends a server that an earlier agent has started in the data directory, and that runs on although
   // the directory was moved away or replaced since. Call this once after the start of the agent.
   void end_moved_server();
+  // If an earlier agent has not completed the creation of a cluster, moves its files aside, as the
+  // next observation would. Call this only before the first task.
+  void set_aside_interrupted_creation();
   // The value of NodeView::home in the next observation.
   std::string home() const;
   void remember(const ClusterMemory& memory) override;
