@@ -624,6 +624,11 @@ TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
     std::ofstream(dir + ".creating") << "a new cluster is being created in data_dir\n";
     a.controller->set_aside_interrupted_creation();
   }
+  SUBCASE("of a new standby cluster") {
+    CHECK_FALSE(a.controller->forget_copied_config());
+    std::ofstream(dir + ".rewinding") << "restore is writing the data directory\n";
+    CHECK(a.controller->forget_copied_config());
+  }
   CHECK_FALSE(a.controller->last_config().has_value());
 }
 

@@ -316,9 +316,12 @@ std::optional<DynamicConfig> PgController::last_config() const {
 }
 bool PgController::forget_copied_config() {
   // A cluster that is restored from a backup follows no other site: see last_config().
-  if (exists(impl_->options.data_dir + "/recovery.signal")) return false;
+  const auto& dir = impl_->options.data_dir;
+  const bool is_copy = has_copied_memory(dir) && !exists(dir + "/recovery.signal");
+  // An interrupted copy may not have the other node's notes yet.
+  if (!is_copy && !impl_->copy.half_written()) return false;
   const auto last = last_config();
-  if (!last || last->standby_cluster || !has_copied_memory(impl_->options.data_dir)) return false;
+  if (!last || last->standby_cluster) return false;
   const auto path = impl_->configuration.dynamic_config_path();
   return ::rename(path.c_str(), (path + ".copied").c_str()) == 0;
 }
