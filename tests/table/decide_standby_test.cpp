@@ -408,6 +408,16 @@ TEST_CASE("decide: a new standby cluster is a copy of the external server") {
        claimed,
        "bootstrap-standby",
        {"configure", "start-task clone upstream=10.9.9.9"}},
+      {"an unfinished first copy of a standby cluster is repeated",
+       [&](Case& c) {
+         empty(c);
+         c.node().data_dir = NodeView::DataDir::initialized;
+         c.node().role = NodeView::Role::primary;
+         c.node().system_id = SystemId("7000000000000000001");
+         c.node().unfinished_first_copy = true;
+       },
+       "bootstrap-standby",
+       {"configure", "start-task clone upstream=10.9.9.9"}},
       {"the creator of a standby cluster gives up its claim after a failed copy",
        [&](Case& c) {
          claimed(c);

@@ -110,12 +110,19 @@ bool give_up_bootstrap(Plan& plan) {
 // claim may expire during the copy. Then other nodes might copy the external server, too, and one
 // of all these nodes becomes the leader.
 bool bootstrap_standby(Plan& plan) {
-  if (!empty(plan) || !plan.mem.bootstrapped_here || plan.standby == nullptr) return false;
+  if (plan.standby == nullptr) return false;
+  // An unfinished copy can't be started, and there is no leader from which it could be completed.
+  const bool repeats = plan.node->unfinished_first_copy && plan.node->down() && plan.unlocked &&
+                       plan.store_is_blank() && !plan.paused;
+  if (!repeats && !(empty(plan) && plan.mem.bootstrapped_here)) return false;
+  if (repeats && plan.backing_off())
+    return plan.say("waiting before copying again{}", last_failure(plan));
   configure_as_planned(plan);
   const auto source = remote_of(*plan.standby);
   plan.start(Task{.kind = TaskKind::clone,
                   .upstream = source,
-                  .reason = "this node won the race to create the cluster"});
+                  .reason = repeats ? "the first copy is not complete"
+                                    : "this node won the race to create the cluster"});
   return plan.say("trying to bootstrap a new standby leader{}",
                   source.conn_url.empty() ? "" : " from " + source.name.str());
 }

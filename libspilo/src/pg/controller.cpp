@@ -319,7 +319,7 @@ bool PgController::forget_copied_config() {
   const auto& dir = impl_->options.data_dir;
   const bool is_copy = has_copied_memory(dir) && !exists(dir + "/recovery.signal");
   // An interrupted copy may not have the other node's notes yet.
-  if (!is_copy && !impl_->copy.half_written()) return false;
+  if (!is_copy && !impl_->has_unfinished_first_copy()) return false;
   const auto last = last_config();
   if (!last || last->standby_cluster) return false;
   const auto path = impl_->configuration.dynamic_config_path();

@@ -97,6 +97,7 @@ struct PgController::Impl {
   Async<NodeView> observe_now(TimePoint deadline);
   void look_at_directory(NodeView& view);
   bool has_no_data();  // the data directory is missing, or has only files of the agent
+  bool has_unfinished_first_copy() const;  // see NodeView::unfinished_first_copy
   void look_at_control_file(NodeView& view);
   void look_for_server(NodeView& view);
   void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);

@@ -288,14 +288,17 @@ bool NewCopy::finds_cluster_to_keep(WallTime began, bool only_below) {
                              [&](const auto& name) { return is_to_keep(top + "/" + name); });
 }
 
-bool NewCopy::half_written() const {
+bool NewCopy::program_unfinished() const {
   const auto mark = read_file(places_.rewinding_marker());
   if (mark.has_error() || !mark->ends_with(writing)) return false;
   // The marker was written before the program began. A person may have moved a cluster here since.
   struct stat info {};
-  if (::stat(places_.rewinding_marker().c_str(), &info) != 0 ||
-      has_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
-    return false;
+  return ::stat(places_.rewinding_marker().c_str(), &info) == 0 &&
+         !has_cluster_below(WallTime(std::chrono::seconds(info.st_mtim.tv_sec)));
+}
+
+bool NewCopy::half_written() const {
+  if (!program_unfinished()) return false;
   const auto missing = [&](const char* file) {
     const auto text = read_file(places_.data_dir() + file);
     return text.has_error() && text.error().is(errc::not_found);

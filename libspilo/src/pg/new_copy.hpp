@@ -58,6 +58,8 @@ class NewCopy {
   // since `began`. `mv` puts them below it if it exists. With `only_below`, the cluster in the data
   // directory itself is known to be the program's. After `true` the caller must keep the directory.
   bool finds_cluster_to_keep(WallTime began, bool only_below);
+  // True if a configured program has begun to write into the data directory, and has not succeeded.
+  bool program_unfinished() const;
   // True if a configured program has written only a part of the data directory. The directory can
   // then be replaced. This is never true for files that pg_rewind has left.
   bool half_written() const;

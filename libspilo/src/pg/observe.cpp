@@ -187,6 +187,10 @@ void PgController::Impl::look_at_directory(NodeView& view) {
   view.data_dir = NodeView::DataDir::initialized;
 }
 
+bool PgController::Impl::has_unfinished_first_copy() const {
+  return copy.program_unfinished() && read_cluster_memory(options).newest_grant == 0;
+}
+
 bool PgController::Impl::has_no_data() {
   NodeView view;
   look_at_directory(view);
@@ -425,6 +429,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     co_return view;
   }
   view.remembered = read_cluster_memory(options);
+  view.unfinished_first_copy = has_unfinished_first_copy();
   if (auto saved = read_file(configuration.dynamic_config_path()); saved.has_value())
     view.saved_config = std::move(*saved);
   if (!options.backup_status.empty())

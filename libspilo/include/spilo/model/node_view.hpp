@@ -159,6 +159,9 @@ struct NodeView {
   bool volume_missing = false;
   // Replica: its WAL may end with an incomplete record whose rest is in a later segment.
   bool may_have_split_record = false;
+  // A configured program has not finished its copy into the data directory, and these data have never
+  // been a member's.
+  bool unfinished_first_copy = false;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
