@@ -387,6 +387,14 @@ TEST_CASE("decide: while commits wait, the leader tells that the store takes no 
   CHECK(decision.summary.find("while writes to the store fail") != std::string::npos);
 }
 
+TEST_CASE("decide: a leader without WAL senders tells that its commits are not protected") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  c.node().pending_restart_reason = *json::parse(R"({"max_wal_senders":{"old_value":"0"}})");
+  const auto problem = ha::decide(c.id, c.facts, c.memory).memory.sync_problem;
+  CHECK(problem.starts_with("commits wait for no standby"));
+}
+
 TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
   auto c = healthy();
   leads(c, "on", "2", 0, "n2");

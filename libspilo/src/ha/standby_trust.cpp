@@ -196,6 +196,12 @@ bool lost_all_standbys(Plan& plan) {
   return false;
 }
 
+// An adopted server can have `max_wal_senders = 0`. It then ignores synchronous_standby_names.
+bool has_no_wal_senders(const NodeView& node) {
+  const auto* change = node.pending_restart_reason.find("max_wal_senders");
+  return change != nullptr && change->get_string("old_value") == "0";
+}
+
 // Without synchronous_mode the agent leaves synchronous_standby_names alone. An adopted server or a
 // backup can have a value with old names, but each member streams under its node's name.
 void watch_unmanaged_names(Plan& plan) {
@@ -264,6 +270,12 @@ void watch_standbys(Plan& plan) {
   for (const auto& [name, until] : plan.mem.shared_names)
     plan.mem.sync_problem +=
         (plan.mem.sync_problem.empty() ? "" : "; ") + why_untrusted(plan, name);
+  if (has_no_wal_senders(*plan.node)) {
+    plan.mem.sync_problem =
+        "commits wait for no standby, because PostgreSQL was started with max_wal_senders = 0. "
+        "Run `spiloctl restart`";
+    return;
+  }
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
