@@ -54,7 +54,7 @@ TEST_CASE("an incomplete segment in the archive does not replace a longer one") 
     shell_words = "exec ";
   }
   SUBCASE("the command sets a variable for exec") {
-    shell_words = "LANG=C exec ";
+    shell_words = "LANG=C exec\t";
   }
   SUBCASE("a part of the variable's value is quoted") {
     shell_words = "A=/'b c' exec ";

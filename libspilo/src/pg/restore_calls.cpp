@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <charconv>
+#include <regex>
 
 #include "files.hpp"
 #include "postmaster.hpp"
@@ -18,8 +19,8 @@ namespace {
 // `exec` or `trap` would remove the checks from the shell, so a command with one of them runs in a subshell.
 // Other commands do not, because end_long_restore() would end the subshell before it has tried an alternative.
 std::string in_subshell_if_needed(const std::string& command) {
-  if (command.find("exec ") == command.npos && command.find("trap ") == command.npos)
-    return command;
+  static const std::regex removes_checks(R"(\b(exec|trap)\s)");
+  if (!std::regex_search(command, removes_checks)) return command;
   return "(eval " + shell_word(command) + ")";
 }
 
