@@ -142,7 +142,8 @@ Async<void> PgController::Impl::follow(ha::Task task) {
       co_return Error(errc::command_failed, "follow: this server is a primary");
     if (answer->text(0, 0) == wanted.conninfo && answer->text(0, 1) == wanted.slot)
       co_return Result<void>{};
-    if (clock.now() >= deadline)
+    // Give up before a query runs into the deadline, because its error would not name the cause.
+    if (clock.now() + 1s >= deadline)
       co_return Error(
           errc::timed_out,
           "follow: PostgreSQL does not use the new primary_conninfo or primary_slot_name; remove "
