@@ -1,4 +1,5 @@
 // Tests a standby cluster that keeps commits which its external server lacks.
+#include "old_grant_cases.hpp"
 #include "rows.hpp"
 
 using namespace spilo;
@@ -172,4 +173,34 @@ TEST_CASE("machine: a site knows its discarded timelines although the key term i
   look(machine, c, t0 + 1s);
   CHECK(machine.facts().cluster->term.followed == c.node().timeline);
   CHECK(machine.facts().cluster->term.timeline == TimelineId{4});
+}
+
+TEST_CASE("decide: the leader of a demoted site that returns with older data releases the lock") {
+  const auto rule = [](NodeView::Role role, bool own_history, Lsn end) {
+    auto c = without_leader();
+    was_down(c);
+    c.memory.remembered.members = {NodeName("n2")};
+    c.cluster().term.own_history = own_history;
+    c.node().role = role;
+    c.node().flushed = c.node().received = c.node().replayed = end;
+    return std::string(ha::decide(c.id, c.facts, c.memory).rule);
+  };
+  CHECK(rule(NodeView::Role::primary, true, Lsn{900}) == "older-data");
+  CHECK(rule(NodeView::Role::primary, false, Lsn{900}) == "older-data");
+  CHECK(rule(NodeView::Role::replica, true, Lsn{900}) == "older-data");
+  CHECK(rule(NodeView::Role::replica, false, Lsn{900}) == "rebind-lock");
+  CHECK(rule(NodeView::Role::primary, true, Lsn{1000}) == "rebind-lock");
+}
+
+TEST_CASE("decide: a former primary that lacks commits of its site starts without new WAL") {
+  auto c = without_leader();
+  c.crashed();
+  c.memory.remembered.members = {NodeName("n2")};
+  c.node().role = NodeView::Role::primary;
+  c.node().flushed = Lsn{900};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE_MESSAGE(start != nullptr, decision.summary);
+  CHECK(start->task.kind == ha::TaskKind::start);
+  CHECK(start->task.keeps_log_end);
 }

@@ -89,6 +89,13 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
          (end.timeline == led.timeline && to_int(end.lsn) + part_of_record < to_int(led.lsn));
 }
 
+bool may_lack_wal_of_site(const Plan& plan) {
+  const auto& node = *plan.node;
+  return plan.cluster->term.follows_outside && !plan.restored &&
+         !plan.mem.remembered.members.empty() && node.down() && !node.from_backup &&
+         node.last_lsn() != Lsn{} && node.last_lsn() < plan.cluster->status.optime;
+}
+
 bool restores_other_site(const Plan& plan) {
   const auto& node = *plan.node;
   return plan.cluster->term.follows_outside && node.makes_progress && !node.streaming &&
@@ -155,6 +162,15 @@ bool older_data(Plan& plan) {
   if (node.down() && node.from_backup) {
     give_lock_up(plan, "the data of this node are from a backup");
     plan.mem.older_data.clear();  // an operator can choose these data: see waits_with_backup()
+    return true;
+  }
+  // With older data, this leader would follow the external server, and the members with this site's own
+  // commits would be rewound. A former primary would also start as a primary after `promote-cluster`.
+  const bool risks_commits = plan.cluster->term.own_history || node.role == NodeView::Role::primary;
+  if (risks_commits && plan.lock_is_old() && !plan.busy(InFlight::acquire) &&
+      may_lack_wal_of_site(plan)) {
+    give_lock_up(plan, "the data of this node may lack WAL that other members have");
+    plan.mem.older_data.clear();  // the election compares the positions: see race_behind()
     return true;
   }
   if (const auto* member = ahead_of_standby_leader(plan)) {

@@ -457,6 +457,9 @@ std::string older_than_led(const Plan& plan);
 // Whether this standby still replays, and so far lacks WAL with which this node has led.
 // older_than_led() has no result during a replay.
 bool replays_older_data(const Plan& plan);
+// Whether the files of this stopped server end before the last position of its standby cluster. The
+// files of a standby can have more WAL than they show.
+bool may_lack_wal_of_site(const Plan& plan);
 // Whether this server still gets the other site's WAL from an archive.
 bool restores_other_site(const Plan& plan);
 // Releases the lock because this node has led with newer data than it has now. If its server still

@@ -273,7 +273,11 @@ bool start_server(Plan& plan) {
   // A former primary first compares its history with the history of the leader. This also applies
   // if the node will follow another member.
   const bool was_primary = plan.node->role == NodeView::Role::primary && plan.leader_other;
-  const auto tagged = upstream_of(plan);
+  // A comparison with the external server can need a crash recovery, which writes WAL. Older data
+  // would then look complete in the election. So start such a server without an upstream.
+  const bool older = plan.unlocked && plan.cluster->term.own_history &&
+                     plan.node->role == NodeView::Role::primary && may_lack_wal_of_site(plan);
+  const auto tagged = older ? Upstream{} : upstream_of(plan);
   const auto upstream =
       was_primary && !tagged.remote && !tagged.conn_url.empty() ? leader_of(plan) : tagged;
   if (!upstream.conn_url.empty()) {
