@@ -308,11 +308,21 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "acquire-lock",
        {}},
-      {"a replica that a restored store names waits for a member whose server is down",
+      {"a primary that a restored store names waits for a member whose server is down",
+       [](Case& c) {
+         was_down(c);
+         c.node().flushed = Lsn{1000};
+         store_restored(c);
+         c.answered("n2", 0).reachable = false;
+         c.answered("n3", 900);
+       },
+       "lock-of-before",
+       {}},
+      {"a replica that a restored store names needs an election although it has the most WAL",
        [](Case& c) {
          named_without_grant(c, "s1");
          store_restored(c);
-         c.answered("n2", 0).reachable = false;
+         c.answered("n2", 900);
          c.answered("n3", 900);
        },
        "lock-of-before",

@@ -32,7 +32,9 @@ bool lock_of_before(Plan& plan) {
         "giving back a lock that may be outdated: the store may have been restored from a backup");
   }
   plan.wake_at(expired);
-  if (plan.node->role != NodeView::Role::primary && !bound)
+  // In a restored store, a replica needs an election. It may have missed the demotion of this site, or
+  // have got the tag `nofailover` since the backup.
+  if (plan.node->role != NodeView::Role::primary && (!bound || plan.restored))
     return plan.say(
         "the lock names this node, but was not granted to this run of the agent: waiting until it "
         "expires");
