@@ -112,6 +112,15 @@ TEST_CASE("decide: a store that was restored from a backup") {
        outlives_store,
        "replace-old-grant",
        {"acquire-lock rebind term=3"}},
+      {"a primary takes the lock back although its member key in the backup has another address",
+       [](Case& c) {
+         outlives_store(c);
+         c.memory.published_at = t0 - 1min;
+         c.cluster().members[0].session = SessionId("s0");
+         c.cluster().members[0].api_url = "http://10.0.0.9:8008/patroni";
+       },
+       "replace-old-grant",
+       {"acquire-lock rebind term=3"}},
       {"a primary takes the lock again if the restored store names no leader",
        [](Case& c) {
          outlives_store(c);

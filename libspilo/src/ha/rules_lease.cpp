@@ -197,7 +197,9 @@ bool waiting_for_store(Plan& plan) {
 }
 
 bool name_taken(Plan& plan) {
-  if (!plan.namesake) return false;
+  // A restored store can have our member key with an earlier address. The primary must still take its
+  // lock back.
+  if (!plan.namesake || plan.outlives_grant()) return false;
   const auto* other = plan.cluster->member(plan.id.node);
   return plan.say(
       "another node uses the name {}{}: this node does nothing until you rename one of the two",
