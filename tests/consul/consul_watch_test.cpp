@@ -77,6 +77,18 @@ TEST_CASE("if only the request of the wait is never answered, it is sent again a
   t.check_told(waiter);
 }
 
+// Consul keeps an abandoned query open until its wait ends, and limits the connections of a client.
+TEST_CASE("after a failed call, a client without a session sends short queries" * no_consul) {
+  TwoAddresses t;
+  const auto waiter = t.wait_for_writer();
+  t.first.freeze();
+  REQUIRE(t.w.read(t.store, 10s).has_value());
+  // The second address receives this read, a request for the current index, and two blocking queries.
+  CHECK(run_until(
+      t.w.io, [&] { return t.second.requests() >= 4; }, 30s));
+  t.check_told(waiter);
+}
+
 TEST_CASE("if a late answer moves the calls back to a server, the waiter follows" * no_consul) {
   TwoAddresses t;
   const auto waiter = t.wait_for_writer();

@@ -21,8 +21,11 @@ Async<std::uint64_t> ConsulStore::Impl::wait_for_change(dcs::Index seen, TimePoi
   auto wait = wire::wait_within(deadline - now);
   // A proxy can keep the connection open although it has lost the server behind it, so the query
   // would never be answered. A node must notice this soon, or it would not see that the lock is free.
-  const auto longest =
+  auto longest =
       session.empty() ? longest_wait : std::min(longest_wait, std::max<Duration>(session_ttl, 10s));
+  // Consul counts the connection of an abandoned query until its wait ends. If other calls fail again
+  // and again, long queries would use up the 200 connections of this machine (http_max_conns_per_client).
+  if (now < short_waits_until) longest = std::min<Duration>(longest, 10s);
   if (wait.time > longest) wait = {longest, longest * 17 / 16 + 1s, false};
   std::vector<std::string> query;
   query.emplace_back("keys");  // only the names of the keys

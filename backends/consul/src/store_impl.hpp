@@ -34,7 +34,10 @@ struct ConsulStore::Impl {
     if (!options.dc.empty()) dc = "dc=" + net::escaped(options.dc);
     // A server that did not answer one call may also fail to report changes, so end the blocking
     // query.
-    servers.on_leave = [this] { left.cancel(); };
+    servers.on_leave = [this] {
+      short_waits_until = clock.now() + 1min;
+      left.cancel();
+    };
   }
 
   Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline);
@@ -95,6 +98,7 @@ struct ConsulStore::Impl {
   Duration ttl_min = 1s;
   std::optional<wire::Owners> owners;       // from the last read, with our own later writes
   Duration longest_wait = Duration::max();  // of one query; shorter if a proxy ends long requests
+  TimePoint short_waits_until{};            // a minute after a server has been left
   asio::steady_timer left;                  // never fires; cancelled when a server has been left
 };
 

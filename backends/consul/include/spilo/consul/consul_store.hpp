@@ -111,6 +111,7 @@ struct Options {
 // again after each ttl (at least 10 s), or every five minutes if there is no session. If the server
 // stops answering during this query, the next other operation notices it. If the server's host is
 // gone, TCP keepalive notices it. If only this query is never answered, the next one replaces it.
+// For a minute after the failure of a server, each query waits for at most 10 s.
 class ConsulStore final : public dcs::Store {
  public:
   ConsulStore(boost::asio::any_io_executor executor, Clock& clock, Options options);
