@@ -1,8 +1,11 @@
 // Tests standbys that start while a transaction with more than 64 subtransactions is open.
 // PostgreSQL accepts no connections there until it has a primary.
+#include <fmt/format.h>
+#include <signal.h>
 #include <sys/stat.h>
 
 #include <boost/asio/steady_timer.hpp>
+#include <sstream>
 
 #include "pg/node.hpp"
 
@@ -149,6 +152,46 @@ TEST_CASE_FIXTURE(StoppedReplica, "a replica reports its stream before it accept
   begin_start();
   CHECK(b.observe_until(
       [](const NodeView& view) { return view.waits_for_primary && view.streaming; }));
+}
+
+TEST_CASE("a busy replica reports its new timeline before it accepts connections") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node c(bench, "n3");
+  for (auto* node : {&a, &b, &c}) node->controller->configure(with_prepared_transactions());
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  for (auto* node : {&b, &c}) REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+  open_many_subtransactions(a);
+  const auto catches_up = [&](Node& standby) {
+    const auto end = a.observe().flushed;
+    return standby.observe_until([&](const NodeView& view) { return view.replayed >= end; });
+  };
+  REQUIRE(catches_up(c));
+  REQUIRE_OK(c.stop());
+  REQUIRE(catches_up(b));
+  REQUIRE(a.controller->kill_now().has_value());
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = b.as_upstream();
+  start.timeout = 3s;
+  REQUIRE(c.perform(start).has_error());
+  REQUIRE(c.observe_until(
+      [](const NodeView& view) { return view.streaming && view.timeline == TimelineId{2}; }));
+  // Neither a stopped process nor a busy one counts as sleeping.
+  std::istringstream children(
+      slurp(fmt::format("/proc/{0}/task/{0}/children", c.last.postmaster_pid)));
+  int startup = 0;
+  for (int pid = 0; children >> pid;)
+    if (slurp(fmt::format("/proc/{}/cmdline", pid)).find(": startup") != std::string::npos)
+      startup = pid;
+  REQUIRE(startup > 0);
+  ::kill(startup, SIGSTOP);
+  CHECK(c.observe_until([](const NodeView& view) { return !view.waits_for_primary; }));
+  ::kill(startup, SIGCONT);
+  CHECK(c.last.timeline == TimelineId{2});
 }
 
 TEST_CASE_FIXTURE(

@@ -6,6 +6,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <charconv>
 #include <string_view>
 #include <utility>
 
@@ -17,6 +18,10 @@ namespace spilo::pg {
 using namespace std::chrono_literals;
 
 namespace {
+
+// The name of a WAL segment begins with its timeline.
+constexpr std::size_t timeline_digits = 8;
+constexpr std::size_t name_length = 24;
 
 // What /proc tells about the startup process while it sleeps: its title and the numbers of its
 // context switches. So if the text is the same later, the process has slept all the time.
@@ -48,11 +53,21 @@ boost::asio::awaitable<std::string> sleeping_startup_process(Clock& clock, pid_t
 // recovery_min_apply_delay holds it back, and while another process writes the page that it needs.
 // `title` ends with the segment that it replays, unless update_process_title is off.
 bool is_on_earlier_segment(std::string_view title, Lsn end, std::uint64_t segment_size) {
-  constexpr std::size_t timeline_digits = 8;
-  constexpr std::size_t name_length = 24;
   const auto name = title.substr(title.rfind(' ') + 1);
   return name.size() == name_length && end != Lsn{} &&
          name.substr(timeline_digits) < segment_with(Lsn{to_int(end) - 1}, segment_size);
+}
+
+// Returns the timeline of the segment that the startup process with this title reads. Zero: unknown.
+TimelineId timeline_in_title(std::string_view title) {
+  constexpr std::string_view mark = " recovering ";
+  const auto at = title.rfind(mark);
+  if (at == std::string_view::npos) return {};
+  const auto name = title.substr(at + mark.size());
+  std::uint32_t number = 0;
+  if (name.size() == name_length)
+    std::from_chars(name.data(), name.data() + timeline_digits, number, 16);
+  return TimelineId{number};
 }
 
 // Whether a call of restore_command has run for so long that a promotion would end it.
@@ -73,6 +88,10 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
   if (title.empty()) {
     const auto startup = startup_process_of(view->postmaster_pid);
     if (startup.pid == 0) co_return Result<void>{};
+    // Constant WAL also keeps the process awake. The control file may then have an older timeline, and
+    // the leader would take this standby for a diverged one.
+    if (has_streaming_receiver(view->postmaster_pid))
+      view->timeline = std::max(view->timeline, timeline_in_title(startup.title));
     call_hangs = waits_for_archive(startup.pid, clock.now());
     if (archive_calls.asks_again(startup.pid) || call_hangs) title = startup.title;
   }
