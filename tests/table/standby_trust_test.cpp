@@ -346,6 +346,24 @@ TEST_CASE("decide: a leader whose standbys are silent") {
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.reaches == std::vector{n3});
 }
 
+TEST_CASE("decide: a replica does not report a leader with slow answers as unreachable") {
+  const NodeName n2("n2");
+  const NodeName n3("n3");
+  auto c = healthy();
+  const auto reaches = [&] { return ha::decide(c.id, c.facts, c.memory).memory.reaches; };
+  c.cluster().members[1].unconfirmed = true;
+  c.memory.last_leader = n2;
+  c.answered("n3", 1000);
+  c.facts.asked[n2] = t0 - 300ms;
+  CHECK(reaches().empty());
+  c.unreachable("n2", t0 - 1min);
+  CHECK(reaches().empty());
+  c.unreachable("n2", t0 - 2300ms);
+  CHECK(reaches() == std::vector{n3});
+  c.answered("n2", 1000, t0 - 2300ms).in_recovery = false;
+  CHECK(reaches() == std::vector{n2, n3});
+}
+
 TEST_CASE("machine: a standby that confirms nothing for a while is silent") {
   const auto since = [](const char* synchronous_commit, std::uint64_t replayed) {
     auto c = healthy();

@@ -326,9 +326,15 @@ void tell_reached(Plan& plan) {
     plan.mem.reaches.clear();
     return;
   }
-  const auto probes = probe(plan, other_members(plan), plan.now - 2s);
+  auto probes = probe(plan, other_members(plan), plan.now - 2s);
   plan.wake_at(plan.now + 1s);
   if (!probes.waiting_for.empty()) return;
+  // probe() waits only briefly for the leader, but a slow answer is no reason for a handover. So use
+  // the outcome of the last question, which takes at most 2 s.
+  const auto last = plan.f.peers.find(leader->name);
+  if (last == plan.f.peers.end() || last->second.asked_at < plan.now - 5s) return;
+  if (std::ranges::count(probes.answers, &last->second) == 0)
+    probes.answers.push_back(&last->second);
   plan.mem.reaches.clear();
   // The leader's agent can answer although a firewall lets no packet through to its PostgreSQL.
   const auto since = plan.mem.not_streaming_since;
@@ -337,6 +343,7 @@ void tell_reached(Plan& plan) {
     if ((peer->answered || peer->no_data || !peer->in_recovery) &&
         !(no_wal && peer->node == leader->name))
       plan.mem.reaches.push_back(peer->node);
+  std::ranges::sort(plan.mem.reaches);
 }
 
 }  // namespace spilo::ha
