@@ -395,3 +395,21 @@ TEST_CASE("machine: a leader does not rely on a pause that it is removing from `
     return write != nullptr && write->value.find(R"("paused":"n1")") != std::string::npos;
   }));
 }
+
+TEST_CASE("machine: a restarted leader keeps its guard's deadline until it has written the pause") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.cluster().status.paused = c.cluster().term.holder = c.id.node;
+  for (const bool armed : {false, true}) {
+    ha::Machine machine(c.id);
+    const auto fenced_after = [&](ha::Event event) {
+      machine.step(t0, {}, std::move(event));
+      return ha::guard_deadline(c.id, machine.facts(), machine.memory()) != TimePoint{};
+    };
+    machine.step(t0, {}, ha::GuardReady{.ready = true, .deadline = armed ? t0 + 5s : TimePoint{}});
+    CHECK(fenced_after(ha::ClusterRead{c.cluster()}) == armed);
+    CHECK(fenced_after(ha::PostgresObserved{c.node()}) == armed);
+    CHECK_FALSE(fenced_after(ha::Written{ha::InFlight::status, R"({"paused":"n1"})", {}, {}}));
+  }
+}

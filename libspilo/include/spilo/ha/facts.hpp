@@ -387,8 +387,8 @@ struct LockMemory {
   bool lease_lost_thrice = false;  // lease_lost_at was at least the third time within ten minutes
   std::optional<Handover> handover;
   bool pause_told = false;  // `status` has named this node as a paused primary in the present pause
-  // This node has begun to remove its name from `status.paused`. That write can reach the store late, so
-  // a read that still shows the name proves nothing.
+  // This node may have begun to remove its name from `status.paused`. That write can reach the store
+  // late, so a read that still shows the name proves nothing.
   bool pause_withdrawn = false;
 
   bool operator==(const LockMemory&) const = default;
