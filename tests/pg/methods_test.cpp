@@ -632,6 +632,27 @@ TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
   CHECK_FALSE(a.controller->last_config().has_value());
 }
 
+TEST_CASE("a copy has this cluster's configuration before its first start") {
+  Bench bench;
+  Source source(bench);
+  Node b(bench, "n2");
+  std::ofstream(source.a.options.data_dir + "/patroni.dynamic.json") << R"({"pause":true})";
+  // The start fails before it writes the configuration, because it can't replace this file.
+  const auto copies = script(bench,
+                             "copy.sh",
+                             "pg_basebackup -D $datadir -d \"$connstring\" -c fast\n"
+                             "rm $datadir/postgresql.conf\nmkdir $datadir/postgresql.conf");
+  b.options.replica_methods = {method("copy", copies)};
+  SUBCASE("beside the data directory") {}
+  SUBCASE("in the data directory") {
+    b.options.replica_methods[0].keep_data = true;
+  }
+  b.agent();
+  CHECK(b.perform(ha::TaskKind::clone, source.a).has_error());
+  REQUIRE(b.controller->last_config().has_value());
+  CHECK_FALSE(b.controller->last_config()->pause);
+}
+
 TEST_CASE("a copy program that hangs is ended, and the next method is used") {
   Bench bench;
   Source source(bench);

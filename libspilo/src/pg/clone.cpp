@@ -122,6 +122,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     // that an administrator has restored the data, so replace it with standby.signal. Otherwise, if
     // the leader were lost before this copy is started, the copy could not be elected.
     auto complete = set_standby_signal(places.new_dir(), true);
+    if (complete.has_value()) complete = configuration.save_dynamic_config_in(places.new_dir());
     if (complete.has_value()) complete = copy.mark_complete();
     if (complete.has_error()) co_return complete.error();
     const auto released = co_await release_shared_memory();

@@ -269,6 +269,11 @@ std::string Configuration::dynamic_config_path() const {
   return places_.data_dir() + "/patroni.dynamic.json";
 }
 
+Result<void> Configuration::save_dynamic_config_in(const std::string& copy) const {
+  if (dynamic_.document.is_null() || planned_) return {};
+  return write_file(copy + "/patroni.dynamic.json", json::dump(dynamic_.document), 0600);
+}
+
 Async<void> Configuration::validate(std::optional<Following> following) {
   for (int round = 0; round < 20; ++round) {
     // Check the same settings again if the data directory or the programs were replaced. Other

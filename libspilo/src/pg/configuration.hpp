@@ -72,6 +72,9 @@ class Configuration {
   // Adds the lines of bootstrap.pg_hba to the file that the server will read. `made`: the new data
   // directory.
   Result<void> add_bootstrap_hba(const std::string& made) const;
+  // Saves this cluster's configuration in a new copy, which may have that of another site. The agent
+  // can be restarted before it has written the other files.
+  Result<void> save_dynamic_config_in(const std::string& copy) const;
 
   const std::string& directory() const noexcept { return config_dir_; }
   std::string path() const;

@@ -232,6 +232,7 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
     const auto control = read_control_file(places_.data_dir());
     if (control.has_error()) made = control.error().in("the copy is not usable");
   }
+  if (made.has_value()) made = configuration_.save_dynamic_config_in(places_.data_dir());
   if (made.has_value()) forget_cluster_memory(places_.data_dir());
   if (made.has_value()) made = set_standby_signal(places_.data_dir(), true);  // as in clone()
   if (made.has_value()) {
