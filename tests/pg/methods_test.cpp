@@ -4,6 +4,8 @@
 
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/cancellation_signal.hpp>
+#include <boost/asio/steady_timer.hpp>
+#include <functional>
 #include <optional>
 
 #include "pg/user_programs.hpp"
@@ -12,6 +14,7 @@
 
 using namespace spilo;
 using namespace spilo::test;
+using namespace std::chrono_literals;
 using Role = NodeView::Role;
 using State = NodeView::Process;
 
@@ -571,6 +574,27 @@ TEST_CASE("data that come back while post_bootstrap runs are not taken for a fai
   CHECK(slurp(dir + "/precious") == "data");
   CHECK(run_until(
       bench.io, [&] { return !guard::server_processes_exist((dir + "-hidden").c_str()); }, 60s));
+}
+
+TEST_CASE("a creation fails if the lease has expired during post_bootstrap") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto runs_now = bench.directory / "runs";
+  node.options.post_bootstrap =
+      "sh -c 'touch " + runs_now + "; while [ -e " + runs_now + " ]; do sleep 0.01; done'";
+  node.agent();
+  boost::asio::steady_timer timer(bench.io);
+  std::function<void(boost::system::error_code)> expire = [&](boost::system::error_code ec) {
+    if (ec) return;
+    if (std::filesystem::remove(runs_now)) return node.controller->may_write_until(TimePoint{});
+    timer.expires_after(10ms);
+    timer.async_wait(expire);
+  };
+  expire({});
+  const auto created = node.perform(ha::TaskKind::bootstrap);
+  REQUIRE(created.has_error());
+  CHECK(created.error().is(errc::session_lost));
+  CHECK(node.observe().data_dir == NodeView::DataDir::empty);
 }
 
 TEST_CASE("a program that outlives its agent does not write into the next data directory") {

@@ -186,6 +186,9 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   auto posted = co_await new_cluster.run_post_bootstrap();
   if (posted.has_error()) co_return posted.error();
   if (identity_of(options.data_dir + "/global") != created) co_return came_back;
+  // If this agent was frozen, another node may have created the cluster meanwhile.
+  const auto allowed = may_write("complete the new cluster");
+  if (allowed.has_error()) co_return allowed.error();
   ::unlink(places.creating_marker().c_str());
   sync_directory(parent_of(places.creating_marker()));
   co_return Result<void>{};
