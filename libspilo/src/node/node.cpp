@@ -74,9 +74,10 @@ void Node::Impl::use_peer_options() {
 // If the cluster's configuration is known, use it instead of the one in this node's file. Then
 // the first session with the store has the cluster's ttl.
 void Node::Impl::know_cluster(ha::Identity& identity) const {
-  if (const auto last = postgres->last_config()) identity.last_config = last->document;
   identity.new_to_stores = !last_known;
+  // A configuration that has appeared since the start may be another site's: see note_late_data().
   if (!last_known) return;
+  if (const auto last = postgres->last_config()) identity.last_config = last->document;
   identity.bootstrap_dcs = *last_known;
   if (const auto known = parse_dynamic_config(*last_known)) identity.timing = known->timing;
 }
