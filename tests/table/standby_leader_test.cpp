@@ -102,6 +102,14 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        behind_n2,
        "older-data",
        {"release-lock ", "sync-slots 2"}},
+      {"a standby leader with the highest position is not promoted beside a newer timeline",
+       [&](Case& c) {
+         behind_n2(c);
+         c.cluster().members[1].xlog_location = Lsn{900};
+         c.cluster().members[1].timeline = TimelineId{6};
+       },
+       "older-data",
+       {"release-lock ", "sync-slots 2"}},
       {"a standby leader with an old backup gives the lock away however long that takes",
        [&](Case& c) {
          behind_n2(c);
@@ -279,4 +287,19 @@ TEST_CASE("decide: a standby leader is promoted only at the end of the other sit
   c.node().makes_progress = false;
   const auto done = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(done.summary.starts_with("promoted self"), done.summary);
+}
+
+TEST_CASE("decide: after a restore a member publishes its timeline before it repeats a promotion") {
+  auto c = healthy();
+  c.say_failsafe_mode();
+  c.cluster().members[1].role = "standby_leader";
+  c.node().timeline = TimelineId{6};
+  c.memory.restored_at = t0 - 1s;
+  c.memory.restored_config = c.cluster().config_version;
+  const auto writes = [&c] {
+    return effect_of<ha::WriteKey>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK_FALSE(writes());
+  c.cluster().members[0].timeline = c.node().timeline;
+  CHECK(writes());
 }

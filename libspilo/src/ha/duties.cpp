@@ -352,6 +352,16 @@ bool takes_lock(const Plan& plan) {
          });
 }
 
+// A configuration without `standby_cluster` promotes the standby leader of a restored store. That
+// leader must first see this node's timeline in the member key: see ahead_of_standby_leader().
+bool must_publish_timeline_first(const Plan& plan) {
+  const auto* leader = plan.leader_other ? plan.leader_member() : nullptr;
+  if (leader == nullptr || leader->role != "standby_leader" || plan.outside != nullptr)
+    return false;
+  const auto* key = plan.cluster->member(plan.id.node);
+  return key == nullptr || key->timeline < plan.node->timeline;
+}
+
 void keep_config(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool stored = cluster.config_version != dcs::Version{};
@@ -397,6 +407,7 @@ void keep_config(Plan& plan) {
   // would be merged into the old configuration, and all nodes would apply the old settings, too.
   if (plan.restored && stored && cluster.config && cluster.config->document.is_object() &&
       plan.f.store_answers && cluster.config_version == plan.mem.restored_config &&
+      !must_publish_timeline_first(plan) &&
       !takes_lock(plan))  // the grant writes it, too, and requires the old version
     write(plan,
           InFlight::config,
