@@ -303,3 +303,13 @@ TEST_CASE("decide: after a restore a member publishes its timeline before it rep
   c.cluster().members[0].timeline = c.node().timeline;
   CHECK(writes());
 }
+
+TEST_CASE("decide: a lock from a backup of the store makes no `nofailover` member standby leader") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.facts.lock_granted = dcs::Version{};
+  c.id.tags.nofailover = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "rebind-lock");
+  c.memory.restored_at = t0 - 1s;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lock-of-before");
+}

@@ -8,7 +8,10 @@ namespace spilo::ha {
 // PostgreSQL is no longer a running primary. Or the store was restored from a backup, and another
 // node leads now.
 bool lock_of_before(Plan& plan) {
-  if (!plan.lock_is_old() || plan.writable || plan.paused || plan.standby != nullptr) return false;
+  if (!plan.lock_is_old() || plan.writable || plan.paused) return false;
+  // A standby leader accepts no writes, so it uses the lock at once. But this node may have got the tag
+  // `nofailover` since the backup.
+  if (plan.standby != nullptr && !(plan.restored && plan.id.tags.nofailover)) return false;
   if (plan.node->data_dir != NodeView::DataDir::initialized || plan.busy(InFlight::acquire))
     return false;
   const auto& held = *plan.cluster->leader;
