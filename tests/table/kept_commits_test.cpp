@@ -204,3 +204,13 @@ TEST_CASE("decide: a former primary that lacks commits of its site starts withou
   CHECK(start->task.kind == ha::TaskKind::start);
   CHECK(start->task.keeps_log_end);
 }
+
+TEST_CASE("decide: the leader of a demoted site keeps the lock if it restarts after its rewind") {
+  auto c = without_leader();
+  was_down(c);
+  c.memory.remembered.members = {NodeName("n2")};
+  c.node().role = NodeView::Role::replica;
+  c.node().timeline = TimelineId{to_int(c.cluster().term.timeline) + 2};
+  c.node().flushed = c.node().received = c.node().replayed = Lsn{900};
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "rebind-lock");
+}

@@ -94,6 +94,8 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
 
 bool may_lack_wal_of_site(const Plan& plan) {
   const auto& node = *plan.node;
+  // After a rewind to the other site's timeline, `status` still has a position in the removed WAL.
+  if (node.timeline > plan.cluster->term.timeline) return false;
   return plan.cluster->term.follows_outside && !plan.restored &&
          !plan.mem.remembered.members.empty() && node.down() && !node.from_backup &&
          node.last_lsn() != Lsn{} && node.last_lsn() < plan.cluster->status.optime;
