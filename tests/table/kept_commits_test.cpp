@@ -1,6 +1,8 @@
 // Tests a standby cluster that keeps commits which its external server lacks.
 #include "old_grant_cases.hpp"
 #include "rows.hpp"
+#include "spilo/model/codec.hpp"
+#include "standby_cases.hpp"
 
 using namespace spilo;
 using namespace spilo::tables;
@@ -213,4 +215,24 @@ TEST_CASE("decide: the leader of a demoted site keeps the lock if it restarts af
   c.node().timeline = TimelineId{to_int(c.cluster().term.timeline) + 2};
   c.node().flushed = c.node().received = c.node().replayed = Lsn{900};
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "rebind-lock");
+}
+
+TEST_CASE("decide: the position of a site that keeps commits omits an incomplete record") {
+  const auto recorded = [](bool replays) {
+    auto c = healthy();
+    i_lead_it(c);
+    c.cluster().term.own_history = true;
+    c.memory.status_at = t0 - 1min;
+    c.node().streaming = false;
+    c.node().replays = replays;
+    c.node().replayed = Lsn{1100};
+    c.node().received = Lsn{1140};
+    for (const auto& effect : ha::decide(c.id, c.facts, c.memory).effects)
+      if (const auto* write = std::get_if<ha::WriteKey>(&effect);
+          write != nullptr && write->kind == ha::InFlight::status)
+        return codec::parse_status(write->value).optime;
+    return Lsn{};
+  };
+  CHECK(recorded(false) == Lsn{1100});
+  CHECK(recorded(true) == Lsn{1140});
 }

@@ -193,6 +193,11 @@ void keep_status(Plan& plan) {
   // begin and the end of a pause immediately, because this node might be cut off soon.
   ClusterStatus status = plan.cluster->status;
   status.optime = plan.node->last_lsn();
+  // Received WAL can end with an incomplete record, which a restarted server no longer reports. Omit
+  // this record, or race_behind() would let no restarted member lead.
+  if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
+      !plan.node->replay_paused)
+    status.optime = plan.node->replayed;
   status.retain_slots.clear();
   status.slots = slot_positions(plan);
   status.lost_slots = lost_slots(plan);
