@@ -7,10 +7,6 @@
 namespace spilo::ha {
 namespace {
 
-bool is_transient(const Plan& plan) {
-  return plan.f.task || plan.mem.handover || !plan.mem.older_data.empty();
-}
-
 std::string state_of(const Plan& plan) {
   if (plan.f.task) {
     switch (plan.f.task->task.kind) {
@@ -155,105 +151,6 @@ Member member_of(const Plan& plan) {
 Member without_positions(Member member) {
   member.xlog_location = member.receive_lsn = member.replay_lsn = member.outside_end = Lsn{};
   return member;
-}
-
-// A position that the log of this standby reaches even after a restart. Its replay can be far behind
-// the commits that it has confirmed. But a restart removes an incomplete record, and PostgreSQL sends
-// such a part only up to the end of a page.
-Lsn kept_by(const WalSender& sender) {
-  constexpr std::uint64_t page = 8192;  // XLOG_BLCKSZ
-  const bool may_end_in_record = to_int(sender.flush_lsn) % page == 0;
-  return may_end_in_record ? sender.replay_lsn : std::max(sender.replay_lsn, sender.flush_lsn);
-}
-
-// The latest position of a complete record that each standby in `sync` has reported.
-std::map<NodeName, Lsn> replayed_by_standbys(const Plan& plan) {
-  std::map<NodeName, Lsn> out;
-  const auto& sync = plan.cluster->sync;
-  if (!plan.synchronous || sync.leader != plan.id.node) return out;
-  Lsn most{};
-  // Keep the positions of members that do not stream from here yet. This node may have received a
-  // part of a record, which its promotion removed. So no position is beyond the end of its log.
-  // This node's own position stays when its last standby leaves `sync`: that standby still has the
-  // commits, and older data of this node must not replace them.
-  for (const auto& [name, position] : plan.mem.status_written.replayed)
-    if (sync.names(name) || name == plan.id.node)
-      out[name] = std::min(position, plan.node->last_lsn());
-  for (const auto& voter : sync.voters)
-    for (const auto& sender : plan.node->wal_senders)
-      if (same_nodes({voter}, {NodeName(sender.application_name)}) && sender.replay_lsn != Lsn{})
-        out[voter] = std::max(out[voter], kept_by(sender));
-  for (const auto& [name, position] : out) most = std::max(most, position);
-  if (most != Lsn{}) out[plan.id.node] = most;
-  return out;
-}
-
-void keep_status(Plan& plan) {
-  // Write `status` at most once per heartbeat, and only if a position has changed. But write the
-  // begin and the end of a pause immediately, because this node might be cut off soon.
-  ClusterStatus status = plan.cluster->status;
-  status.optime = plan.node->last_lsn();
-  // Received WAL can end with an incomplete record, which a restarted server no longer reports. Omit
-  // this record, or race_behind() would let no restarted member lead.
-  if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
-      !plan.node->replay_paused)
-    status.optime = plan.node->replayed;
-  status.retain_slots.clear();
-  status.slots = slot_positions(plan);
-  status.lost_slots = lost_slots(plan);
-  status.replayed = replayed_by_standbys(plan);
-  status.paused = plan.paused && plan.node->accepts_writes() ? plan.id.node : NodeName();
-  for (const auto& [name, seen] : plan.mem.slots_seen) status.retain_slots.push_back(name);
-  const bool vanished =
-      plan.cluster->status.optime == Lsn{} && plan.cluster->read_started > plan.mem.status_at;
-  // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
-  // the data of this node for a backup.
-  const bool went_back = plan.leads_standby && status.optime < plan.cluster->status.optime;
-  const bool untold = (plan.cluster->status.paused != status.paused || went_back) &&
-                      plan.cluster->read_started > plan.mem.status_at;
-  if (status == plan.mem.status_written && !vanished && !untold) return;
-  const auto due = plan.mem.status_at + plan.t.loop_wait;
-  if (plan.mem.status_at != TimePoint{} && plan.now < due && !untold &&
-      status.paused == plan.mem.status_written.paused) {
-    plan.wake_at(due);
-    return;
-  }
-  // An earlier write whose answer was lost can reach the store later. It must not replace this one by
-  // an older position, with which a replica that lags too much could be elected. After a write that
-  // failed, only a new read shows the present version.
-  const bool read_since = plan.cluster->read_started >= plan.mem.status_at;
-  if (!read_since && plan.mem.status_version == dcs::Version{}) return;
-  plan.emit_once(InFlight::status,
-                 WriteKey{.kind = InFlight::status,
-                          .key = keys::status,
-                          .value = codec::dump_status(status),
-                          .at = read_since ? plan.cluster->status_version : plan.mem.status_version,
-                          .fence = plan.cluster->leader});
-}
-
-// Names this leader in `status` at the start of a pause, and removes it at the end: see race_paused().
-// keep_status() does not write while a task runs, or while the server hangs or refuses the login.
-// Returns true if the key is being written.
-bool note_pause(Plan& plan) {
-  auto status = plan.cluster->status;
-  const bool read_since = plan.cluster->read_started >= plan.mem.status_at;
-  const bool named = status.paused == plan.id.node;
-  // After a pause, this function or keep_status() removes the name.
-  auto& withdrawn = plan.mem.pause_withdrawn;
-  if (!plan.paused && (named || plan.mem.status_written.paused == plan.id.node)) withdrawn = true;
-  if (!named && read_since && !plan.busy(InFlight::status)) withdrawn = false;
-  const bool keeps_status =
-      !is_transient(plan) && plan.node->accepts_writes() && plan.node->problem.empty();
-  // Write a withdrawn name again. This changes the key's version, so a late removal fails.
-  const bool begins = plan.paused && plan.writable && (named ? withdrawn : !keeps_status);
-  if (!read_since || !(begins || (named && !plan.paused))) return false;
-  status.paused = begins ? plan.id.node : NodeName();
-  write(plan,
-        InFlight::status,
-        keys::status,
-        codec::dump_status(status),
-        plan.cluster->status_version);
-  return true;
 }
 
 void keep_history(Plan& plan) {
@@ -486,6 +383,10 @@ Duration look_again_after(const Plan& plan) {
 }
 
 }  // namespace
+
+bool is_transient(const Plan& plan) {
+  return plan.f.task || plan.mem.handover || !plan.mem.older_data.empty();
+}
 
 bool starts_server(TaskKind kind) noexcept {
   return kind == TaskKind::start || kind == TaskKind::restart || kind == TaskKind::clone ||

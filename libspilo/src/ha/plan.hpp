@@ -608,5 +608,10 @@ void keep_sync(Plan& plan);        // synchronous replication
 void remember_slots(Plan& plan);   // as the leader: how long the slots of absent members are kept
 void publish(Plan& plan);          // our member key
 void keep_books(Plan& plan);  // status, history, failsafe, config, initialize: the leader's keys
+// Whether the server's state is about to change. The leader does not record such a state.
+bool is_transient(const Plan& plan);
+// The parts of keep_books() that write the key `status`.
+void keep_status(Plan& plan);
+bool note_pause(Plan& plan);
 
 }  // namespace spilo::ha
