@@ -19,6 +19,13 @@ inline std::string script(const Bench& bench, const std::string& name, const std
   return path;
 }
 
+inline DirectoryMethod method(const std::string& name, const std::string& command) {
+  DirectoryMethod out;
+  out.name = name;
+  out.command = command;
+  return out;
+}
+
 // A primary with the table `t`.
 struct Source {
   explicit Source(Bench& bench) : a(bench, "n1") {

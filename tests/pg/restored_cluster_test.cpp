@@ -1,0 +1,242 @@
+// Tests the recovery of a backup that becomes a new cluster.
+#include <boost/asio/bind_cancellation_slot.hpp>
+#include <boost/asio/cancellation_signal.hpp>
+#include <optional>
+
+#include "pg/user_programs.hpp"
+#include "spilo/pg/command.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+
+TEST_CASE("a new cluster from a backup recovers as configured, and gets the configured accounts") {
+  Bench bench;
+  std::string backup = bench.directory / "backup";
+  {
+    Source source(bench);
+    const auto take =
+        script(bench,
+               "take.sh",
+               "pg_basebackup -D " + backup + " -c fast -X fetch -d 'host=127.0.0.1 port=" +
+                   std::to_string(source.a.options.port) + " user=replicator'");
+    pg::Command command(take);
+    command.env("PGPASSFILE", source.a.options.pgpass);
+    const auto taken =
+        run(bench.io,
+            pg::run_program(bench.clock, command, bench.clock.now() + std::chrono::minutes(1)));
+    REQUIRE(taken.has_value());
+    REQUIRE_MESSAGE(taken->ok(), taken->last_words());
+  }
+  std::ofstream(backup + "/spilo.cluster.json") << "written before the backup";
+  for (const bool in_place : {false, true}) {
+    CAPTURE(in_place);
+    Node b(bench, in_place ? "n3" : "n2");
+    const auto target = in_place ? b.options.data_dir : std::string("$datadir");
+    // The backup has the target of an earlier restore. The recovery would fail with this target.
+    const auto commands = "cp -a " + backup + " " + target +
+                          "\necho recovery_target_name = earlier >> " + target +
+                          "/postgresql.base.conf";
+    auto restore = method("restore", script(bench, "restore.sh", commands));
+    restore.no_params = in_place;
+    restore.recovery_conf = json::Value::object();
+    // All users of the machine can read the arguments of the server process. So the
+    // restore_command, which can contain a password, must not be among them.
+    const auto arguments = bench.directory / (b.options.name.str() + ".arguments");
+    restore.recovery_conf.set("restore_command",
+                              "cat /proc/$(head -n 1 postmaster.pid)/cmdline > " + arguments +
+                                  "; grep ^recovery_target postgresql.creating.conf >> " +
+                                  arguments + "; PASSWORD=hidden; sleep 0.5; false");
+    // The agent sets the passwords after the recovery. So the recovery must end, with and without
+    // recovery_target_action.
+    if (in_place) restore.recovery_conf.set("recovery_target_action", "promote");
+    b.options.bootstrap_method = restore;
+    b.options.superuser.password = "another one";
+    b.agent();
+    REQUIRE_OK(b.perform(ha::TaskKind::bootstrap));
+    const auto view = b.observe();
+    CHECK(view.accepts_writes());
+    CHECK(to_int(view.timeline) == 2);
+    CHECK(b.value("SELECT row FROM t") == "1");
+    CHECK(b.value("SHOW hot_standby") == "on");
+    CHECK(b.value("SHOW listen_addresses") == "127.0.0.1");
+    CHECK(slurp(b.options.log_file).find("another one") == std::string::npos);
+    CHECK(slurp(arguments).find(b.options.data_dir) != std::string::npos);
+    CHECK(slurp(arguments).find("hidden") == std::string::npos);
+    CHECK(slurp(arguments).find("--recovery_min_apply_delay=0") != std::string::npos);
+    CHECK(slurp(arguments).find("recovery_target_inclusive = 'on'") != std::string::npos);
+    CHECK_FALSE(std::filesystem::exists(b.options.data_dir + "/postgresql.creating.conf"));
+    CHECK_FALSE(std::filesystem::exists(b.options.data_dir + "/spilo.cluster.json"));
+  }
+  // Without recovery_conf, too, the new cluster does not continue the timeline of the backup.
+  Node e(bench, "n6");
+  e.options.bootstrap_method =
+      method("restore",
+             script(bench,
+                    "plain.sh",
+                    "cp -a " + backup +
+                        " $datadir\n"
+                        "echo \"recovery_target_time = '2001-01-01 00:00:00+00'\" >> "
+                        "$datadir/postgresql.auto.conf"));
+  e.agent();
+  REQUIRE_OK(e.perform(ha::TaskKind::bootstrap));
+  CHECK(to_int(e.observe().timeline) == 2);
+  // With keep_existing_recovery_conf, both recovery_conf and the program's settings apply.
+  Node f(bench, "n7");
+  const std::string asked = bench.directory / "asked";
+  const std::string ended = bench.directory / "ended";
+  const auto keeping = "cp -a " + backup + " $datadir\necho \"recovery_end_command = 'touch " +
+                       ended + "'\" >> $datadir/postgresql.auto.conf";
+  f.options.bootstrap_method = method("restore", script(bench, "keep.sh", keeping));
+  f.options.bootstrap_method.keep_existing_recovery_conf = true;
+  f.options.bootstrap_method.recovery_conf = json::Value::object();
+  f.options.bootstrap_method.recovery_conf.set("restore_command", "touch " + asked + "; false");
+  f.agent();
+  REQUIRE_OK(f.perform(ha::TaskKind::bootstrap));
+  CHECK(std::filesystem::exists(asked));
+  CHECK(std::filesystem::exists(ended));
+  // Here the user has restored the directory by hand. The agent first completes the recovery.
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  Node d(bench, "n5");
+  std::filesystem::copy(backup, d.options.data_dir, std::filesystem::copy_options::recursive);
+  std::filesystem::permissions(d.options.data_dir, std::filesystem::perms::owner_all);
+  std::ofstream(d.options.data_dir + "/postgresql.auto.conf", std::ios::app)
+      << "restore_command = 'false'\n";
+  std::ofstream(d.options.data_dir + "/recovery.signal").flush();
+  CHECK(d.observe().from_backup);
+  REQUIRE_OK(d.perform(recovery));
+  CHECK(to_int(d.observe().timeline) == 2);
+  CHECK_FALSE(d.observe().from_backup);
+  // If the program fails, it must not leave a directory that looks like a cluster.
+  Node c(bench, "n4");
+  c.options.bootstrap_method = method(
+      "restore",
+      script(bench,
+             "half.sh",
+             "mkdir " + c.options.data_dir + "; touch " + c.options.data_dir + "/x; exit 1"));
+  c.options.bootstrap_method.no_params = true;
+  c.agent();
+  CHECK(c.perform(ha::TaskKind::bootstrap).has_error());
+  CHECK(c.observe().data_dir == NodeView::DataDir::empty);
+}
+
+TEST_CASE("the recovery of a snapshot runs although its postmaster.pid says ready") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  const auto& dir = a.options.data_dir;
+  const auto of_running_server = slurp(dir + "/postmaster.pid");
+  REQUIRE_OK(a.stop(ha::StopMode::immediate));
+  std::ofstream(dir + "/postmaster.pid") << of_running_server;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
+  a.agent();
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  REQUIRE_OK(a.perform(recovery));
+  CHECK(to_int(a.observe().timeline) == 2);
+}
+
+TEST_CASE("the recovery of a backup ends although archive_command hangs") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  const auto& dir = a.options.data_dir;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
+  a.options.parameters.set("archive_mode", "on")
+      .set("archive_command", "echo $$ >call; while test -d " + dir + "; do sleep 1; done; false");
+  a.options.pg_ctl_timeout = std::chrono::seconds(2);
+  a.agent();
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  recovery.timeout = std::chrono::minutes(4);
+  REQUIRE_OK(a.perform(recovery));
+  CHECK(std::filesystem::exists(dir + "/pg_wal/archive_status/00000002.history.ready"));
+  const auto call = slurp(dir + "/call");
+  CHECK(wait_until([&] { return !runs(std::stoi(call)); }, 60s));
+}
+
+TEST_CASE("the recovery of a restored cluster continues after its agent was killed") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  const auto& dir = a.options.data_dir;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/spilo.cluster.json") << "written before the backup";
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
+  // The server that the killed agent has left. Its recovery never ends.
+  const auto conf = dir + "/postgresql.creating.conf";
+  std::ofstream(conf) << "unix_socket_directories = '" << bench.directory.path() << "'\n";
+  const Process left({programs_directory() + "/postgres",
+                      "-D",
+                      dir,
+                      "--config-file=" + conf,
+                      "--restore_command=sleep 60",
+                      "--listen_addresses="},
+                     bench.directory / "left.log");
+  REQUIRE(
+      wait_until([&] { return slurp(dir + "/postmaster.opts").find(conf) != std::string::npos; },
+                 std::chrono::seconds(60)));
+  a.agent();
+  CHECK(a.observe().down());
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  REQUIRE_OK(a.perform(recovery));
+  const auto view = a.observe();
+  CHECK(view.running());
+  CHECK(to_int(view.timeline) == 2);
+  CHECK_FALSE(std::filesystem::exists(dir + "/spilo.cluster.json"));
+  // A server that was started in the usual way is left alone.
+  a.agent();
+  CHECK(a.observe().postmaster_pid == view.postmaster_pid);
+}
+
+TEST_CASE("the recovery of a backup is not taken for a waiting standby, and can be cancelled") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  // The data of a stopped standby are consistent before the first call of restore_command.
+  REQUIRE_OK(a.perform(ha::TaskKind::start));
+  REQUIRE_OK(a.stop());
+  const auto& dir = a.options.data_dir;
+  std::ofstream(dir + "/recovery.signal").flush();
+  std::ofstream(dir + "/postgresql.auto.conf", std::ios::app)
+      << "restore_command = 'touch asked; sleep 600'\n";
+  ha::Task recovery;
+  recovery.kind = ha::TaskKind::start;
+  recovery.recovers_backup = true;
+  boost::asio::cancellation_signal signal;
+  std::optional<Result<void>> outcome;
+  const auto note_outcome = [&](std::exception_ptr failure, Result<void> result) {
+    if (failure) std::rethrow_exception(failure);
+    outcome = std::move(result);
+  };
+  boost::asio::co_spawn(bench.io,
+                        a.controller->perform(recovery),
+                        boost::asio::bind_cancellation_slot(signal.slot(), note_outcome));
+  const auto asked = [&] { return std::filesystem::exists(dir + "/asked"); };
+  CHECK(run_until(bench.io, asked, std::chrono::minutes(2)));
+  // A standby would count as waiting after 30 s in one call of restore_command.
+  bench.clock.ahead = std::chrono::minutes(1);
+  const auto view = a.observe();
+  CHECK(view.process == NodeView::Process::starting);
+  CHECK(view.role == NodeView::Role::replica);
+  CHECK_FALSE(view.waits_for_primary);
+
+  signal.emit(boost::asio::cancellation_type::terminal);
+  const auto ended = [&] { return outcome.has_value(); };
+  REQUIRE(run_until(bench.io, ended, std::chrono::minutes(2)));
+  REQUIRE(outcome->has_error());
+  CHECK(outcome->error().is(errc::cancelled));
+  // text() appends the message of the error code, so the detail must not have this message.
+  CHECK(outcome->error().detail().find(outcome->error().code().message()) == std::string::npos);
+}
