@@ -55,6 +55,25 @@ struct StoppedReplica {
   Node b{bench, "n2"};
 };
 
+// The primary `a` has an open transaction with many subtransactions.
+struct TwoReplicas {
+  TwoReplicas() {
+    for (auto* node : {&a, &b, &c}) node->controller->configure(with_prepared_transactions());
+    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+    REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+    for (auto* node : {&b, &c}) REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+    open_many_subtransactions(a);
+  }
+  bool catches_up(Node& standby) {
+    const auto end = a.observe().flushed;
+    return standby.observe_until([&](const NodeView& view) { return view.replayed >= end; });
+  }
+  Bench bench;
+  Node a{bench, "n1"};
+  Node b{bench, "n2"};
+  Node c{bench, "n3"};
+};
+
 }  // namespace
 
 TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {
@@ -154,20 +173,8 @@ TEST_CASE_FIXTURE(StoppedReplica, "a replica reports its stream before it accept
       [](const NodeView& view) { return view.waits_for_primary && view.streaming; }));
 }
 
-TEST_CASE("a busy replica reports its new timeline before it accepts connections") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  Node c(bench, "n3");
-  for (auto* node : {&a, &b, &c}) node->controller->configure(with_prepared_transactions());
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
-  for (auto* node : {&b, &c}) REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
-  open_many_subtransactions(a);
-  const auto catches_up = [&](Node& standby) {
-    const auto end = a.observe().flushed;
-    return standby.observe_until([&](const NodeView& view) { return view.replayed >= end; });
-  };
+TEST_CASE_FIXTURE(TwoReplicas,
+                  "a busy replica reports its new timeline before it accepts connections") {
   REQUIRE(catches_up(c));
   REQUIRE_OK(c.stop());
   REQUIRE(catches_up(b));
@@ -251,21 +258,8 @@ TEST_CASE_FIXTURE(StoppedReplica, "a rejoin without an upstream ends when the le
   REQUIRE(b.observe_until([&](const NodeView&) { return ended; }));
 }
 
-TEST_CASE("a crashed replica with surplus WAL rejoins although it accepts no connections") {
-  Bench bench;
-  Node a(bench, "n1");
-  Node b(bench, "n2");
-  Node c(bench, "n3");
-  for (auto* node : {&a, &b, &c}) node->controller->configure(with_prepared_transactions());
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  REQUIRE_OK(c.perform(ha::TaskKind::clone, a));
-  const auto catches_up = [&](Node& standby) {
-    const auto end = a.observe().flushed;
-    return standby.observe_until([&](const NodeView& view) { return view.replayed >= end; });
-  };
-  open_many_subtransactions(a);
+TEST_CASE_FIXTURE(TwoReplicas,
+                  "a crashed replica with surplus WAL rejoins although it accepts no connections") {
   REQUIRE(catches_up(b));
   REQUIRE(catches_up(c));
   REQUIRE_OK(c.sql("CHECKPOINT"));
