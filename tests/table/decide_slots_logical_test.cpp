@@ -1,0 +1,252 @@
+// Table tests of a node's decisions: which logical slots it keeps.
+#include <doctest/doctest.h>
+
+#include "slot_cases.hpp"
+#include "spilo/model/codec.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("decide: logical slots outlive a failover") {
+  const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  const auto wanted = [&](Case& c) { c.config().logical_slots = {feed}; };
+  check({
+      {"a primary creates the configured logical slots",
+       [&](Case& c) {
+         c.i_lead();
+         wanted(c);
+         c.memory.slots_at = t0 - 10s;
+       },
+       "keep-lock",
+       {"sync-slots 2"}},
+      {"a replica copies no logical slot before the primary has it",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+       },
+       "secondary",
+       {}},
+      {"a replica restarts to copy the logical slots of the primary",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.memory.copies_missing_since = t0 - 1s;
+       },
+       "copy-slots",
+       {"start-task restart upstream=n2 slots=feed"}},
+      {"a replica copies a second logical slot soon after the first",
+       [&](Case& c) {
+         auto second = feed;
+         second.name = "second";
+         c.config().logical_slots = {feed, second};
+         c.node().logical_slots = {feed};
+         c.cluster().status.slots["feed"] = c.cluster().status.slots["second"] = Lsn{900};
+         c.memory.slots_planned.logical = {feed, second};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.memory.slots_planned.logical[1].confirmed = Lsn{900};
+         c.memory.slots_tried = {"feed"};
+         c.memory.copied_slots_at = t0 - 10s;
+         c.memory.copies_missing_since = t0 - 1s;
+         c.memory.slots_at = t0;
+       },
+       "copy-slots",
+       {"start-task restart upstream=n2 slots=second"}},
+      {"a replica waits before it tries again to copy a logical slot",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.memory.slots_tried = {"feed"};
+         c.memory.copied_slots_at = t0 - 10s;
+         c.memory.copies_missing_since = t0 - 1s;
+       },
+       "secondary",
+       {}},
+      {"a replica waits until the reader of a logical slot has reached WAL that the replica has",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.node().redo = Lsn{950};
+         c.memory.slots_tried = {"feed"};
+         c.memory.copied_slots_at = t0 - 70s;
+         c.memory.copies_missing_since = t0 - 80s;
+         c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
+                                              .task = {.copy_slots = {"feed"}},
+                                              .started = t0 - 70s,
+                                              .finished = t0 - 70s,
+                                              .failure = Error(errc::not_found)};
+       },
+       "secondary",
+       {}},
+      {"a replica soon tries again to copy a logical slot whose reader has reached its WAL",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.node().redo = Lsn{800};
+         c.memory.slots_tried = {"feed"};
+         c.memory.copied_slots_at = t0 - 70s;
+         c.memory.copies_missing_since = t0 - 80s;
+         c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
+                                              .task = {.copy_slots = {"feed"}},
+                                              .started = t0 - 70s,
+                                              .finished = t0 - 70s,
+                                              .failure = Error(errc::not_found)};
+       },
+       "copy-slots",
+       {"start-task restart upstream=n2 slots=feed"}},
+      {"a primary does not replace an invalidated logical slot because its reader would skip "
+       "changes",
+       [&](Case& c) {
+         c.i_lead();
+         wanted(c);
+         c.node().logical_slots = {feed};
+         c.node().logical_slots[0].lost = true;
+         c.memory.status_written.lost_slots["feed"] = c.node().timeline;
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_at = t0 - 10s;
+       },
+       "keep-lock",
+       {}},
+      {"a replica copies no logical slots if it streams from a member with the tag nostream",
+       [&](Case& c) {
+         wanted(c);
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.node().upstream = "10.0.0.3:5432";
+         tag(c, "n3", R"({"nostream":true})");
+         c.memory.slots_planned.wanted = {{"n2", false}};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.memory.copies_missing_since = t0 - 1s;
+       },
+       "secondary",
+       {}},
+      {"a replica does not restart to copy logical slots while another member restarts",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.memory.copies_missing_since = t0 - 10s;
+         c.cluster().members[2].state = "restarting";
+       },
+       "secondary",
+       {}},
+      {"in pause a replica copies no logical slots",
+       [&](Case& c) {
+         wanted(c);
+         c.memory.slots_planned.logical = {feed};
+         c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+         c.memory.slots_planned.drop_others = false;
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.config().pause = true;
+       },
+       "secondary",
+       {}},
+      {"a replica drops a logical slot that is no longer configured",
+       [&](Case& c) {
+         c.node().logical_slots = {feed};
+         c.memory.slots_at = t0 - 10s;
+       },
+       "secondary",
+       {"sync-slots 2"}},
+      {"a replica that has just taken the lock drops no logical slots",
+       [&](Case& c) {
+         c.lead("n1", "s1");
+         c.cluster().term.holder = c.id.node;
+         c.memory.last_term = c.cluster().term;
+         c.node().logical_slots = {feed};
+         c.memory.slots_at = t0 - 10s;
+       },
+       "promote",
+       {"acquire-lock rebind term=3"}},
+      {"a primary does not drop a logical slot that a user has created",
+       [&](Case& c) {
+         c.i_lead();
+         c.node().logical_slots = {feed};
+         c.memory.status_written.slots["feed"] = Lsn{};
+         c.memory.status_written.slots.erase("feed");
+         c.memory.slots_at = t0 - 10s;
+       },
+       "keep-lock",
+       {}},
+  });
+}
+
+TEST_CASE("decide: the primary keeps a configured logical slot that has a member's name") {
+  const LogicalSlot slot{.name = "n3", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.i_lead();
+  c.memory.slots_at = t0 - 1h;
+  c.node().slots.erase("n3");
+  c.config().logical_slots = c.node().logical_slots = c.memory.slots_planned.logical = {slot};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* sync = effect_of<ha::SyncSlots>(decision);
+  REQUIRE(sync != nullptr);
+  CHECK(sync->plan.retired.empty());
+}
+
+TEST_CASE("decide: the next primary does not replace an invalidated logical slot") {
+  const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.i_lead();
+  c.config().logical_slots = {feed};
+  c.memory.slots_at = c.memory.status_at = t0 - 1min;
+  c.node().flushed = Lsn{1100};
+  const auto decide = [&] { return ha::decide(c.id, c.facts, c.memory); };
+  const auto recorded = [&] {
+    const auto decision = decide();
+    const auto* write = effect_of<ha::WriteKey>(decision);
+    REQUIRE(write != nullptr);
+    REQUIRE(write->kind == ha::InFlight::status);
+    return codec::parse_status(write->value).lost_slots;
+  };
+  auto& stored = c.cluster().status.lost_slots;
+  c.node().logical_slots = {feed};
+  c.node().logical_slots[0].lost = true;
+  stored = recorded();
+  CHECK(stored.at("feed") == c.node().timeline);
+
+  // An operator has dropped the slot on this primary.
+  c.node().logical_slots.clear();
+  CHECK(decide().memory.slots_planned.logical.size() == 1);
+
+  // The slot was invalidated on an earlier primary.
+  stored["feed"] = TimelineId{to_int(c.node().timeline) - 1};
+  CHECK(decide().memory.slots_planned.logical.empty());
+  CHECK(effect_of<ha::Warn>(decide()) != nullptr);
+  CHECK(recorded() == stored);
+  c.memory.slots_withheld = decide().memory.slots_withheld;
+  CHECK(effect_of<ha::Warn>(decide()) == nullptr);
+
+  // An operator switches `use_slots` off for a while.
+  c.config().use_slots = false;
+  CHECK(recorded() == stored);
+  c.config().use_slots = true;
+
+  // An operator has created the slot.
+  c.node().logical_slots = {feed};
+  CHECK(recorded().empty());
+}
+
+TEST_CASE("decide: the next primary keeps its logical slots, whichever node it followed") {
+  const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.config().logical_slots = {feed};
+  c.lead("n1", "s1");
+  c.cluster().term.reserved = TimelineId{3};
+  // According to their tags, n1 streams from n3 and n3 from n1. This does not matter while one of
+  // them leads, because a leader streams from no member.
+  c.id.tags.replicatefrom = NodeName("n3");
+  tag(c, "n3", R"({"replicatefrom":"n1"})");
+  c.memory.slots_planned.logical = {feed};
+  c.node().logical_slots = {feed};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "promote");
+  CHECK(decision.memory.slots_planned.retired.empty());
+  REQUIRE(decision.memory.slots_planned.logical.size() == 1);
+}
