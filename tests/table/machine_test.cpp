@@ -407,8 +407,11 @@ TEST_CASE("machine: a restarted leader keeps its guard's deadline until it has w
       machine.step(t0, {}, std::move(event));
       return ha::guard_deadline(c.id, machine.facts(), machine.memory()) != TimePoint{};
     };
-    machine.step(t0, {}, ha::GuardReady{.ready = true, .deadline = armed ? t0 + 5s : TimePoint{}});
-    CHECK(fenced_after(ha::ClusterRead{c.cluster()}) == armed);
+    // The events have the same order as at the start of spilod.
+    CHECK(fenced_after(ha::ClusterRead{c.cluster()}));
+    CHECK(fenced_after(ha::Woke{}));
+    const ha::GuardReady adopted{.ready = true, .deadline = armed ? t0 + 5s : TimePoint{}};
+    CHECK(fenced_after(adopted) == armed);
     CHECK(fenced_after(ha::PostgresObserved{c.node()}) == armed);
     CHECK_FALSE(fenced_after(ha::Written{ha::InFlight::status, R"({"paused":"n1"})", {}, {}}));
   }

@@ -129,8 +129,8 @@ void AddEvent::operator()(GuardReady& event) {
   f_.guard_problem = std::move(event.problem);
   f_.guard_deadline = event.deadline;
   // If the previous run of the agent has left a deadline, that run may have been removing this node's
-  // name from `status.paused`. The first GuardReady arrives before the first read of the store.
-  if (!f_.cluster && event.deadline != TimePoint{}) m_.pause_withdrawn = true;
+  // name from `status.paused`. The first GuardReady arrives before the first observation.
+  if (!f_.node && event.deadline != TimePoint{}) m_.pause_withdrawn = true;
 }
 
 void AddEvent::operator()(PostgresObserved& event) {

@@ -109,7 +109,9 @@ bool is_unfenced(const Identity& identity, const Facts& facts, const Memory& mem
   const bool leads = (!facts.node || may_be_writable(facts)) && has_lease &&
                      cluster.term.holder == identity.node && !cluster.term.released;
   const bool named = cluster.status.paused == identity.node && !memory.pause_withdrawn;
-  return !leads || memory.pause_told || named;
+  // An agent reads the store before it adopts its guard, and only then knows `pause_withdrawn`.
+  const bool knows_guard = facts.guard_ready || facts.node;
+  return !leads || memory.pause_told || (named && knows_guard);
 }
 
 const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory) noexcept {
