@@ -288,28 +288,3 @@ TEST_CASE("decide: a standby leader is promoted only at the end of the other sit
   const auto done = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(done.summary.starts_with("promoted self"), done.summary);
 }
-
-TEST_CASE("decide: after a restore a member publishes its timeline before it repeats a promotion") {
-  auto c = healthy();
-  c.say_failsafe_mode();
-  c.cluster().members[1].role = "standby_leader";
-  c.node().timeline = TimelineId{6};
-  c.memory.restored_at = t0 - 1s;
-  c.memory.restored_config = c.cluster().config_version;
-  const auto writes = [&c] {
-    return effect_of<ha::WriteKey>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
-  };
-  CHECK_FALSE(writes());
-  c.cluster().members[0].timeline = c.node().timeline;
-  CHECK(writes());
-}
-
-TEST_CASE("decide: a lock from a backup of the store makes no `nofailover` member standby leader") {
-  auto c = healthy();
-  i_lead_it(c);
-  c.facts.lock_granted = dcs::Version{};
-  c.id.tags.nofailover = true;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "rebind-lock");
-  c.memory.restored_at = t0 - 1s;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lock-of-before");
-}

@@ -101,6 +101,7 @@ Member member_of(const Plan& plan) {
   me.unconfirmed = plan.mem.unconfirmed;
   me.reaches = plan.mem.reaches;
   // Only a replica reports this: the leader needs it to choose its synchronous standbys.
+  me.repeats_promotion = plan.mem.repeats_promotion;
   me.unguarded = plan.leader_other && plan.guard_missing();
   auto& problem = me.configuration_problem;
   problem = plan.id.certificate_problem;
@@ -254,14 +255,11 @@ bool takes_lock(const Plan& plan) {
          });
 }
 
-// A configuration without `standby_cluster` promotes the standby leader of a restored store. That
-// leader must first see this node's timeline in the member key: see ahead_of_standby_leader().
-bool must_publish_timeline_first(const Plan& plan) {
-  const auto* leader = plan.leader_other ? plan.leader_member() : nullptr;
-  if (leader == nullptr || leader->role != "standby_leader" || plan.outside != nullptr)
-    return false;
+// A standby leader would take the write of our configuration for `promote-cluster`. So the member key
+// must first tell the reason for that write: see hear_of_restore().
+bool must_announce_config(const Plan& plan) {
   const auto* key = plan.cluster->member(plan.id.node);
-  return key == nullptr || key->timeline < plan.node->timeline;
+  return plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion);
 }
 
 void keep_config(Plan& plan) {
@@ -309,7 +307,7 @@ void keep_config(Plan& plan) {
   // would be merged into the old configuration, and all nodes would apply the old settings, too.
   if (plan.restored && stored && cluster.config && cluster.config->document.is_object() &&
       plan.f.store_answers && cluster.config_version == plan.mem.restored_config &&
-      !must_publish_timeline_first(plan) &&
+      !must_announce_config(plan) &&
       !takes_lock(plan))  // the grant writes it, too, and requires the old version
     write(plan,
           InFlight::config,

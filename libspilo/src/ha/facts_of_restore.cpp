@@ -64,6 +64,14 @@ std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value s
   return parse_dynamic_config(saved);
 }
 
+// Whether a member has just removed `standby_cluster` because the store had forgotten a promotion of this
+// site. The site may then have a primary already, so the standby leader needs an election.
+bool promotion_was_repeated(const ClusterView& view, const ClusterView& before) {
+  return before.config && before.config->standby_cluster && view.config &&
+         !view.config->standby_cluster && view.term.follows_outside &&
+         std::ranges::any_of(view.members, &Member::repeats_promotion);
+}
+
 }  // namespace
 
 // Returns true if the store was restored from a backup, because it now shows an older state than
@@ -143,10 +151,13 @@ void AddEvent::hear_of_restore(const ClusterView& view) {
   // If the store now has the `sync` that a member has reported, that member was only quicker.
   if (view.sync.version != dcs::Version{} && !went_back(view.sync.version, m_.newer_sync))
     m_.newer_sync = dcs::Version{};
-  if (!view.sync.restored || view.leader || m_.restored_at != TimePoint{}) return;
+  const bool told = (view.sync.restored && !view.leader) ||
+                    (f_.cluster && promotion_was_repeated(view, *f_.cluster));
+  if (!told || m_.restored_at != TimePoint{}) return;
   m_.ttl_before_restore = Duration{};
   m_.restored_at = f_.now;
-  m_.restored_leader = m_.restored_config = dcs::Version{};
+  m_.restored_leader = view.leader ? view.leader->version : dcs::Version{};
+  m_.restored_config = dcs::Version{};
 }
 
 // A restored store shows an older configuration, perhaps from before this cluster became the standby
@@ -154,6 +165,7 @@ void AddEvent::hear_of_restore(const ClusterView& view) {
 // So the last configuration that this node has read stays in force, and is written into the store
 // again.
 void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
+  if (m_.restored_at == TimePoint{}) m_.repeats_promotion = false;
   if (m_.restored_at == TimePoint{} || !f_.cluster) return;
   const auto& before = *f_.cluster;
   const bool emptied = !before.term.has_grant() && m_.term_before_loss.has_grant();
@@ -195,6 +207,8 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
     }
   }
   if (changed || !config || id_.plant.no_config_check) return;
+  if (view.config && view.config->standby_cluster && !config->standby_cluster)
+    m_.repeats_promotion = true;
   // Another member has reported the restore in `sync`. This node may have missed that synchronous mode
   // was switched on.
   const bool may_be_old = !before.config || (restored_now && view.sync.restored);

@@ -2,12 +2,30 @@
 #include "race.hpp"
 
 namespace spilo::ha {
+namespace {
+
+// A standby leader gets its lock without the checks for a primary that a restored store has forgotten.
+// So this lock does not permit a promotion.
+bool leaves_promotion_to_election(Plan& plan) {
+  if (!plan.restored || !plan.lock_mine || plan.lock_is_old() || plan.writable) return false;
+  const auto& held = *plan.cluster->leader;
+  if (plan.outside != nullptr || !plan.cluster->term.follows_outside ||
+      held.version != plan.mem.restored_leader)
+    return false;
+  if (plan.lock_view_current()) plan.emit_once(InFlight::release, ReleaseLock{.held = held});
+  return plan.say(
+      "giving the lock away: the store was restored from a backup, and this site may have been "
+      "promoted since");
+}
+
+}  // namespace
 
 // Handles a leader key that names this node, although this run of the agent was not granted the
 // lock, or its lease has expired since. Either the lock was granted to the previous run, whose
 // PostgreSQL is no longer a running primary. Or the store was restored from a backup, and another
 // node leads now.
 bool lock_of_before(Plan& plan) {
+  if (leaves_promotion_to_election(plan)) return true;
   if (!plan.lock_is_old() || plan.writable || plan.paused) return false;
   // A standby leader accepts no writes, so it uses the lock at once. But this node may have got the tag
   // `nofailover` since the backup.

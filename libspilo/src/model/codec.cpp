@@ -189,6 +189,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.disk_low = set_to_true(data, "disk_low");
   out.unguarded = set_to_true(data, "unguarded");
   out.read_failed = set_to_true(data, "read_failed");
+  out.repeats_promotion = set_to_true(data, "repeats_promotion");
   out.data_unusable = set_to_true(data, "data_unusable");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
@@ -234,6 +235,7 @@ std::string dump_member(const Member& member) {
   if (member.disk_low) out.set("disk_low", true);
   if (member.unguarded) out.set("unguarded", true);
   if (member.read_failed) out.set("read_failed", true);
+  if (member.repeats_promotion) out.set("repeats_promotion", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {

@@ -601,8 +601,9 @@ struct LockDoubtMemory {
   // When this agent noticed that the store was restored. Zero: the store was not restored, or a
   // node was granted the lock since.
   TimePoint restored_at{};
-  dcs::Version restored_leader;  // the leader key in the restored data; zero: none
-  dcs::Version restored_config;  // the key `config` in the restored data; zero: none
+  dcs::Version restored_leader;    // the leader key in the restored data; zero: none
+  dcs::Version restored_config;    // the key `config` in the restored data; zero: none
+  bool repeats_promotion = false;  // as Member::repeats_promotion
   // The keys `term` and `status` at the last read before the store was empty.
   Term term_before_loss;
   ClusterStatus status_before_loss;

@@ -90,6 +90,8 @@ struct Member {
   // member may still have data. libspilo only.
   bool data_unusable = false;
   dcs::Version key_version;  // tells two writes of the same value apart
+  // True if a restored store has `standby_cluster`, and this member removes it again. libspilo only.
+  bool repeats_promotion = false;
   bool operator==(const Member&) const = default;
 };
 

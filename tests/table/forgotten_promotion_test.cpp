@@ -1,0 +1,79 @@
+// Tests a store that is restored from a backup from before `promote-cluster`.
+#include "standby_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+namespace {
+
+// An agent that has read the store of `c` once.
+class Agent {
+ public:
+  explicit Agent(Case& c) : case_(c), machine_(c.id) {
+    machine_.step(now_, WallTime{}, ha::PostgresObserved{c.node()});
+    read();
+  }
+
+  // Reads the store again.
+  const ha::Machine& read() {
+    auto view = case_.cluster();
+    view.read_started = now_ += 10ms;
+    machine_.step(now_, WallTime{}, ha::ClusterRead{std::move(view)});
+    return machine_;
+  }
+
+ private:
+  Case& case_;
+  ha::Machine machine_;
+  TimePoint now_ = t0 - 1s;
+};
+
+void restore_standby_cluster(Case& c) {
+  standby(c);
+  --c.cluster().term.number;
+  c.cluster().term.follows_outside = true;
+  c.cluster().term.timeline = TimelineId{1};
+}
+
+}  // namespace
+
+TEST_CASE("machine: a member repeats a promotion until the restored store has a new grant") {
+  auto c = healthy();
+  Agent agent(c);
+  restore_standby_cluster(c);
+  CHECK(agent.read().memory().repeats_promotion);
+  c.cluster().term.number += 2;
+  ++c.cluster().leader->version.count;
+  CHECK_FALSE(agent.read().memory().repeats_promotion);
+}
+
+TEST_CASE("decide: a member announces a repeated promotion before it writes the configuration") {
+  auto c = healthy();
+  c.say_failsafe_mode();
+  c.memory.restored_at = t0 - 1s;
+  c.memory.restored_config = c.cluster().config_version;
+  c.memory.repeats_promotion = true;
+  const auto first = ha::decide(c.id, c.facts, c.memory);
+  CHECK(first.memory.published.repeats_promotion);
+  CHECK(effect_of<ha::WriteKey>(first) == nullptr);
+  c.cluster().members[0].repeats_promotion = true;
+  CHECK(effect_of<ha::WriteKey>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}
+
+TEST_CASE("machine: a standby leader is promoted by an operator but not by a repeated promotion") {
+  for (const bool repeated : {true, false}) {
+    CAPTURE(repeated);
+    auto c = healthy();
+    i_lead_it(c);
+    Agent agent(c);
+    c.config() = DynamicConfig{};
+    ++c.cluster().config_version.count;
+    c.cluster().members[1].repeats_promotion = repeated;
+    const auto& memory = agent.read().memory();
+    c.memory.restored_at = memory.restored_at;
+    c.memory.restored_leader = memory.restored_leader;
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    CHECK(decision.rule == (repeated ? "lock-of-before" : "promote"));
+    CHECK((effect_of<ha::ReleaseLock>(decision) != nullptr) == repeated);
+  }
+}
