@@ -77,3 +77,13 @@ TEST_CASE("machine: a standby leader is promoted by an operator but not by a rep
     CHECK((effect_of<ha::ReleaseLock>(decision) != nullptr) == repeated);
   }
 }
+
+TEST_CASE("machine: a promoted site does not measure its lag against a restored standby leader") {
+  auto c = healthy();
+  Agent agent(c);
+  const auto own = c.cluster().status.optime;
+  restore_standby_cluster(c);
+  c.cluster().status.optime = Lsn{100'000'000};
+  CHECK(agent.read().facts().cluster->status.optime == own);
+  CHECK(agent.read().facts().cluster->status.optime == own);
+}
