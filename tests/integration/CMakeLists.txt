@@ -30,7 +30,7 @@ foreach(store etcd zookeeper consul)
   scenarios(patronictl ${store} patronictl)
 endforeach()
 scenarios(nodes sqlite same_name_twice foreign_system adopt_directory adopt_server two_clusters)
-scenarios(standby_cluster sqlite standby_cluster)
+scenarios(standby_cluster sqlite standby_cluster reload_during_first_copy)
 scenarios(programs sqlite programs)
 
 # Tests mistakes of users with the real programs.

@@ -206,3 +206,30 @@ scenario_standby_cluster() {
   check "unless it names them ($?, $CTL)" grep -q "successfully demoted" <<<"$CTL"
   check "then they are gone" soon rows_on main1 1600
 }
+
+# The first copy of a standby cluster includes the other site's configuration. A reload of the agent must not load it.
+scenario_reload_during_first_copy() {
+  own_cluster main
+  node_create origin
+  node_start origin
+  need "a leader" soon leader_is origin
+  need "which has saved its configuration" soon test -e "$WORK/origin/data/patroni.dynamic.json"
+  SCOPE=spare
+  node_create copy
+  as_user mkfifo "$WORK/gate"
+  as_user tee "$WORK/method.sh" >/dev/null <<SCRIPT
+PGPASSWORD='$REPLICATION_PASSWORD' '$PG_BIN/pg_basebackup' -c fast -h 127.0.0.1 -p ${PG_PORT[origin]} -U replicator -D '$WORK/copy/data' &&
+  touch '$WORK/copied' && cat '$WORK/gate'
+SCRIPT
+  edit copy "s/^  dcs:/&\n    standby_cluster: {host: 127.0.0.1, port: ${PG_PORT[origin]}, create_replica_methods: [gated]}/"
+  edit copy "s|^postgresql:|&\n  gated: {command: sh $WORK/method.sh, no_params: true}|"
+  node_start copy
+  need "the files are copied" soon test -e "$WORK/copied"
+  kill -HUP "${SPILOD[copy]}"
+  need "the agent reloads" soon logged_since copy 0 "No local configuration items changed"
+  need "the copy ends" as_user timeout 60 tee "$WORK/gate" </dev/null
+  sql origin "create table precious as select 1"
+  check "the new site follows" soon sql copy "table precious"
+  check "with a standby leader" soon role_is copy standby-leader
+  check "that was never promoted" eval '! logged_since copy 0 "start-task promote"'
+}
