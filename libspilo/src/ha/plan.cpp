@@ -101,16 +101,18 @@ bool is_paused(const StoreFacts& facts) noexcept {
 bool is_unfenced(const Identity& identity, const Facts& facts, const Memory& memory) noexcept {
   if (!is_paused(facts)) return false;
   const auto& cluster = *facts.cluster;
+  // The guard's deadline is the lease of the previous run, even if that run had another name. An
+  // agent reads the store first, and learns this deadline only when it adopts the guard.
+  const bool knows_guard = facts.guard_ready || facts.node;
+  const bool inherits_lease = !knows_guard || facts.guard_deadline != TimePoint{};
   // An agent that has just started has no lease of its own, and has not seen its server yet.
   // Without a leader key, the previous run may have led on promises.
-  const bool had_lease = cluster.leader ? cluster.leader->holder == identity.node
-                                        : !facts.node || facts.guard_deadline != TimePoint{};
+  const bool had_lease = cluster.leader ? cluster.leader->holder == identity.node : !facts.node;
   const bool has_lease = had_lease || safe_until(identity, facts, memory) != TimePoint{};
-  const bool leads = (!facts.node || may_be_writable(facts)) && has_lease &&
-                     cluster.term.holder == identity.node && !cluster.term.released;
+  const bool has_grant = cluster.term.holder == identity.node && !cluster.term.released;
+  const bool leads =
+      (!facts.node || may_be_writable(facts)) && (inherits_lease || (has_lease && has_grant));
   const bool named = cluster.status.paused == identity.node && !memory.pause_withdrawn;
-  // An agent reads the store before it adopts its guard, and only then knows `pause_withdrawn`.
-  const bool knows_guard = facts.guard_ready || facts.node;
   return !leads || memory.pause_told || (named && knows_guard);
 }
 
