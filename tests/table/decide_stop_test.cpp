@@ -113,6 +113,16 @@ TEST_CASE("decide: an orderly stop") {
        },
        "stop-paused",
        {}},
+      {"in pause a restarted agent takes its lock again before it stops",
+       [](Case& c) {
+         c.i_lead();
+         c.config().pause = true;
+         c.facts.session = SessionId("s9");
+         c.facts.guard_deadline = t0 + 9s;
+         c.facts.stop_requested = true;
+       },
+       "stop-paused",
+       {"acquire-lock rebind term=3"}},
       {"in pause an agent that is told to stop leaves its server running",
        [](Case& c) {
          c.i_lead();

@@ -80,8 +80,13 @@ bool lease_expiring(Plan& plan) {
 
 // ---- the agent is told to stop -----------------------------------------------------------------
 
+bool rebind_lock(Plan& plan);
+
 bool stop_paused(Plan& plan) {
   if (!plan.f.stop_requested || !plan.paused) return false;
+  // A restarted agent can record the pause only after it has taken its lock again.
+  const bool inherited = plan.f.guard_deadline != TimePoint{} && plan.f.node_current();
+  if (!plan.unfenced() && inherited && rebind_lock(plan)) return true;
   if (!plan.unfenced() && (plan.f.store_answers || plan.deadline))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
   plan.emit(Exit{.status = 0, .why = "told to stop while paused", .end_session = false});
