@@ -331,3 +331,17 @@ TEST_CASE("decide: a promoted replica takes a released lock only with the leader
   CHECK(takes_lock(1000));
   CHECK_FALSE(takes_lock(1100));
 }
+
+TEST_CASE("decide: a primary that takes the lock in a pause records the pause with the grant") {
+  auto c = healthy();
+  promoted_in_pause(c);
+  c.unreachable("n2");
+  c.unreachable("n3");
+  c.cluster().term.released = true;
+  c.cluster().term.end_timeline = TimelineId{2};
+  c.cluster().term.end = Lsn{1000};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
+}

@@ -473,6 +473,15 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
     order.config = json::dump(cluster->config->document);
     order.config_version = cluster->config_version;
   }
+  // Record the pause with the grant. If the store's answer is lost, this primary continues without a
+  // lease, and the other members must wait for it: see race_paused().
+  if (unfenced() && writable && unlocked && !restored && term.has_grant() &&
+      cluster->status.paused != id.node) {
+    auto status = cluster->status;
+    status.paused = id.node;
+    order.status = codec::dump_status(status);
+    order.status_version = cluster->status_version;
+  }
   emit_once(InFlight::acquire, std::move(order));
 }
 

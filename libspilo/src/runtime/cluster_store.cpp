@@ -123,6 +123,10 @@ Async<ha::LockAcquired> ClusterStore::acquire_lock(NodeName self,
     transaction.require(keys::config, at_or_absent(order.config_version));
     transaction.put(keys::config, std::move(order.config));
   }
+  if (!order.status.empty()) {
+    transaction.require(keys::status, at_or_absent(order.status_version));
+    transaction.put(keys::status, std::move(order.status));
+  }
   const auto committed = co_await store_.commit(std::move(transaction), deadline);
 
   const auto lock = written(committed, keys::leader);

@@ -72,6 +72,10 @@ struct AcquireLock {
   // Empty: the key is not changed.
   std::string config;
   dcs::Version config_version;
+  // The new value of the key `status`. It replaces the value with the version `status_version`.
+  // Empty: the key is not changed.
+  std::string status;
+  dcs::Version status_version;
   bool operator==(const AcquireLock&) const = default;
 };
 // Releases the lock, and writes the end of our WAL in the same transaction. The transaction
