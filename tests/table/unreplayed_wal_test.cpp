@@ -66,3 +66,25 @@ TEST_CASE("decide: a replica that still replays does not wait for a member with 
   CHECK(takes_lock(10'000'000));
   CHECK_FALSE(takes_lock(20'000'000));
 }
+
+TEST_CASE("decide: a replica that still replays waits only 20 s for a member with a later replay") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().status.optime = Lsn{20'000'000};
+  c.unreachable("n2");
+  auto& other = c.answered("n3", 10'000'000);
+  c.node().replays_own_log = true;
+  c.node().own_log_end = Lsn{20'000'000};
+  SUBCASE("that member also replays its own WAL") {
+    other.has_more = true;
+  }
+  SUBCASE("in a standby cluster") {
+    c.config().standby_cluster.emplace().host = "10.9.9.9";
+    c.cluster().term.follows_outside = true;
+  }
+  c.memory.unlocked_since = t0 - 21s;
+  c.memory.compared_since = t0 - 19s;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.memory.compared_since = t0 - 20s;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}

@@ -390,8 +390,12 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
         to_int(plan.node->timeline));
   // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much to
   // be elected. A promotion replays all our WAL files.
-  const bool has_less = !plan.synchronous && plan.standby == nullptr && !peer.has_more &&
-                        peer.lsn < plan.node->end_of_wal_files();
+  // But a standby leader is not promoted, and a member that also replays may have more WAL. In these
+  // cases `peer` gets time to take the lock, after its own wait for this node.
+  const bool goes_first = (plan.standby != nullptr || peer.has_more) &&
+                          plan.now < plan.mem.compared_since + 2 * times::own_log;
+  const bool has_less =
+      !plan.synchronous && !goes_first && peer.lsn < plan.node->end_of_wal_files();
   if (is_ahead(plan, peer) && !has_less)
     return plan.say(
         "following a different leader because i am not the healthiest node: Wal position of {} "
