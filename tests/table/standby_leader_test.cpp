@@ -124,6 +124,14 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"sync-slots 2"}},
+      {"a standby leader that replays its own WAL is promoted if its files have the member's WAL",
+       [&](Case& c) {
+         behind_n2(c);
+         c.node().replays = c.node().replays_own_log = true;
+         c.node().own_log_end = c.cluster().members[1].xlog_location;
+       },
+       "promote",
+       {"acquire-lock rebind term=3 follows-outside", "sync-slots 2"}},
       {"a standby leader that is to be promoted keeps the lock during a pause",
        [&](Case& c) {
          behind_n2(c);

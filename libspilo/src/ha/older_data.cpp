@@ -71,7 +71,7 @@ const Member* ahead_of_standby_leader(const Plan& plan) {
     // A restored store may have forgotten a promotion of this site. This leader can then have a higher
     // position from the other site, and still lack the commits on the member's timeline.
     if (member.timeline > node.timeline && !plan.cluster->term.own_history) return true;
-    return node.last_lsn() < plan.within_lag_of(member.xlog_location) ||
+    return node.end_of_wal_files() < plan.within_lag_of(member.xlog_location) ||
            (at_end && node.last_lsn() < member.replay_lsn);
   };
   for (const auto& member : plan.cluster->members)
