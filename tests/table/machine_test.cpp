@@ -435,3 +435,13 @@ TEST_CASE("machine: a leader that is renamed in a pause keeps its guard's deadli
     CHECK(fenced_after(ha::PostgresObserved{c.node()}) == armed);
   }
 }
+
+TEST_CASE("decide: two reasons to observe PostgreSQL start only one observation") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node().observed_at = t0 - 10ms;
+  c.memory.unlocked_since = c.facts.observation_asked_at = t0;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "race-evidence");
+  CHECK(std::ranges::count(decision.effects, ha::Effect(ha::ObservePostgres{})) == 1);
+}

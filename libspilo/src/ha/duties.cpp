@@ -247,14 +247,6 @@ void keep_failsafe(Plan& plan) {
   plan.mem.failsafe_offered.push_back(std::move(members));
 }
 
-// Whether this node's request for the lock is on its way, or begins with this decision.
-bool takes_lock(const Plan& plan) {
-  return plan.busy(InFlight::acquire) ||
-         std::ranges::any_of(plan.effects, [](const Effect& effect) {
-           return std::holds_alternative<AcquireLock>(effect);
-         });
-}
-
 // A standby leader would take the write of our configuration for `promote-cluster`. So the member key
 // must first tell the reason for that write: see hear_of_restore().
 bool must_announce_config(const Plan& plan) {
@@ -308,7 +300,7 @@ void keep_config(Plan& plan) {
   if (plan.restored && stored && cluster.config && cluster.config->document.is_object() &&
       plan.f.store_answers && cluster.config_version == plan.mem.restored_config &&
       !must_announce_config(plan) &&
-      !takes_lock(plan))  // the grant writes it, too, and requires the old version
+      !plan.expects(InFlight::acquire))  // the grant writes it, too, and requires the old version
     write(plan,
           InFlight::config,
           keys::config,
@@ -342,7 +334,7 @@ void keep_config(Plan& plan) {
 // While an attempt to take the lock is on its way, the request must stay: the store grants the lock
 // only if the request is unchanged.
 void withdraw_request(Plan& plan) {
-  if (plan.candidate_is_late && !takes_lock(plan))
+  if (plan.candidate_is_late && !plan.expects(InFlight::acquire))
     write(plan, InFlight::failover, keys::failover, "{}", plan.cluster->failover.version);
 }
 

@@ -376,11 +376,7 @@ void keep_slots(Plan& plan) {
   if (!changed && !due && !(unknown && since >= 3 * plan.t.loop_wait)) return;
   // Wait until the running observation of the server has ended. Then its connection is free, and no
   // second one has to be opened.
-  const bool observing =
-      plan.busy(InFlight::observe) || std::ranges::any_of(plan.effects, [](const Effect& effect) {
-        return std::holds_alternative<ObservePostgres>(effect);
-      });
-  if (plan.busy(InFlight::slots) || observing) return;
+  if (plan.busy(InFlight::slots) || plan.expects(InFlight::observe)) return;
   plan.mem.slots_at = plan.now;
   for (const auto& [name, member] : plan.f.known_members)
     if (name != plan.id.node && gives_way(plan, member))

@@ -545,7 +545,9 @@ bool Plan::goes_on_beside() const {
 }
 
 void Plan::emit_once(InFlight kind, Effect effect) {
-  if (may_send(kind)) emit(std::move(effect));
+  if (!may_send(kind)) return;
+  sent.insert(kind);
+  emit(std::move(effect));
 }
 
 void Plan::start(Task task) {

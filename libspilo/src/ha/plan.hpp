@@ -32,6 +32,7 @@ struct Plan {
 
   std::vector<Effect> effects;
   std::set<std::uint64_t> answered;  // requests that this decision replies to
+  std::set<InFlight> sent;  // the kinds of effect that emit_once() has added to this decision
   TimePoint wake;
   std::string_view rule;
   bool needs_operator = false;  // see Outcome
@@ -96,11 +97,13 @@ struct Plan {
   bool unfenced() const { return paused && deadline == TimePoint{}; }
 
   bool busy(InFlight kind) const { return f.in_flight.contains(kind); }
+  // Like busy(), but an effect of this decision counts, too.
+  bool expects(InFlight kind) const { return busy(kind) || sent.contains(kind); }
   // Whether an effect of this kind can begin now: no other one is on its way, and the store has not
   // just failed one.
   bool may_send(InFlight kind) const {
     const auto failed = f.failed_writes.find(kind);
-    return !busy(kind) && (failed == f.failed_writes.end() || now >= failed->second.not_before);
+    return !expects(kind) && (failed == f.failed_writes.end() || now >= failed->second.not_before);
   }
   bool task_running(TaskKind kind) const { return f.task && f.task->task.kind == kind; }
   const Member* leader_member() const {
