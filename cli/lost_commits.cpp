@@ -33,11 +33,14 @@ std::optional<Position> position_in(const NodeName& node, const Answer& answer) 
   const auto peer = codec::parse_peer_status(node, answer.body);
   if (!peer.reachable) return {};
   Position out{node, peer.timeline, peer.lsn, !peer.in_recovery};
-  if (!out.leads) return out;
   const auto document = json::parse(answer.body);
-  const auto* log = document ? document->find("xlog") : nullptr;
-  if (log != nullptr)
-    out.end = Lsn{static_cast<std::uint64_t>(log->get_int("location").value_or(0))};
+  const auto reported = [&](std::string_view section, std::string_view name) {
+    const auto* found = document ? document->find(section) : nullptr;
+    return Lsn{static_cast<std::uint64_t>(found != nullptr ? found->get_int(name).value_or(0) : 0)};
+  };
+  // The position of a restarted replica lacks the WAL that it has not replayed yet.
+  out.end =
+      std::max(out.end, out.leads ? reported("xlog", "location") : reported("spilo", "wal_end"));
   return out;
 }
 
@@ -151,7 +154,10 @@ std::string lost_with_leader(App& app,
   if (has_leader(view) || member == nullptr) return {};
   const auto positions = compare_positions(app, cluster, view, candidate);
   if (auto lost = lost_with_others(view, positions); !lost.empty()) return lost;
-  const Lsn has = std::max({member->receive_lsn, member->replay_lsn, member->xlog_location});
+  const Lsn has = std::max({member->receive_lsn,
+                            member->replay_lsn,
+                            member->xlog_location,
+                            positions.own ? positions.own->end : Lsn{}});
   if (has == Lsn{} || has >= view.status.optime) return {};
   return fmt::format(
       "{} lacks at least {} bytes of WAL that the last leader had written, and the commits in them "

@@ -303,6 +303,19 @@ TEST_CASE("a failover does not recommend a member whose timeline no leader has b
   CHECK_FALSE(has(asked.out, "better candidate"));
 }
 
+TEST_CASE("a failover counts the WAL that a restarted replica has not replayed yet") {
+  CliWorld world;
+  StubApi delayed([](const StubApi::Request&) -> std::pair<int, std::string> {
+    return {200,
+            R"({"state":"running","role":"replica","timeline":2,"xlog":{"replayed_location":100},)"
+            R"("spilo":{"replays_own_log":true,"wal_end":1000}})"};
+  });
+  StubApi behind(standby_at(2, 900));
+  world.put_cluster("http://127.0.0.1:1", delayed.url(), behind.url());
+  world.put("leader", "");
+  CHECK(has(world.ctl({"failover", "--candidate", "n3"}, "n\n").out, "n2 is the better candidate"));
+}
+
 TEST_CASE("a failover names the commits that it loses and a better candidate before it begins") {
   CliWorld world;
   StubApi ahead(standby_at(2, 1000));

@@ -362,8 +362,10 @@ TEST_CASE(
   CHECK(body.find(R"("replayed_timestamp": null, "paused": false)") != std::string::npos);
   CHECK_FALSE(peer.has_more);
   status.node->replays_own_log = true;
+  status.node->own_log_end = Lsn{5000};
   const auto started = json::dump(patroni_json(status, now), json::Style::spaced);
   CHECK(codec::parse_peer_status(NodeName("n2"), started).has_more);
+  CHECK(started.find(R"("wal_end": 5000)") != std::string::npos);
   status.node->replays_own_log = false;
 
   status.node->process = NodeView::Process::starting;

@@ -40,7 +40,8 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (status.read_failed) out.set("read_failed", true);
   if (!status.node) return;
   const auto& node = *status.node;
-  if (node.running() && node.replays_own_log) out.set("replays_own_log", true);
+  if (node.running() && node.replays_own_log)
+    out.set("replays_own_log", true).set("wal_end", json::Value(to_int(node.end_of_wal_files())));
   if (node.down() && node.from_backup && status.cluster && !status.cluster->leader)
     out.set("from_backup", true);
   if (node.data_dir == NodeView::DataDir::empty && !node.volume_missing) out.set("no_data", true);
