@@ -502,3 +502,27 @@ TEST_CASE("decide: a service has restarted PostgreSQL with a configuration file 
        {"start-task rejoin upstream=n2"}},
   });
 }
+
+TEST_CASE("decide: commits keep waiting for a standby whose member key the store has forgotten") {
+  auto c = healthy();
+  leads(c, "on", "", 0, "n2");
+  streams(c, "n2");
+  c.say_failsafe_mode();
+  c.facts.lock_changed_at = t0 - 2s;
+  const auto changes_names = [&c] {
+    return effect_of<ha::SetSyncNames>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  c.cluster().members[1].state = "stopped";
+  c.cluster().members[1].replication_state.clear();
+  CHECK_FALSE(changes_names());
+  c.cluster().members.resize(1);
+  CHECK_FALSE(changes_names());
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.sync_floor_due);
+  SUBCASE("for at most a ttl") {
+    c.facts.lock_changed_at = t0 - 60s;
+  }
+  SUBCASE("only while the standby streams") {
+    c.node().wal_senders.clear();
+  }
+  CHECK(changes_names());
+}

@@ -374,6 +374,17 @@ bool all_confirm(const Plan& plan, const Voters& voters) {
   });
 }
 
+// Whether the standbys that commits wait for still confirm them, and may soon write their member keys
+// again. The primary can take its lock back before their agents notice an emptied or restored store.
+bool awaits_member_keys(const Plan& plan) {
+  const auto& names = plan.node->sync_names.names;
+  if (plan.now >= plan.f.lock_changed_at + plan.t.ttl || !all_confirm(plan, {names})) return false;
+  return std::ranges::any_of(names, [&](const NodeName& name) {
+    const auto* member = plan.cluster->member(name);
+    return member == nullptr || member->replication_state != "streaming";
+  });
+}
+
 // Takes one step towards the state in which commits wait for `next`, and for no other standby.
 // `complete` has the standbys that have every acknowledged commit.
 void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const NodeSet& complete) {
@@ -554,6 +565,12 @@ void keep_sync(Plan& plan) {
   }
   if (standbys_return(plan, standbys)) {
     plan.mem.sync_unsettled = true;
+  } else if (now.names.empty() && next.names.empty() && awaits_member_keys(plan)) {
+    plan.mem.sync_unsettled = true;
+    // No member key shows which data confirm these commits. So a standby must reach the end of the
+    // log before `sync` names it.
+    plan.mem.sync_floor_due = true;
+    plan.mem.sync_floor_after = plan.now;
   } else {
     NodeSet complete;
     if (now.quorum == 0) complete = now.names;
