@@ -100,6 +100,7 @@ TEST_CASE(
   c.memory.reclaim_until = t0 + 900ms;
   CHECK(ha::guard_deadline(c.id, c.facts, c.memory) == t0 + 900ms - 50ms - 200ms);
   c.memory.reclaim_until = t0 + 250ms;
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.ends_with("no session with the store)"));
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lease-over");
 }
 

@@ -19,6 +19,14 @@ bool lock_taken(Plan& plan) {
       plan.cluster->leader->holder.str());
 }
 
+// Each read and each renewal clears `store_problem`, even while the other kind of call fails.
+std::string why_not_renewed(const Plan& plan) {
+  if (!plan.f.store_problem.empty()) return plan.f.store_problem;
+  if (plan.f.read_failed_at != TimePoint{}) return "this node can't read the store";
+  if (plan.f.session.empty()) return "this node has no session with the store";
+  return "this process was held up";
+}
+
 bool lease_over(Plan& plan) {
   // As long as this run of the agent has no lease of its own, the server must end when the lease of
   // the previous run expires. The guard process has stored that time, so it is known even if that
@@ -31,11 +39,8 @@ bool lease_over(Plan& plan) {
   }
   plan.note_lost_lease();
   plan.kill("the lease has expired");
-  // A renewal clears `store_problem`, even while the reads fail.
-  const auto* cause = plan.f.read_failed_at != TimePoint{} ? "this node can't read the store"
-                                                           : "this process was held up";
   return plan.say("ending PostgreSQL at once: the lease has expired and was not renewed ({})",
-                  plan.f.store_problem.empty() ? cause : plan.f.store_problem);
+                  why_not_renewed(plan));
 }
 
 // Names the members that have refused their failsafe promise, or have not answered.
