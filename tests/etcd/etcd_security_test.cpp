@@ -172,6 +172,24 @@ TEST_CASE("authentication: the client pauses between logins that get no answer")
   CHECK(wait_until([&] { return w.read(store, 1s).has_value(); }, 30s));
 }
 
+TEST_CASE("authentication: a user without rights does not log in for each call" * no_etcd) {
+  EtcdCluster etcd;
+  EtcdWorld w;
+  const auto url = etcd[0].url();
+  w.call(url, "/v3/auth/user/add", R"({"name":"n1","password":"secret"})");
+  w.enable_authentication(url);
+  auto options = as_root();
+  options.username = "n1";
+  auto& store = w.store(etcd.urls(), options);
+  REQUIRE(w.read(store, 30s).error().is(errc::denied));
+  const auto calls = w.calls(url);
+  for (int i = 0; i < 10; ++i) CHECK(w.read(store, 30s).error().is(errc::denied));
+  CHECK(w.calls(url) < calls + 20);  // with a login, each read needs three calls
+  const auto root = w.log_in(url, "root", "secret");
+  w.call(url, "/v3/auth/user/grant", R"({"user":"n1","role":"root"})", "POST", root);
+  CHECK(wait_until([&] { return w.read(store).has_value(); }, 30s));
+}
+
 TEST_CASE("authentication: the holder of a lock does not pause between logins") {
   EtcdWorld w;
   FakeEtcd slow{w.io};

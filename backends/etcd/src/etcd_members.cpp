@@ -375,7 +375,12 @@ Async<Answer> Members::attempt(MemberPtr member,
       member->prefix.clear();
       member->greeted = false;
     }
-    if (!options_.username.empty() && !authenticated_again && wire::wants_authentication(refusal)) {
+    // If a new token gets "permission denied", too, the user lacks the rights. More logins would only
+    // load etcd.
+    const bool denied = refusal.grpc_code == 7;
+    if (denied && authenticated_again) lacks_rights_until_ = clock_.now() + password_pause;
+    const bool login_may_help = !authenticated_again && !(denied && lacks_rights());
+    if (!options_.username.empty() && login_may_help && wire::wants_authentication(refusal)) {
       // If another call has logged in meanwhile, use its token.
       if (!token_.empty() && token_ != sent_token) continue;
       authenticated_again = true;

@@ -95,8 +95,10 @@ class Members {
   net::Backoff backoff() { return net::Backoff(random_); }
   const Logger& logger() const noexcept { return options_.logger; }
   // Makes the next call authenticate again. Call this when a watch was refused: the refusal does
-  // not tell whether the token is outdated or authentication was switched on or off.
+  // not tell whether the token is outdated or authentication was switched on or off. Does nothing
+  // while the user is known to lack rights.
   void forget_token() noexcept {
+    if (lacks_rights()) return;
     token_.clear();
     authentication_off_ = false;
   }
@@ -124,6 +126,7 @@ class Members {
   Async<void> ask_for_v2_cluster(MemberPtr member, TimePoint deadline);
   Async<void> greet(MemberPtr member, TimePoint deadline);
   Async<void> authenticate(MemberPtr member, TimePoint deadline);
+  bool lacks_rights() const { return clock_.now() < lacks_rights_until_; }
   net::HttpRequest request(const Member& member, std::string_view path, std::string body) const;
   void forget_unanswered_token();
   void learn_soon() noexcept;
@@ -162,6 +165,8 @@ class Members {
   std::string token_;
   TimePoint log_in_again_at_{};  // unless a read succeeds first; 0: the last read has succeeded
   bool authentication_off_ = false;
+  // Until this time, "permission denied" causes no new login.
+  TimePoint lacks_rights_until_{};
   bool no_v2_cluster_ = false;  // the members have no cluster in API v2
   wire::Header seen_;           // the cluster, and the greatest revision and term that it showed
   // The ids of the voting members in the last list. Empty: not known.
