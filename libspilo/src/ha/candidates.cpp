@@ -3,6 +3,20 @@
 #include "plan.hpp"
 
 namespace spilo::ha {
+namespace {
+
+// Do not ask the same member twice in one decision. Each answer leads to a new decision, so the
+// number of questions would double again and again.
+void ask_once(Plan& plan, const Member& member) {
+  const bool asks = std::ranges::any_of(plan.effects, [&](const Effect& effect) {
+    const auto* question = std::get_if<ProbePeer>(&effect);
+    return question != nullptr && question->node == member.name;
+  });
+  if (!asks && !plan.f.asked.contains(member.name))
+    plan.emit(ProbePeer{.node = member.name, .api_url = member.api_url});
+}
+
+}  // namespace
 
 std::vector<const Member*> other_members(const Plan& plan) {
   std::vector<const Member*> others;
@@ -32,14 +46,7 @@ Probes probe(Plan& plan, const std::vector<const Member*>& who, TimePoint since)
       probes.answers.push_back(&answered->second);
       continue;
     }
-    // Do not ask the same member twice in one decision. Each answer leads to a new decision, so the
-    // number of questions would double again and again.
-    const bool asks = std::ranges::any_of(plan.effects, [&](const Effect& effect) {
-      const auto* question = std::get_if<ProbePeer>(&effect);
-      return question != nullptr && question->node == member->name;
-    });
-    if (open == plan.f.asked.end() && !asks)
-      plan.emit(ProbePeer{.node = member->name, .api_url = member->api_url});
+    ask_once(plan, *member);
     const auto asked = open == plan.f.asked.end() ? plan.now : open->second;
     const auto until = told ? since + patience : std::max(asked, since) + patience;
     if (plan.now < until) {
@@ -141,9 +148,9 @@ void ask_again(Plan& plan, const NodeName& only, Duration pace) {
   plan.wake_at(plan.now + pace);
   for (const auto* member : other_members(plan)) {
     const auto answered = plan.f.peers.find(member->name);
-    if ((only.empty() || member->name == only) && !plan.f.asked.contains(member->name) &&
-        answered != plan.f.peers.end() && plan.now >= answered->second.asked_at + pace)
-      plan.emit(ProbePeer{.node = member->name, .api_url = member->api_url});
+    if ((only.empty() || member->name == only) && answered != plan.f.peers.end() &&
+        plan.now >= answered->second.asked_at + pace)
+      ask_once(plan, *member);
   }
 }
 

@@ -486,6 +486,12 @@ void SimCluster::after_step(std::size_t host,
   sync_commits_.after_step(node(host), machine);
   std::string effects;
   for (const auto& effect : decision.effects) {
+    // Two equal questions would overlap, and the older answer could replace the newer one.
+    const bool asks = std::holds_alternative<ha::ProbePeer>(effect) ||
+                      std::holds_alternative<ha::ObservePostgres>(effect) ||
+                      std::holds_alternative<ha::ReadCluster>(effect);
+    if (asks && std::ranges::count(decision.effects, effect) > 1)
+      world_.violation(fmt::format("{} decides twice: {}", name(host), ha::to_text(effect)));
     effects += effects.empty() ? "" : "; ";
     effects += ha::to_text(effect);
   }
