@@ -293,7 +293,7 @@ void add_standby(Builder& make) {
   make.cluster(promoted);
   make.force(promoted);
   make.no_wait(promoted);
-  make.timeout(promoted, "how long to wait for the outcome (2 minutes)");
+  make.timeout(promoted, "how long to wait for a leader, then for the outcome (2 minutes)");
 }
 
 void add_actions(Builder& make) {

@@ -75,6 +75,11 @@ void forget_order(Cluster& cluster, const Picture& picture, const Member& leader
   }
 }
 
+Duration time_limit(App& app, const VerbOptions& options) {
+  if (options.timeout_s > 0) return from_seconds(options.timeout_s);
+  return app.options().compat ? Duration(24h) : Duration(2min);
+}
+
 Exit await_goal(Cluster& cluster,
                 const Picture& before,
                 const Goal& goal,
@@ -82,9 +87,7 @@ Exit await_goal(Cluster& cluster,
   auto& app = cluster.app();
   const NodeName old_leader = before.view.leader->holder;
   Member leader = *before.view.member(old_leader);
-  const Duration limit = options.timeout_s > 0  ? from_seconds(options.timeout_s)
-                         : app.options().compat ? Duration(24h)
-                                                : Duration(2min);
+  const Duration limit = time_limit(app, options);
   const TimePoint start = app.clock().now();
   PhaseWatch watch(cluster, before.view.members, PhaseWatch::Shows::everything);
   const bool follows = !app.options().compat;
@@ -144,15 +147,21 @@ Exit await_goal(Cluster& cluster,
 }
 
 // Reads the cluster. During a switchover there is no leader for a moment, and the next one has not
-// taken its role yet. So wait for its role, but not for long.
-Picture load_settled(Cluster& cluster) {
+// taken its role yet. So wait for its role. An election can take longer, so the promotion of a standby
+// cluster waits for a leader up to its time limit.
+Picture load_settled(Cluster& cluster, const Goal& goal, const VerbOptions& options) {
   auto& app = cluster.app();
-  const TimePoint until = app.in(5s);
+  const TimePoint start = app.clock().now();
+  const Duration limit = time_limit(app, options);
+  const bool patient =
+      !goal.standby && (options.timeout_s > 0 || (!app.options().compat && !options.no_wait));
   for (bool told = app.options().compat;; told = true) {
     Picture now = cluster.load();
     require_members(cluster, now.view);
     const auto* leader = now.view.leader ? now.view.member(now.view.leader->holder) : nullptr;
     const bool settled = leader != nullptr && leader->role != "replica";
+    const bool elects = leader == nullptr && now.view.config && now.view.config->standby_cluster;
+    const TimePoint until = start + (patient && elects ? limit : std::min<Duration>(limit, 5s));
     if (settled || app.clock().now() >= until) return now;
     if (!told) app.say("Waiting for the cluster's leader");
     app.wait(cluster.changed(now.view.index, std::min(until, app.in(1s)))).value();
@@ -207,7 +216,7 @@ void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Memb
 
 Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::Value& section) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
-  const Picture picture = load_settled(cluster);
+  const Picture picture = load_settled(cluster, goal, options);
   const auto& leader = picture.view.leader;
   const auto* holder = leader ? picture.view.member(leader->holder) : nullptr;
   const bool still_follows =
@@ -226,7 +235,8 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
   if (goal.standby ? follows && options.discard.empty() : !follows && !configured)
     throw Stop(Exit::error, "Cluster is already in the required state");
   if (!options.force) show_members(app, cluster, picture);
-  if (!goal.standby && follows) warn_of_replica_ahead(cluster, picture.view, *holder);
+  if (!goal.standby && (follows || picture.view.term.follows_outside))
+    warn_of_replica_ahead(cluster, picture.view, *holder);
   if (!options.force) {
     const auto consequence = goal.standby ? ": it accepts no writes then" : "";
     if (!app.confirm(fmt::format(

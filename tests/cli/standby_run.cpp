@@ -74,6 +74,19 @@ TEST_CASE("promote-cluster waits for the next leader during a switchover") {
   CHECK(has(ran.out, "Requested: promotion of the cluster"));
 }
 
+TEST_CASE("promote-cluster waits for a leader up to its time limit") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h"}})");
+  world.erase("leader");
+  const auto began = std::chrono::steady_clock::now();
+  const auto ran = world.ctl({"promote-cluster", "--force", "--timeout", "7"});
+  CHECK(std::chrono::steady_clock::now() - began >= 7s);
+  CHECK(ran.code == 1);
+  CHECK(has(ran.err, "Cluster has no leader"));
+  CHECK(has(*world.get("config"), "standby_cluster"));
+}
+
 TEST_CASE("promote-cluster warns of a replica that has more WAL than the standby leader") {
   const auto output = [](const std::string& leader_at) {
     CliWorld world;
