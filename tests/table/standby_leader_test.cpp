@@ -218,6 +218,36 @@ TEST_CASE("decide: a standby leader with the tag nostream streams if it must") {
   CHECK_FALSE(start->task.upstream.conn_url.empty());
 }
 
+TEST_CASE("decide: the new leader of a demoted site stops streaming from its replica") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.cluster().term.own_history = true;
+  c.node().upstream = "10.0.0.2:5432";
+  auto& source = c.cluster().members[1];
+  source.replication_state = "streaming";
+  source.xlog_location = c.node().last_lsn();
+  const auto leaves = [&c] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    return start != nullptr && start->task.kind == TaskKind::follow &&
+           start->task.upstream.conn_url.empty();
+  };
+  CHECK(leaves());
+  SUBCASE("not while the replica has more WAL") {
+    source.xlog_location = Lsn{to_int(source.xlog_location) + 8};
+  }
+  SUBCASE("not before the leader has replayed its WAL") {
+    c.node().replays = true;
+  }
+  SUBCASE("not during a pause") {
+    c.config().pause = true;
+  }
+  SUBCASE("not right after a failed attempt") {
+    failed(c, {.kind = TaskKind::follow});
+  }
+  CHECK_FALSE(leaves());
+}
+
 TEST_CASE("decide: a demoted site says that it does not follow during a pause") {
   auto c = healthy();
   i_lead_it(c);

@@ -163,6 +163,23 @@ bool match_history(Plan& plan) {
   return plan.say("comparing histories with {} before following it", leader->name.str());
 }
 
+// A new standby leader still streams from a member, which now gets its WAL from this leader. PostgreSQL
+// does not read the archive while it streams. So end this stream once it brings no more WAL.
+bool leave_circle(Plan& plan) {
+  const auto& node = *plan.node;
+  if (plan.paused || !node.streaming || node.replays || node.replay_paused) return false;
+  // Wait after each task, so that a failing attempt neither spins nor blocks match_outside().
+  if (plan.f.last_task && plan.now < plan.f.last_task->finished + plan.t.loop_wait) return false;
+  for (const auto& member : plan.cluster->members) {
+    if (member.replication_state != "streaming" || node.last_lsn() < member.xlog_location ||
+        !follows(plan, Upstream{.conn_url = member.conn_url}))
+      continue;
+    plan.start(Task{.kind = TaskKind::follow, .reason = "this leader streams from a replica"});
+    return plan.say("ending the stream from {}, which has no more WAL", member.name.str());
+  }
+  return false;
+}
+
 // The last commits of this cluster's former primary may exist only on this server. So this server
 // follows the external server only when that server is a primary and has these commits.
 bool match_outside(Plan& plan, const Upstream& upstream) {
@@ -298,7 +315,7 @@ bool follow(Plan& plan) {
   if (last && last->task.upstream.name == next && !upstream.own_history && plan.backing_off())
     return false;
   if (unmatched) return match_history(plan);
-  if (upstream.own_history) return match_outside(plan, upstream);
+  if (upstream.own_history) return leave_circle(plan) || match_outside(plan, upstream);
   if (last && last->task.kind == TaskKind::follow && last->task.upstream == upstream &&
       last->failure && plan.now < last->finished + plan.t.loop_wait) {
     plan.wake_at(last->finished + plan.t.loop_wait);
