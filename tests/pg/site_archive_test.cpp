@@ -90,7 +90,7 @@ void promote_site(Node& leader, TimelineId timeline_min) {
 
 }  // namespace
 
-TEST_CASE("a replica of a standby cluster does not hide the external server's timeline") {
+TEST_CASE("a replica hides the external server's timeline only until its site is demoted") {
   Bench bench;
   OtherSite other(bench);
   Node successor(bench, "a2");
@@ -108,6 +108,13 @@ TEST_CASE("a replica of a standby cluster does not hide the external server's ti
                      .set("host", "127.0.0.1")
                      .set("port", successor.options.port)
                      .set("restore_command", "cp " + other.archive + "/%f %p"));
+  ha::Task start;
+  start.kind = ha::TaskKind::start;
+  start.upstream = leader.as_upstream();
+  start.newest_timeline = TimelineId{1};  // the store shows it only before the demotion
+  REQUIRE_OK(replica.perform(start));
+  CHECK(replica.observe().lacks_archive);
+  REQUIRE_OK(replica.stop());
   REQUIRE_OK(replica.perform(ha::TaskKind::start, leader));
   CHECK_FALSE(replica.observe().lacks_archive);
 }

@@ -179,9 +179,12 @@ boost::asio::awaitable<TimelineId> PgController::Impl::foreign_timeline(ha::Task
     co_return TimelineId{};
   // The upstream may have begun a timeline that the agent has not seen in the store.
   std::vector<ha::Upstream> sources{task.upstream};
-  // The leader of a standby cluster may not have reached the external server's timeline yet.
-  if (const auto& outside = dynamic.standby_cluster;
-      outside && !outside->host.empty() && !task.upstream.remote && !task.upstream.conn_url.empty())
+  // The leader of a standby cluster may not have reached the external server's timeline yet. But if the
+  // store shows a newest timeline, this site is not demoted yet. The external server's timeline may then
+  // lack commits of this server.
+  const auto& outside = dynamic.standby_cluster;
+  const bool demoted = outside && task.newest_timeline == TimelineId{};
+  if (demoted && !outside->host.empty() && !task.upstream.remote && !task.upstream.conn_url.empty())
     sources.push_back(
         {.name = NodeName(outside->host), .conn_url = outside->conninfo(), .remote = true});
   for (const auto& source : sources) {
