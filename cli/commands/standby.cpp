@@ -193,6 +193,8 @@ Exit withdraw_promotion(Cluster& cluster,
 // A former standby leader can have more WAL than the present one, and does not always get the lock.
 void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Member& leader) {
   const auto position = [&](const Member& member) {
+    // A newer timeline is the other site's, and lacks the commits that the leader keeps.
+    if (!leader.own_history.empty() && member.timeline > leader.timeline) return Lsn{};
     const bool same_history = member.own_history.empty() && member.timeline >= leader.timeline;
     return member.name != leader.name && same_history ? member.replay_lsn : Lsn{};
   };

@@ -193,6 +193,12 @@ TEST_CASE("decide: promote-cluster while a replica is slightly ahead of the stan
   SUBCASE("the leader keeps the lock while it streams") {
     c.node().streaming = true;
   }
+  SUBCASE("the other site's timeline does not count against commits that the leader keeps") {
+    c.cluster().term.own_history = true;
+    c.memory.own_history = ha::OwnHistory{.what = "20 transactions", .outside = true};
+    replica.timeline = TimelineId{to_int(c.node().timeline) + 2};
+    replica.timeline_began = Lsn{950};
+  }
   SUBCASE("an incomplete record does not count") {
     replica.replay_lsn = c.node().last_lsn();
   }

@@ -283,6 +283,9 @@ struct Plan {
   // Whether this server is on a later timeline than that of the last grant, and has that earlier
   // timeline up to `position` and up to the position of the grant.
   bool has_left_timeline_after(Lsn position) const;
+  // Whether this server keeps commits that the external server lacks, and `member` is on a newer
+  // timeline without them. Such a member has restored the other site's WAL from an archive.
+  bool lacks_kept_commits(const NodeName& member, TimelineId timeline) const;
   // Emits the effect if may_send() permits this.
   void emit_once(InFlight kind, Effect effect);
   void wake_at(TimePoint at) {

@@ -114,6 +114,11 @@ bool Plan::has_left_timeline_after(Lsn position) const {
          });
 }
 
+bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const {
+  return cluster->term.own_history && mem.own_history && mem.own_history->outside &&
+         timeline > node->timeline && timeline_began(member, timeline) < node->replayed;
+}
+
 bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
   const auto& term = cluster->term;
   if (term.followed == TimelineId{}) return false;
