@@ -118,6 +118,29 @@ TEST_CASE_FIXTURE(Fixture, "a deadline that has passed already ends the server a
   CHECK(on_time(overrun(asked)));
 }
 
+TEST_CASE_FIXTURE(Fixture, "the reports name a delay only if the time of the deadline is known") {
+  bool known = false;
+  SUBCASE("known") {
+    known = true;
+  }
+  SUBCASE("unknown") {}
+  std::string agent_log;
+  auto guard = make_guard(
+      Logger(LogLevel::error, [&](LogLevel, std::string_view text) { agent_log += text; }));
+  REQUIRE(ok(guard->hold_until(known ? clock.now() : TimePoint(Duration(1)))));
+  std::string guard_log;
+  const auto reported = [&] {
+    std::ifstream in(server.data_dir() + ".guard.log");
+    guard_log.assign(std::istreambuf_iterator<char>(in), {});
+    return guard_log.find("processes left") != std::string::npos && guard_log.ends_with('\n');
+  };
+  REQUIRE(wait_until(reported, patience));
+  REQUIRE(ok(guard->ensure()));
+  REQUIRE(agent_log.find("processes left") != std::string::npos);
+  CHECK((agent_log.find("after the deadline") != std::string::npos) == known);
+  CHECK((guard_log.find("after the deadline") != std::string::npos) == known);
+}
+
 TEST_CASE_FIXTURE(Fixture, "a renewal continues a guard that was stopped") {
   auto guard = make_guard();
   const int pid = guard->pid();

@@ -23,6 +23,7 @@ constexpr std::size_t page_bytes = 4096;
 // Special values of deadline_ns. Any other value is a time of CLOCK_BOOTTIME.
 constexpr std::int64_t deadline_none = 0;     // nothing to guard
 constexpr std::int64_t deadline_passed = -1;  // the guard is ending the server, or has ended it
+constexpr std::int64_t deadline_at_once = 1;  // the deadline has passed at an unknown time
 constexpr std::int64_t wake_never = INT64_MAX;
 
 // Bits of `protection`: what the system has granted to the guard, so that it can act in time.

@@ -337,14 +337,17 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     if (count == seen_fired) return;
     seen_fired = count;
     const int error = link.page->fired_error.load();
+    const auto deadline = link.page->fired_deadline_ns.load();
+    const auto late_ms = static_cast<double>(link.page->fired_done_ns.load() - deadline) / 1e6;
     logger.error(
         "guard of {}: it ended PostgreSQL because the lease was not renewed in time: {} signals, "
-        "{} processes left, done {:.1f} ms after the deadline{}{}",
+        "{} processes left{}{}{}",
         options.data_dir,
         link.page->fired_killed.load(),
         link.page->fired_remaining.load(),
-        static_cast<double>(link.page->fired_done_ns.load() - link.page->fired_deadline_ns.load()) /
-            1e6,
+        deadline > page_rules::deadline_at_once
+            ? fmt::format(", done {:.1f} ms after the deadline", late_ms)
+            : std::string(),
         error != 0 ? ": " : "",
         error != 0 ? std::strerror(error) : "");
   }
@@ -466,7 +469,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         // the old guard is killed. It might not have ended the server yet, so the new guard also
         // takes over a deadline that has passed.
         if (auto free = check_owner(candidate.page->owner.load()); !free) return free.error();
-        const auto due = theirs == page_rules::deadline_passed ? 1 : theirs;
+        const auto due =
+            theirs == page_rules::deadline_passed ? page_rules::deadline_at_once : theirs;
         if (due > 0 && (deadline <= 0 || due < deadline)) deadline = due;
         obsolete.push_back(std::move(candidate));
         continue;
@@ -485,9 +489,9 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   }
 
   Result<void> hold(TimePoint deadline) {
-    // Zero and negative values have special meanings in the page. Use 1 instead: this deadline has
-    // passed, too.
-    const auto ns = std::max<std::int64_t>(deadline.time_since_epoch().count(), 1);
+    // Zero and negative values have special meanings in the page.
+    const auto ns =
+        std::max<std::int64_t>(deadline.time_since_epoch().count(), page_rules::deadline_at_once);
     if (!alive() || !wake_up_guard()) {
       // Store the new deadline nevertheless, because the next guard takes over the stored one. With
       // the old deadline, the next guard would end a server whose lease has been renewed.

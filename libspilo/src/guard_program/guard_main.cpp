@@ -185,8 +185,9 @@ bool end_now(Guard& guard, std::int64_t deadline) noexcept {
       .add(guard.data_dir)
       .add(": the agent did not renew its lease in time; ");
   line.add(std::int64_t{result.killed}).add(" signals, ");
-  line.add(std::int64_t{result.remaining}).add(" processes left, ");
-  line.add((done - page.fired_deadline_ns.load()) / 1000).add(" us after the deadline");
+  line.add(std::int64_t{result.remaining}).add(" processes left");
+  if (const auto due = page.fired_deadline_ns.load(); due > deadline_at_once)
+    line.add(", ").add((done - due) / 1000).add(" us after the deadline");
   if (result.error != 0) line.add(", errno ").add(std::int64_t{result.error});
   report(guard, line);
   return result.complete();
