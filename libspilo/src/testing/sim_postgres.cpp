@@ -268,7 +268,9 @@ Async<void> SimPostgres::perform_unguarded(ha::Task task) {
 SimServer* SimPostgres::upstream(const ha::Task& task) const {
   if (task.upstream.name.empty()) return nullptr;
   const auto address = codec::parse_conn_url(task.upstream.conn_url);
-  return servers_.find(address ? address->host : task.upstream.name.str());
+  auto* found = servers_.find(address ? address->host : task.upstream.name.str());
+  // An old member key can have this machine's address. A server gets no WAL from itself.
+  return found == &server_ ? nullptr : found;
 }
 
 Async<void> SimPostgres::bootstrap() {
