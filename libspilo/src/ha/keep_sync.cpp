@@ -281,6 +281,7 @@ void write_voters(Plan& plan, const Voters& voters) {
 }  // namespace
 
 void set_names(Plan& plan, SyncNames names) {
+  if (!plan.may_send(InFlight::sync_names)) return;
   const auto again = plan.mem.sync_asked_at + 500ms;
   const bool repeated = names.same(plan.mem.sync_asked);
   if (repeated && plan.mem.sync_asked_at != TimePoint{} && plan.now < again) {
@@ -599,7 +600,7 @@ void tell_restored(Plan& plan) {
   const auto& stored = plan.cluster->sync;
   if (!plan.unlocked || !plan.restored || stored.restored || !plan.config.synchronous_mode ||
       plan.standby != nullptr || plan.writable || !plan.f.store_answers ||
-      plan.busy(InFlight::acquire))
+      plan.expects(InFlight::acquire))
     return;
   const SyncState next{.leader = stored.leader, .restored = true};
   write(plan, InFlight::sync, keys::sync, codec::dump_sync(next), stored.version);
