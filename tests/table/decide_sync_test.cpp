@@ -521,6 +521,13 @@ TEST_CASE("decide: commits keep waiting for a standby whose member key the store
   SUBCASE("for at most a ttl") {
     c.facts.lock_changed_at = t0 - 60s;
   }
+  SUBCASE("only while enough standbys of a quorum stream") {
+    leads(c, "quorum", "", 0, "ANY 1 (n2,n3)");
+    c.say_failsafe_mode();
+    c.facts.lock_changed_at = t0 - 2s;
+    CHECK_FALSE(changes_names());
+    c.node().sync_names.count = 2;
+  }
   SUBCASE("only while the standby streams") {
     c.node().wal_senders.clear();
   }

@@ -375,11 +375,13 @@ bool all_confirm(const Plan& plan, const Voters& voters) {
   });
 }
 
-// Whether the standbys that commits wait for still confirm them, and may soon write their member keys
+// Whether enough synchronous standbys still confirm commits, and may soon write their member keys
 // again. The primary can take its lock back before their agents notice an emptied or restored store.
 bool awaits_member_keys(const Plan& plan) {
-  const auto& names = plan.node->sync_names.names;
-  if (plan.now >= plan.f.lock_changed_at + plan.t.ttl || !all_confirm(plan, {names})) return false;
+  auto names = plan.node->sync_names.names;
+  const auto needed = std::min(plan.node->sync_names.count, count_of(names));
+  std::erase_if(names, [&](const NodeName& name) { return !all_confirm(plan, {NodeSet{name}}); });
+  if (plan.now >= plan.f.lock_changed_at + plan.t.ttl || count_of(names) < needed) return false;
   return std::ranges::any_of(names, [&](const NodeName& name) {
     const auto* member = plan.cluster->member(name);
     return member == nullptr || member->replication_state != "streaming";
