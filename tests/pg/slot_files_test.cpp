@@ -66,6 +66,21 @@ TEST_CASE("slot files: a rewound server has the logical slots from its start") {
         "reader");
 }
 
+TEST_CASE("slot files: a misspelt plugin does not drop a logical slot") {
+  Bench bench;
+  Node a(bench, "n1");
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  SlotPlan plan;
+  plan.logical = {{.name = "reader", .database = "postgres", .plugin = "misspelt"}};
+  REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
+  REQUIRE(a.observe_until(
+      [&](const NodeView&) { return a.logged.find("logical slot reader:") != std::string::npos; }));
+  CHECK(a.value("SELECT plugin FROM pg_replication_slots") == "test_decoding");
+}
+
 TEST_CASE("slot files: a reader continues at a promoted replica") {
   Bench bench;
   Node a(bench, "n1");

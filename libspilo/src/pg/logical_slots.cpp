@@ -98,7 +98,18 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     const auto connection = std::move(*opened);
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
-      if (!standby) co_await connection->query(drop_if_changed(slot), deadline);
+      if (!standby) {
+        // Keep the old slot if the configured plugin is misspelt or not installed.
+        const auto load = "LOAD " + sql_literal(slot.plugin);
+        const auto loaded = co_await connection->query(load, deadline);
+        if (loaded.has_error() && connection->sqlstate() == "58P01") {
+          log_.warning("logical slot {}: {}", slot.name, loaded.error().text());
+          continue;
+        }
+        const auto dropped = co_await connection->query(drop_if_changed(slot), deadline);
+        if (dropped.has_value() && !dropped->empty())
+          log_.warning("dropped logical slot {}: its plugin or database has changed", slot.name);
+      }
       const auto statement =
           standby ? move(slot) : make(slot);  // g++ 12 destroys it twice beside co_await
       const auto done = co_await connection->query(statement, deadline);
