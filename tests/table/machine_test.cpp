@@ -445,3 +445,21 @@ TEST_CASE("decide: two reasons to observe PostgreSQL start only one observation"
   CHECK(decision.rule == "race-evidence");
   CHECK(std::ranges::count(decision.effects, ha::Effect(ha::ObservePostgres{})) == 1);
 }
+
+TEST_CASE("machine: a primary needs no lease if its grant has recorded the pause") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.cluster().term.holder = c.id.node;
+  ha::LockAcquired grant{.leader = *c.cluster().leader, .term = c.cluster().term};
+  c.cluster().leader.reset();
+  for (const bool recorded : {false, true}) {
+    ha::Machine machine(c.id);
+    machine.step(t0, {}, ha::ClusterRead{c.cluster()});
+    machine.step(t0, {}, ha::PostgresObserved{c.node()});
+    if (recorded) grant.paused = c.id.node;
+    machine.step(t0, {}, grant);
+    const auto deadline = ha::guard_deadline(c.id, machine.facts(), machine.memory());
+    CHECK((deadline == TimePoint{}) == recorded);
+  }
+}

@@ -5,6 +5,15 @@
 #include "add_event.hpp"
 
 namespace spilo::ha {
+namespace {
+
+// The store has recorded the pause, even if our next read fails: see is_unfenced().
+void note_recorded_pause(Memory& memory) {
+  memory.pause_told = true;
+  memory.pause_withdrawn = false;
+}
+
+}  // namespace
 
 void AddEvent::operator()(LockAcquired& event) {
   f_.in_flight.erase(InFlight::acquire);
@@ -31,6 +40,7 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.released_at = TimePoint{};
   m_.failsafe_offered.clear();  // these writes required the previous grant
   take_over_positions(restored);
+  if (event.paused == id_.node) note_recorded_pause(m_);
   m_.sync_before.reset();
   // An emptied store has no `sync` to go back to. Without this key, any member could be elected.
   const bool emptied =
@@ -118,11 +128,7 @@ void AddEvent::operator()(Written& event) {
       m_.status_written = codec::parse_status(event.value);
       m_.status_version = event.version;
       m_.status_at = f_.now;
-      // The store has recorded the pause, even if our next read fails: see is_unfenced().
-      if (m_.status_written.paused == id_.node) {
-        m_.pause_told = true;
-        m_.pause_withdrawn = false;
-      }
+      if (m_.status_written.paused == id_.node) note_recorded_pause(m_);
       break;
     case InFlight::initialize:
       m_.claim_written_at = f_.now;

@@ -124,6 +124,7 @@ Async<ha::LockAcquired> ClusterStore::acquire_lock(NodeName self,
     transaction.put(keys::config, std::move(order.config));
   }
   if (!order.status.empty()) {
+    granted.paused = codec::parse_status(order.status).paused;
     transaction.require(keys::status, at_or_absent(order.status_version));
     transaction.put(keys::status, std::move(order.status));
   }

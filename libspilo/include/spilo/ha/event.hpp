@@ -78,6 +78,7 @@ struct LockAcquired {
   LeaderKey leader;
   Term term;
   std::optional<SyncState> sync;  // the value of `sync` that was written with the lock
+  NodeName paused;                // the name that was written to `status.paused` with the lock
 };
 // After errc::conflict, we certainly do not have the lock. After any other error we might have it,
 // so the store must be read again.
