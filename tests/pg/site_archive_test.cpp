@@ -330,9 +330,8 @@ TEST_CASE_FIXTURE(
   CHECK(leader.value("SELECT count(*) FROM t") == rows);
 }
 
-TEST_CASE_FIXTURE(
-    AfterFailover,
-    "the promotion of a standby leader restores its own hidden timeline without a history file") {
+TEST_CASE_FIXTURE(AfterFailover,
+                  "the promotion of a standby leader restores its own hidden timeline") {
   const auto archive = successor.options.data_dir + "/pg_wal";
   configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
   start_on_first_timeline(leader);
@@ -342,7 +341,10 @@ TEST_CASE_FIXTURE(
   REQUIRE_OK(leader.perform(ha::TaskKind::follow));
   REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.streaming; }));
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
-  std::filesystem::remove(archive + "/00000002.history");
+  SUBCASE("the archive has the history file") {}
+  SUBCASE("the history file was removed") {
+    std::filesystem::remove(archive + "/00000002.history");
+  }
   configure_site(leader, json::Value());
   promote_site(leader, TimelineId{4});
   CHECK(leader.value("SELECT count(*) FROM t") == "1");

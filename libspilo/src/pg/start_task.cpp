@@ -167,9 +167,14 @@ boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId hid
   if (foreign->empty()) co_return false;
   const auto newest = co_await newest_archived_history(std::max(hidden, own));
   if (co_await cancelled()) co_return false;
+  // The timeline is not foreign if this server has since streamed it.
+  const auto ours =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(own)));
+  const bool is_ours = ours.has_value() && newest == fmt::format("{:08X}\n{}", to_int(own), *ours);
+  const bool is_foreign = newest == *foreign && !is_ours;
   // If the limit hides this server's own timeline, the server needs no history file from the archive.
   // An operator may have removed that file together with the foreign ones.
-  if (archive_hangs || newest == *foreign || (newest.empty() && own < hidden)) co_return false;
+  if (archive_hangs || is_foreign || (newest.empty() && own < hidden)) co_return false;
   co_return ::unlink(path.c_str()) == 0;
 }
 
