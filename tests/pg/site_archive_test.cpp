@@ -219,6 +219,38 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader finds a newer timeline after 
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
+TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lacks") {
+  Bench bench;
+  Node primary(bench, "a1");
+  Node replica(bench, "a2");
+  Node outside(bench, "b1");
+  REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(primary.sql("CREATE TABLE t AS SELECT 1"));
+  for (auto* node : {&replica, &outside}) REQUIRE_OK(node->perform(ha::TaskKind::clone, primary));
+  REQUIRE_OK(outside.perform(ha::TaskKind::promote));
+  REQUIRE_OK(primary.sql("INSERT INTO t VALUES (2)"));
+  const auto has_commit = [&](const NodeView&) {
+    return replica.value("SELECT count(*) FROM t") == "2";
+  };
+  REQUIRE(replica.observe_until(has_commit));
+  REQUIRE_OK(
+      replica.perform(ha::Task{.kind = ha::TaskKind::stop, .mode = ha::StopMode::immediate}));
+  const auto command = fmt::format("case %f in 00000001*) exit 1;; esac; cp {}/pg_wal/%f %p",
+                                   outside.options.data_dir);
+  configure_site(replica, json::Value::object().set("restore_command", command));
+  REQUIRE_OK(replica.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
+  CHECK(replica.observe_until(has_commit));
+}
+
+TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues its own WAL") {
+  const auto archive = successor.options.data_dir + "/pg_wal";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(leader.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
+  CHECK(leader.observe_until(
+      [&](const NodeView&) { return leader.value("SELECT count(*) FROM t") == "1"; }));
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";

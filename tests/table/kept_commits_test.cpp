@@ -205,6 +205,7 @@ TEST_CASE("decide: a former primary that lacks commits of its site starts withou
   REQUIRE_MESSAGE(start != nullptr, decision.summary);
   CHECK(start->task.kind == ha::TaskKind::start);
   CHECK(start->task.keeps_log_end);
+  CHECK(start->task.own_wal_first);
 }
 
 TEST_CASE("decide: the leader of a demoted site keeps the lock if it restarts after its rewind") {

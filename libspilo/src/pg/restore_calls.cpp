@@ -34,8 +34,9 @@ std::string checked_restore_command(const std::string& restore_command) {
          "[ $status = 0 ] && set -- $(LC_ALL=C cmp %p pg_wal/%f 2>/dev/null) && [ $# = 7 ] && "
          "n=${5%%,} && [ -z \"$(tail -c +$n %p 2>/dev/null | head -c $((8192 - (n - 1) %% 8192)) | "
          "cmp - /dev/zero 2>/dev/null)\" ] && exit 1; "
-         "exit $status' EXIT; "
-         "case %f in *.history) [ -s pg_wal/%f ] && exit 1;; esac; " +
+         "exit $status' EXIT; " +
+         fmt::format("case %f in *.history) [ -s pg_wal/%f ] || [ -e {} ] && exit 1;; esac; ",
+                     own_wal_first_file) +
          in_subshell_if_needed(restore_command);
 }
 

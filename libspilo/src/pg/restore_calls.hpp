@@ -18,6 +18,9 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // The file with the newest history that the archive had when a standby was started with
 // limited_restore_command(). The path is relative to the data directory.
 constexpr const char* foreign_history_file = "pg_wal/spilo.foreign_history";
+// While this file exists, a standby finds no history files in the WAL archive. The path is relative to
+// the data directory.
+constexpr const char* own_wal_first_file = "pg_wal/spilo.own_wal_first";
 // The file with the history of a standby's upstream. The path is relative to the data directory.
 constexpr const char* upstream_history_path = "pg_wal/spilo.upstream.history";
 
@@ -28,6 +31,7 @@ constexpr const char* upstream_history_path = "pg_wal/spilo.upstream.history";
 // - The standby has a history file with this name. PostgreSQL would replace it, although the archive may
 //   have a discarded timeline with the same number. This check also saves a promotion two calls to
 //   the archive for each skipped timeline number.
+// - The file is a history file, and own_wal_first_file exists.
 std::string checked_restore_command(const std::string& restore_command);
 
 // Whether `restore_command` makes these checks.

@@ -307,6 +307,14 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
     more.push_back("--restore_command=" +
                    limited_restore_command(configuration.restore_command(), foreign));
   }
+  // A running standby refuses a timeline that does not continue its WAL. So hide the archive's timelines
+  // until an observation shows that the server has started. A backup may need them for its start.
+  const auto marker = fmt::format("{}/{}", options.data_dir, own_wal_first_file);
+  ::unlink(marker.c_str());
+  if (task.own_wal_first && !exists(options.data_dir + "/backup_label")) {
+    const auto written = write_unsynced(marker, "");
+    if (written.has_error()) co_return written.error();
+  }
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more), only_replay);
   const bool called_off = co_await cancelled();
