@@ -233,12 +233,26 @@ TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lac
     return replica.value("SELECT count(*) FROM t") == "2";
   };
   REQUIRE(replica.observe_until(has_commit));
-  REQUIRE_OK(
-      replica.perform(ha::Task{.kind = ha::TaskKind::stop, .mode = ha::StopMode::immediate}));
   const auto command = fmt::format("case %f in 00000001*) exit 1;; esac; cp {}/pg_wal/%f %p",
                                    outside.options.data_dir);
   configure_site(replica, json::Value::object().set("restore_command", command));
-  REQUIRE_OK(replica.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
+  ha::Task start{.kind = ha::TaskKind::start};
+  SUBCASE("the start hides that timeline") {
+    start.own_wal_first = true;
+  }
+  SUBCASE("a comparison has made PostgreSQL refuse that timeline") {
+    const auto end = replica.value("SELECT pg_last_wal_replay_lsn()");
+    REQUIRE_OK(replica.perform(ha::TaskKind::reload));
+    ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = outside.as_upstream()};
+    rejoin.upstream.remote = rejoin.upstream.own_history = true;
+    REQUIRE(replica.perform(rejoin).has_error());
+    const auto recorded =
+        fmt::format("SELECT min_recovery_end_lsn >= '{}' FROM pg_control_recovery()", end);
+    REQUIRE(replica.observe_until([&](const NodeView&) { return replica.value(recorded) == "t"; }));
+  }
+  REQUIRE_OK(
+      replica.perform(ha::Task{.kind = ha::TaskKind::stop, .mode = ha::StopMode::immediate}));
+  REQUIRE_OK(replica.perform(start));
   CHECK(replica.observe_until(has_commit));
 }
 
