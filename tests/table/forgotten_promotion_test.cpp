@@ -87,3 +87,14 @@ TEST_CASE("machine: a promoted site does not measure its lag against a restored 
   CHECK(agent.read().facts().cluster->status.optime == own);
   CHECK(agent.read().facts().cluster->status.optime == own);
 }
+
+TEST_CASE("machine: a restarted agent also ignores the position of a restored standby leader") {
+  auto c = healthy();
+  c.id.last_config = json::Value::object().set("ttl", 30);
+  c.node().remembered.led_itself = true;
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  restore_standby_cluster(c);
+  c.cluster().status.optime = Lsn{100'000'000};
+  Agent agent(c);
+  CHECK(agent.read().facts().cluster->status.optime == c.node().last_lsn());
+}

@@ -258,6 +258,8 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   m_.store_went_back = older || went_back_since || forgot_promotion ||
                        elected_after_restore(view.term.election, kept);
   if (!older) return;  // a node was granted the lock since the restore
+  // The standby leader's position is in another site's WAL, so it does not show this node's lag.
+  if (forgot_promotion) view.status.optime = std::min(view.status.optime, f_.node->last_lsn());
   // Replace the older configuration in the restored store, as in keep_configuration(). But keep the
   // store's configuration if it has standby_cluster: an operator may have set that since the
   // restore.
