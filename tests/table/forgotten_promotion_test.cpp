@@ -98,3 +98,14 @@ TEST_CASE("machine: a restarted agent also ignores the position of a restored st
   Agent agent(c);
   CHECK(agent.read().facts().cluster->status.optime == c.node().last_lsn());
 }
+
+TEST_CASE("decide: a member that has missed a promotion does not race with a higher timeline") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().term.follows_outside = true;
+  c.node().timeline = TimelineId{7};
+  c.node().streaming = false;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule != "race-behind");
+  c.cluster().members[2].repeats_promotion = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
+}

@@ -293,6 +293,16 @@ bool race_behind(Plan& plan) {
         "server since. If no other member comes back, let this node lead: `spiloctl failover "
         "--candidate {}`",
         plan.id.node.str());
+  // This node has missed a promotion of this site. Its timeline is the other site's, so a higher number
+  // does not show newer data.
+  if (plan.standby == nullptr && plan.cluster->term.follows_outside && !plan.mem.repeats_promotion)
+    for (const auto& member : plan.cluster->members)
+      if (member.repeats_promotion && member.name != plan.id.node)
+        return plan.say(
+            "not racing: the store was restored from a backup, and {} knows of a later promotion "
+            "of this site. If no member takes the lock, stop this agent, and name the last "
+            "primary: `spiloctl failover --candidate NAME`",
+            member.name.str());
   if (is_outdated_backup(plan))
     return plan.say(
         "not racing: the data of this node are from a backup, and lack WAL of the last leader. If "
