@@ -109,3 +109,12 @@ TEST_CASE("decide: a member that has missed a promotion does not race with a hig
   c.cluster().members[2].repeats_promotion = true;
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
 }
+
+TEST_CASE("decide: a stream from a forgotten primary does not end the protection of its commits") {
+  auto c = healthy();
+  restore_standby_cluster(c);
+  c.memory.store_went_back = true;
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.store_went_back);
+  c.node().timeline = TimelineId{6};
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back);
+}

@@ -46,14 +46,17 @@ void note_status(Plan& plan, const ClusterMemory& last, bool forgotten) {
 // leader. A leader that is only named by a restored store does not count. The members of a standby
 // cluster have their history from the external server.
 bool shares_history(const Plan& plan) {
-  if (plan.standby != nullptr) return !plan.mem.store_went_back || plan.node->streaming;
+  const auto* leader = plan.leader_member();
+  const bool on_its_timeline = leader != nullptr && plan.node->timeline == leader->timeline;
+  // A replica on another timeline may stream from a primary that the store has forgotten.
+  if (plan.standby != nullptr)
+    return !plan.mem.store_went_back ||
+           (plan.node->streaming && (plan.lock_mine || on_its_timeline));
   if (plan.restored) return false;
   if (plan.lock_held) return plan.node->accepts_writes();
   // A stream from another replica proves nothing, because that replica may have the same old data.
   if (may_differ_after_restore(plan) && !follows(plan, leader_of(plan))) return false;
-  const auto* leader = plan.leader_member();
-  return leader != nullptr && leader->role == "primary" && plan.node->streaming &&
-         plan.node->timeline == leader->timeline;
+  return on_its_timeline && leader->role == "primary" && plan.node->streaming;
 }
 
 // Whether this replica is on a newer timeline than its running leader. It has then followed a member
