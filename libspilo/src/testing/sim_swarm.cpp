@@ -151,6 +151,12 @@ void expect_recovery(SimCluster& cluster, const SwarmPlan& plan, SwarmReport& re
       healthy = recover(cluster, limit);
     }
   }
+  // An adopted database is new to the store, as after a loss of the store. If its first leader fails at
+  // once, two histories can begin at the adopted data, and the members ask the operator to choose.
+  if (!healthy && !forgetful && plan.adopted && world.violations().empty()) {
+    give_up_own_histories(cluster);
+    healthy = recover(cluster, limit);
+  }
   report.recovery = world.now() - healed;
   if (!world.violations().empty()) return;
   if (!healthy) {
