@@ -77,6 +77,22 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          c.cluster().status.retain_slots = {"gone", "n1", "n2", "n3"};
        },
        "gone>700 n2>900 n3>800"},
+      {"a replica drops the slot of an absent member that the leader no longer retains",
+       [](Case& c) { without(c, "n3"); },
+       "n2>900"},
+      {"a replica drops no slot that is newer than a restored `status`",
+       [](Case& c) {
+         without(c, "n3");
+         c.cluster().status.optime = Lsn{950};
+       },
+       "n2>900 keep:n2 keep:n3"},
+      {"without `status` a replica drops only a slot that crowds the disk",
+       [](Case& c) {
+         without(c, "n3");
+         c.cluster().status = {};
+         crowds(c, "n3");
+       },
+       "n2>0 keep:n2"},
       {"a replica does not move the slot of a member that streams from it",
        [](Case& c) { tag(c, "n3", R"({"replicatefrom":"n1"})"); },
        "n2>900 n3"},

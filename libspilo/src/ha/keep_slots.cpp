@@ -348,6 +348,11 @@ void keep_slots(Plan& plan) {
   next.drop_retired = plan.cluster->config && !plan.paused;
   next.drop_others = next.drop_retired && !plan.config.ignore_all_slots;
   next.spared = plan.config.ignored_slots;
+  // A deleted or restored `status` can lack an absent member that the leader still retains. So a
+  // replica keeps a slot that is newer than `status`, until the leader writes this key again.
+  for (const auto& [name, position] : plan.node->slots)
+    if (plan.leader_other && position > plan.cluster->status.optime && !crowds_disk(plan, name))
+      next.spared.push_back(name);
   const bool logical_due = plan_logical(plan, next);
   warn_of_withheld(plan);
 
