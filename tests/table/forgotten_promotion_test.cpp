@@ -118,3 +118,14 @@ TEST_CASE("decide: a stream from a forgotten primary does not end the protection
   c.node().timeline = TimelineId{6};
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back);
 }
+
+TEST_CASE("decide: an equal timeline number does not end the protection of forgotten commits") {
+  auto c = healthy();
+  restore_standby_cluster(c);
+  c.memory.store_went_back = true;
+  c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{900}}};
+  for (const auto began : {Lsn{800}, Lsn{900}}) {
+    for (auto& member : c.cluster().members) member.timeline_began = began;
+    CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back == (began != Lsn{900}));
+  }
+}

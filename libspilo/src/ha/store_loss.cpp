@@ -48,10 +48,14 @@ void note_status(Plan& plan, const ClusterMemory& last, bool forgotten) {
 bool shares_history(const Plan& plan) {
   const auto* leader = plan.leader_member();
   const bool on_its_timeline = leader != nullptr && plan.node->timeline == leader->timeline;
-  // A replica on another timeline may stream from a primary that the store has forgotten.
-  if (plan.standby != nullptr)
-    return !plan.mem.store_went_back ||
-           (plan.node->streaming && (plan.lock_mine || on_its_timeline));
+  if (plan.standby != nullptr) {
+    // A replica on another timeline may stream from a primary that the store has forgotten. Both
+    // sites can use one number for different timelines, so also compare where the timelines began.
+    const auto began = plan.timeline_began(plan.id.node, plan.node->timeline);
+    const bool same =
+        on_its_timeline && (leader->timeline_began == Lsn{} || leader->timeline_began == began);
+    return !plan.mem.store_went_back || (plan.node->streaming && (plan.lock_mine || same));
+  }
   if (plan.restored) return false;
   if (plan.lock_held) return plan.node->accepts_writes();
   // A stream from another replica proves nothing, because that replica may have the same old data.
