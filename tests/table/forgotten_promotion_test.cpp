@@ -129,3 +129,12 @@ TEST_CASE("decide: an equal timeline number does not end the protection of forgo
     CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back == (began != Lsn{900}));
   }
 }
+
+TEST_CASE("decide: a replica of a standby leader notes its kept commits for the next run") {
+  auto c = healthy();
+  restore_standby_cluster(c);
+  c.node().streaming = false;
+  c.memory.store_went_back = true;
+  c.memory.own_history = ha::OwnHistory{.what = "timeline 6", .compared_at = t0 - 1s};
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.origin != c.cluster().term.origin);
+}

@@ -205,8 +205,8 @@ void remember_cluster(Plan& plan) {
   // A restored store keeps its origin, and the notes above no longer show the restore. So give kept
   // data another origin. The next run of this agent then protects them, see needs_leader_to_compare().
   const auto& own = plan.mem.own_history;
-  if (!current && plan.mem.store_went_back && plan.standby == nullptr && own &&
-      !own->promoted_by_hand())
+  if (!current && plan.mem.store_went_back && own && !own->promoted_by_hand() &&
+      (plan.standby == nullptr || !own->outside))
     plan.mem.remembered.origin = "before-restore";
   const auto unrecorded = current ? TimelineId{} : last.by_hand;
   plan.mem.remembered.by_hand =
