@@ -138,3 +138,16 @@ TEST_CASE("decide: a replica of a standby leader notes its kept commits for the 
   c.memory.own_history = ha::OwnHistory{.what = "timeline 6", .compared_at = t0 - 1s};
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.origin != c.cluster().term.origin);
 }
+
+TEST_CASE("decide: a named member says that a higher timeline may be the other site's") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node().streaming = false;
+  c.config().check_timeline = true;
+  c.cluster().term.timeline = TimelineId{7};
+  c.cluster().failover.candidate = c.id.node;
+  c.memory.repeats_promotion = true;
+  c.answered("n2", 1000).timeline = TimelineId{7};
+  c.answered("n3", 1000);
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("n2 has missed") != std::string::npos);
+}

@@ -23,18 +23,29 @@ bool newer_copy_left(Plan& plan) {
   // have told its timeline.
   const auto since = std::max(round_began(plan), plan.mem.request_seen_at);
   const auto probes = probe(plan, other_members(plan), since);
-  for (const auto* peer : probes.answers)
-    if (const auto newer = timeline_of_data(plan, *peer); newer > plan.node->timeline)
+  for (const auto* peer : probes.answers) {
+    const auto newer = timeline_of_data(plan, *peer);
+    if (newer <= plan.node->timeline) continue;
+    const auto* key = plan.cluster->member(peer->node);
+    if (plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion))
       return plan.say(
-          "named to lead on timeline {}, but {} has newer data (timeline {}). Use `spiloctl "
-          "failover --candidate {}`{}",
+          "named to lead on timeline {0}, but {1} is on timeline {2}. If {1} has missed "
+          "`promote-cluster`, that timeline is the other site's: stop the agent of {1}, and repeat "
+          "the request. Otherwise use `spiloctl failover --candidate {1}`",
           to_int(plan.node->timeline),
           peer->node.str(),
-          to_int(newer),
-          peer->node.str(),
-          peer->reachable ? ". If a person has promoted that server by mistake, stop its agent"
-                          : ". Its PostgreSQL does not run yet. If it can't be "
-                            "started, stop its agent");
+          to_int(newer));
+    return plan.say(
+        "named to lead on timeline {}, but {} has newer data (timeline {}). Use `spiloctl "
+        "failover --candidate {}`{}",
+        to_int(plan.node->timeline),
+        peer->node.str(),
+        to_int(newer),
+        peer->node.str(),
+        peer->reachable ? ". If a person has promoted that server by mistake, stop its agent"
+                        : ". Its PostgreSQL does not run yet. If it can't be "
+                          "started, stop its agent");
+  }
   return !probes.waiting_for.empty() &&
          plan.say("named to lead; asking {} whether it is on a newer timeline",
                   probes.waiting_for.str());
