@@ -86,6 +86,12 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          c.cluster().status.optime = Lsn{950};
        },
        "n2>900 keep:n2 keep:n3"},
+      {"a replica drops no slot before a restored store has a new grant",
+       [](Case& c) {
+         without(c, "n3");
+         c.memory.restored_at = t0 - 1s;
+       },
+       "n2>900 keep:n2 keep:n3"},
       {"without `status` a replica drops only a slot that crowds the disk",
        [](Case& c) {
          without(c, "n3");

@@ -350,8 +350,10 @@ void keep_slots(Plan& plan) {
   next.spared = plan.config.ignored_slots;
   // A deleted or restored `status` can lack an absent member that the leader still retains. So a
   // replica keeps a slot that is newer than `status`, until the leader writes this key again.
+  // Until the next grant, `optime` is this node's own record: see keep_configuration().
+  const auto status_at = plan.restored ? Lsn{} : plan.cluster->status.optime;
   for (const auto& [name, position] : plan.node->slots)
-    if (plan.leader_other && position > plan.cluster->status.optime && !crowds_disk(plan, name))
+    if (plan.leader_other && position > status_at && !crowds_disk(plan, name))
       next.spared.push_back(name);
   const bool logical_due = plan_logical(plan, next);
   warn_of_withheld(plan);
