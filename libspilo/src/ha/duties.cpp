@@ -100,8 +100,8 @@ Member member_of(const Plan& plan) {
   if (plan.disk_hangs()) me.disk_problem = plan.disk_problem();
   me.unconfirmed = plan.mem.unconfirmed;
   me.reaches = plan.mem.reaches;
-  // Only a replica reports this: the leader needs it to choose its synchronous standbys.
   me.repeats_promotion = plan.mem.repeats_promotion;
+  // Only a replica reports this: the leader needs it to choose its synchronous standbys.
   me.unguarded = plan.leader_other && plan.guard_missing();
   auto& problem = me.configuration_problem;
   problem = plan.id.certificate_problem;
@@ -247,8 +247,8 @@ void keep_failsafe(Plan& plan) {
   plan.mem.failsafe_offered.push_back(std::move(members));
 }
 
-// A standby leader would take the write of our configuration for `promote-cluster`. So the member key
-// must first tell the reason for that write: see hear_of_restore().
+// A standby leader can't distinguish this node's write of `config` from `promote-cluster`. So the member
+// key must first show the reason for that write: see hear_of_restore().
 bool must_announce_config(const Plan& plan) {
   const auto* key = plan.cluster->member(plan.id.node);
   return plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion);
