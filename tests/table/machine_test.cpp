@@ -401,6 +401,12 @@ TEST_CASE("machine: a restarted leader keeps its guard's deadline until it has w
   c.i_lead();
   c.config().pause = true;
   c.cluster().status.paused = c.cluster().term.holder = c.id.node;
+  SUBCASE("under its old name") {}
+  SUBCASE("under a new name") {
+    c.cluster().status.paused = NodeName();
+    c.id.node = NodeName("renamed");
+  }
+  const auto recorded = R"({"paused":")" + c.id.node.str() + R"("})";
   for (const bool armed : {false, true}) {
     ha::Machine machine(c.id);
     const auto fenced_after = [&](ha::Event event) {
@@ -413,26 +419,7 @@ TEST_CASE("machine: a restarted leader keeps its guard's deadline until it has w
     const ha::GuardReady adopted{.ready = true, .deadline = armed ? t0 + 5s : TimePoint{}};
     CHECK(fenced_after(adopted) == armed);
     CHECK(fenced_after(ha::PostgresObserved{c.node()}) == armed);
-    CHECK_FALSE(fenced_after(ha::Written{ha::InFlight::status, R"({"paused":"n1"})", {}, {}}));
-  }
-}
-
-TEST_CASE("machine: a leader that is renamed in a pause keeps its guard's deadline") {
-  auto c = healthy();
-  c.i_lead();
-  c.config().pause = true;
-  c.cluster().term.holder = c.id.node;
-  c.id.node = NodeName("renamed");
-  for (const bool armed : {false, true}) {
-    ha::Machine machine(c.id);
-    const auto fenced_after = [&](ha::Event event) {
-      machine.step(t0, {}, std::move(event));
-      return ha::guard_deadline(c.id, machine.facts(), machine.memory()) != TimePoint{};
-    };
-    CHECK(fenced_after(ha::ClusterRead{c.cluster()}));
-    const ha::GuardReady adopted{.ready = true, .deadline = armed ? t0 + 5s : TimePoint{}};
-    CHECK(fenced_after(adopted) == armed);
-    CHECK(fenced_after(ha::PostgresObserved{c.node()}) == armed);
+    CHECK_FALSE(fenced_after(ha::Written{ha::InFlight::status, recorded, {}, {}}));
   }
 }
 
