@@ -10,7 +10,7 @@
 #include <optional>
 #include <vector>
 
-#include "pg/node.hpp"
+#include "pg/pair.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "support/no_free_descriptor.hpp"
 
@@ -538,6 +538,32 @@ TEST_CASE("an interrupted copy is removed although no other copy follows") {
     return view.streaming && only_sibling(b, ".new").empty() && only_sibling(b, ".old-").empty();
   }));
   CHECK_FALSE(fs::exists(dir + ".copying"));
+}
+
+TEST_CASE("a promoted copy removes the replaced data only if it has streamed") {
+  bool streamed = true;
+  SUBCASE("the agent has seen the stream once") {}
+  SUBCASE("the agent has not seen a stream") {
+    streamed = false;
+  }
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  b.agent();
+  fs::create_directory(b.options.data_dir + ".old-spilo-1764035161");
+  if (streamed) REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(a.stop());
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  const auto removes = [&] { return b.logged.find("streams: removing") != std::string::npos; };
+  REQUIRE(b.observe().wal_senders.empty());
+  CHECK_FALSE(removes());
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  REQUIRE(b.observe_until([](const NodeView& view) {
+    return !view.wal_senders.empty() && view.wal_senders.front().state == "streaming";
+  }));
+  CHECK(removes() == streamed);
+  CHECK(b.observe_until([&](const NodeView&) { return has_old_directory(b) != streamed; }));
 }
 
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {

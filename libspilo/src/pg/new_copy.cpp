@@ -149,13 +149,13 @@ Result<void> NewCopy::swap_in() {
                    foreign +
                        " came with the copy, but this agent needs that name itself: rename it on "
                        "the server that was copied");
-    has_replaced_ = true;
+    note_replaced();
     return data_.exchange_contents(data_.free_name(replaced_kind), true);
   }
   if (exists(places_.data_dir()) && ::rmdir(places_.data_dir().c_str()) != 0) {
     auto moved = data_.move_aside(places_.data_dir(), replaced_kind);
     if (moved.has_error()) return moved.error();
-    has_replaced_ = true;
+    note_replaced();
   }
   if (::rename(places_.new_dir().c_str(), places_.data_dir().c_str()) != 0)
     return Error(

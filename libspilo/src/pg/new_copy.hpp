@@ -65,9 +65,15 @@ class NewCopy {
   bool half_written() const;
 
   // Call this after the old files were set aside, so that remove_replaced() looks for them.
-  void note_replaced() noexcept { has_replaced_ = true; }
+  void note_replaced() noexcept {
+    has_replaced_ = true;
+    has_streamed_ = false;
+  }
+  void note_stream() noexcept { has_streamed_ = true; }
+  // True if this agent has seen the server stream since the data were last replaced.
+  bool has_streamed() const noexcept { return has_streamed_; }
   // Removes old data directories that a new copy has replaced, and a copy that was interrupted. Call
-  // this when the server streams, and no task runs.
+  // this when replication works with the new copy, and no task runs.
   void remove_replaced(const SystemId& cluster);
 
  private:
@@ -80,6 +86,7 @@ class NewCopy {
   Clock& clock_;
   Background& background_;
   Logger log_;
+  bool has_streamed_ = false;
   bool has_replaced_ = true;  // an earlier agent may have replaced some
   bool removing_ = false;
   std::set<std::string> kept_;  // see finds_cluster_to_keep()

@@ -70,6 +70,7 @@ Async<void> PgController::Impl::make_restored() {
     if (::rmdir(options.data_dir.c_str()) != 0) {
       const auto moved = data.move_aside(options.data_dir, replaced_kind);
       if (moved.has_error()) co_return moved.error();
+      copy.note_replaced();
     }
     ::unlink(places.rewinding_marker().c_str());
   }
