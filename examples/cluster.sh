@@ -218,7 +218,7 @@ server_pids() {
     [ ! "$pid/cwd" -ef "$WORK/$1/data" ] || echo "${pid#/proc/}"
   done
 }
-guard_pid() { pgrep -f "^spilo-guard $WORK/$1/data " | head -1; }
+guard_pid() { pgrep -f "^spilo-guard $WORK/$1/data " | sed -n 1p; }
 
 role_is() { has_status "${REST_PORT[$1]}" "/$2"; }
 leader_is() { role_is "$1" primary; }

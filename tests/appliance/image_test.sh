@@ -61,10 +61,10 @@ start_node n1 10.77.0.11 1000730001:0
 start_node n2 10.77.0.12 4242:4242
 both() { { row n1 n1 "$1" && row n1 n2 "$2"; } || { row n1 n2 "$1" && row n1 n1 "$2"; }; }
 until_true 120 both 'Leader.*running' 'Replica.*streaming'
-PGPASSWORD=$password psql -h 10.77.0.11 -U postgres -Atc 'SHOW server_encoding' | grep -qx UTF8 || die "the password does not work"
+PGPASSWORD=$password psql -h 10.77.0.11 -U postgres -Atc 'SHOW server_encoding' | grep >/dev/null -x UTF8 || die "the password does not work"
 grep -q 'database system is ready' "$work/n1.log" || die "the server's log is not in the container's output"
 grep -q "^job 'psql .*' " "$work/n1.log" || die "the job did not run"
-in_container n2 patronictl list | grep -q Leader || die "patronictl needs arguments"
+in_container n2 patronictl list | grep >/dev/null Leader || die "patronictl needs arguments"
 grep -q '^on_start .* demo$' "$work/n1.volume/callbacks" || die "the callback did not run"
 
 say "a stop hands the lead over within the grace period"
@@ -105,7 +105,7 @@ row "$new" "$new" 'Leader.*running' >/dev/null || die "$new does not lead any mo
 
 until_true 120 row copy copy 'Leader.*running'
 until_true 120 row site site 'Standby Leader.*streaming'
-for node in copy site; do in_container "$node" psql -d app -Atc 'SELECT id FROM mine' | grep -qx 1 || die "$node lacks the table"; done
+for node in copy site; do in_container "$node" psql -d app -Atc 'SELECT id FROM mine' | grep >/dev/null -x 1 || die "$node lacks the table"; done
 ! grep -v '^{.*}$' "$work/copy.log" || die "these lines are not JSON"
 
 say "the volume of the Spilo image is a cluster"
@@ -114,7 +114,7 @@ for node in old1 old2; do
   found=$(in_container "$node" psql -Atc "SELECT count(*), min(text) <> '', current_setting('max_connections') FROM kept")
   [ "$found" = '100000|t|150' ] || die "$node has $found"
 done
-PGPASSWORD=old psql -h 10.77.0.31 -U postgres -Atc '\du admin' | grep -q 'Create DB' || die "a role or a password is lost"
+PGPASSWORD=old psql -h 10.77.0.31 -U postgres -Atc '\du admin' | grep >/dev/null 'Create DB' || die "a role or a password is lost"
 
 say "the demonstration"
 finished() { ! kill -0 "$demo"; }

@@ -28,7 +28,7 @@ said() {
 is() { [ "$OUT" = "$1" ] || { diff <(echo "$1") <(echo "$OUT"); return 1; }; }
 has() { [[ $OUT == *"$1"* ]] || { say "it said: $OUT"; return 1; }; }
 # logs NODE LEVEL TEXT: waits until the log of the running node has a line with this level and this text.
-line_is_there() { sed "s#$WORK#W#g" "$WORK/$1.log" | grep -F -- "$2: " | grep -qF -- "$3"; }
+line_is_there() { sed "s#$WORK#W#g" "$WORK/$1.log" | grep -F -- "$2: " | grep >/dev/null -F -- "$3"; }
 logs() { soon line_is_there "$@" || { tail -5 "$WORK/$1.log"; return 1; }; }
 ends() { kill "${SPILOD[$1]}" && node_gone "$1"; }
 validates() { said "$1" "$BIN/spilod" --validate-config "$WORK/$2.yml"; } # validates STATUS NODE

@@ -132,7 +132,7 @@ paused_by_all() { # paused_by_all [true]: true if all running nodes are paused; 
   done
 }
 log_mark() { wc -l <"$WORK/$1.log"; }
-logged_since() { tail -n +$(($2 + 1)) "$WORK/$1.log" | grep -q -- "$3"; } # logged_since NODE MARK PATTERN
+logged_since() { tail -n +$(($2 + 1)) "$WORK/$1.log" | grep >/dev/null -- "$3"; } # logged_since NODE MARK PATTERN
 
 for file in "$here"/scenarios/*.sh; do
   # shellcheck source=scenarios/failures.sh

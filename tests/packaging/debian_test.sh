@@ -27,7 +27,7 @@ package=$(ls "$work"/packages/spilo_*.deb)
 # The package has no maintainer scripts, so an installation neither starts nor stops a server.
 [ "$(dpkg-deb --ctrl-tarfile "$package" | tar -t | grep -cE 'inst$|rm$')" = 0 ] || die "the package has scripts"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
-  grep -qxF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
+  grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
 
 root=$work/root
 mkdir -p "$root"/var/lib/dpkg/{info,updates,triggers}

@@ -52,9 +52,9 @@ install() {
   # The guard must be linked statically, so that it starts without any shared library.
   local guard=$prefix/libexec/spilo/spilo-guard
   [ -x "$guard" ] || die "no guard program at $guard"
-  ! readelf -l "$guard" | grep -q INTERP || die "the guard program needs a dynamic loader"
+  ! readelf -l "$guard" | grep >/dev/null INTERP || die "the guard program needs a dynamic loader"
   "$prefix/bin/spiloctl" --help >"$work/help.txt" || die "the installed spiloctl does not run"
-  "$prefix/bin/spilod" --version | grep -q '^spilod [0-9]' || die "the installed spilod does not run"
+  "$prefix/bin/spilod" --version | grep >/dev/null '^spilod [0-9]' || die "the installed spilod does not run"
   grep -qxF "ExecStart=$work/installed/bin/spilod /etc/spilo/%i.yml" "$prefix/lib/systemd/system/spilod@.service" ||
     die "the unit file for systemd does not start the installed spilod"
   # The CMake and pkg-config files must not contain a path of the build or source tree.
@@ -108,7 +108,7 @@ third_party_store() {
   for job in "${jobs[@]}"; do wait "$job" || failures=$((failures + 1)); done
   rm -rf "$counters"
   [ "$failures" -eq 0 ] || die "counting failed"
-  sort -n "$work/counts.txt" | tail -1 | grep -qx 200 || die "four processes counted to 50 each, and together to $(cat "$work/counts.txt")"
+  sort -n "$work/counts.txt" | tail -1 | grep >/dev/null -x 200 || die "four processes counted to 50 each, and together to $(cat "$work/counts.txt")"
   echo "four processes counted to 200"
 }
 

@@ -12,7 +12,7 @@ is_installed() {
   case "$1" in
     boost) compgen -G '/usr/lib/*/cmake/boost_url-*' >/dev/null && compgen -G '/usr/lib/*/cmake/boost_json-*' >/dev/null ;;
     server) postgres_programs >/dev/null ;;
-    *) dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep -q 'ok installed' ;;
+    *) dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep >/dev/null 'ok installed' ;;
   esac
 }
 

@@ -59,13 +59,19 @@ if [ -n "$crashing" ]; then
   printf 'a coroutine with co_await in a condition has a local variable (otherwise it crashes with g++ 12):\n%s\n\n' "$crashing"
   bad=1
 fi
+mapfile -t scripts < <(find examples tests -name '*.sh')
+broken_pipe=$(grep -lPzo '[^|]\|\s+grep -\w*q' "${scripts[@]}")
+if [ -n "$broken_pipe" ]; then
+  printf 'after a pipe, use `grep >/dev/null` (`grep -q` ends early, and with pipefail the broken pipe is a failure):\n%s\n\n' "$broken_pipe"
+  bad=1
+fi
 rule "comments name their subject: a replica, the old primary, the operator" \
   '//(.*[^`])?\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b|//(.*[.:])? Who [a-z]|//.*\bheirs?\b' "${all[@]}"
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 rule "nothing is left for later" '\b(TODO|FIXME|XXX)\b' "${all[@]}"
 
 # Each version of clang-format breaks lines in its own way. This project follows version 14, which is in Debian 12.
-if ! clang-format --version | grep -q ' 14\.'; then
+if [[ $(clang-format --version) != *' 14.'* ]]; then
   echo "tidy: the format is not checked, because this is not clang-format 14"
 elif ! unformatted=$(printf '%s\n' "${all[@]}" | xargs -P "$(nproc)" -n 30 clang-format --dry-run -Werror 2>&1); then
   printf 'not as .clang-format says; `clang-format -i` on these mends it:\n%s\n\n' \

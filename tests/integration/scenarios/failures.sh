@@ -230,7 +230,7 @@ scenario_agent_stopped() {
   check "its server has stopped" no_process_of "$OLD"
   guard_gone() { [ -z "$(guard_pid "$OLD")" ]; }
   check "its guard has gone" soon guard_gone
-  said_stopped() { ctl list | grep -q "^| $OLD .* stopped "; }
+  said_stopped() { ctl list | grep >/dev/null "^| $OLD .* stopped "; }
   check "the cluster's list says that it was stopped" said_stopped
   node_start "$OLD"
   settle

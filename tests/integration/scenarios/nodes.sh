@@ -202,7 +202,7 @@ scenario_standby_cluster() {
   check "a demotion that would lose commits is refused ($?, $CTL)" grep -q "lacks 1 transaction that" <<<"$CTL"
   check "and the main site goes on" leader_is main1
   CTL=$(ctl_of main1 demote-cluster --host 127.0.0.1 --port "${PG_PORT[$SITE]}" --force \
-    --discard "$(sed -n 's/.*`--discard \([^`]*\)`.*/\1/p' <<<"$CTL" | head -1)" 2>&1)
+    --discard "$(sed -n 's/.*`--discard \([^`]*\)`.*/\1/p' <<<"$CTL" | sed -n 1p)" 2>&1)
   check "unless it names them ($?, $CTL)" grep -q "successfully demoted" <<<"$CTL"
   check "then they are gone" soon rows_on main1 1600
 }

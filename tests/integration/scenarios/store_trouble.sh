@@ -106,7 +106,7 @@ scenario_store_gone() {
 scenario_store_wiped() {
   calm
   need "all keys are deleted" store_wipe
-  restored() { leader_is "$OLD" && knows "$OLD" '"ttl": '"$TTL" && ctl list --format json | grep -q '"Role": "Leader"'; }
+  restored() { leader_is "$OLD" && knows "$OLD" '"ttl": '"$TTL" && ctl list --format json | grep >/dev/null '"Role": "Leader"'; }
   need "the primary's keys are back" soon restored
   keeps_writing
   all_listed() { [ "$(ctl list --format json | grep -o '"Member"' | wc -l)" = 3 ]; }
@@ -133,7 +133,7 @@ scenario_store_replaced() {
   # True if the store has the configuration, the keys of all three nodes, and the lock.
   restored() {
     local listed
-    ctl show-config 2>/dev/null | grep -q "ttl: $TTL" && listed=$(ctl list --format json 2>/dev/null) &&
+    ctl show-config 2>/dev/null | grep >/dev/null "ttl: $TTL" && listed=$(ctl list --format json 2>/dev/null) &&
       grep -q '"Role": "Leader"' <<<"$listed" && [ "$(grep -o '"Member"' <<<"$listed" | wc -l)" = 3 ] && leader_is "$OLD"
   }
   need "the primary's keys and all members are in the new store" soon restored
