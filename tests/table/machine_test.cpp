@@ -381,6 +381,19 @@ TEST_CASE("machine: a leader needs no lease once it has written the pause into `
   CHECK_FALSE(fenced_after(R"({"paused":"n1"})"));
 }
 
+TEST_CASE("machine: a leader removes a pause from `status` only if `config` is unchanged") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().status.paused = c.memory.status_written.paused = c.id.node;
+  REQUIRE(c.cluster().config_version != dcs::Version{});
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(std::ranges::any_of(decision.effects, [&](const ha::Effect& effect) {
+    const auto* write = std::get_if<ha::WriteKey>(&effect);
+    return write != nullptr && write->kind == ha::InFlight::status &&
+           write->config_version == c.cluster().config_version;
+  }));
+}
+
 TEST_CASE("machine: a leader does not rely on a pause that it is removing from `status`") {
   auto c = healthy();
   c.i_lead();

@@ -37,6 +37,20 @@ std::map<NodeName, Lsn> replayed_by_standbys(const Plan& plan) {
   return out;
 }
 
+// A write that removes the record of a pause must fail if the next pause has begun. Otherwise a
+// restarted agent could read the old record, and rely on it while the removal is still in transit.
+void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
+  const bool recorded =
+      !plan.cluster->status.paused.empty() || !plan.mem.status_written.paused.empty();
+  WriteKey order{.kind = InFlight::status,
+                 .key = keys::status,
+                 .value = codec::dump_status(status),
+                 .at = at,
+                 .fence = plan.cluster->leader};
+  if (recorded && status.paused.empty()) order.config_version = plan.cluster->config_version;
+  plan.emit_once(InFlight::status, std::move(order));
+}
+
 }  // namespace
 
 void keep_status(Plan& plan) {
@@ -74,12 +88,7 @@ void keep_status(Plan& plan) {
   // failed, only a new read shows the present version.
   const bool read_since = plan.cluster->read_started >= plan.mem.status_at;
   if (!read_since && plan.mem.status_version == dcs::Version{}) return;
-  plan.emit_once(InFlight::status,
-                 WriteKey{.kind = InFlight::status,
-                          .key = keys::status,
-                          .value = codec::dump_status(status),
-                          .at = read_since ? plan.cluster->status_version : plan.mem.status_version,
-                          .fence = plan.cluster->leader});
+  write_status(plan, status, read_since ? plan.cluster->status_version : plan.mem.status_version);
 }
 
 // Names this leader in `status` at the start of a pause, and removes it at the end: see race_paused().
@@ -99,11 +108,7 @@ bool note_pause(Plan& plan) {
   const bool begins = plan.paused && plan.writable && (named ? withdrawn : !keeps_status);
   if (!read_since || !(begins || (named && !plan.paused))) return false;
   status.paused = begins ? plan.id.node : NodeName();
-  write(plan,
-        InFlight::status,
-        keys::status,
-        codec::dump_status(status),
-        plan.cluster->status_version);
+  write_status(plan, status, plan.cluster->status_version);
   return true;
 }
 

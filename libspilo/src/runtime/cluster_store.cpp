@@ -183,12 +183,24 @@ Async<dcs::Version> ClusterStore::write(std::string key,
                                         std::optional<LeaderKey> fence,
                                         TimePoint deadline,
                                         dcs::Binding binding) {
+  ha::WriteKey order{.key = std::move(key),
+                     .value = std::move(value),
+                     .at = at,
+                     .fence = std::move(fence),
+                     .session_bound = binding == dcs::Binding::session};
+  return write(std::move(order), deadline);
+}
+
+Async<dcs::Version> ClusterStore::write(ha::WriteKey order, TimePoint deadline) {
   dcs::Transaction transaction;
-  if (fence) require_lock(transaction, *fence);
-  if (at) transaction.require(key, at_or_absent(*at));
-  transaction.put(key, std::move(value), binding);
+  if (order.fence) require_lock(transaction, *order.fence);
+  if (order.at) transaction.require(order.key, at_or_absent(*order.at));
+  if (order.config_version != dcs::Version{})
+    transaction.require(keys::config, dcs::Condition::at(order.config_version));
+  const auto binding = order.session_bound ? dcs::Binding::session : dcs::Binding::permanent;
+  transaction.put(order.key, std::move(order.value), binding);
   const auto committed = co_await store_.commit(std::move(transaction), deadline);
-  co_return written(committed, key);
+  co_return written(committed, order.key);
 }
 
 Async<void> ClusterStore::erase(std::string key, dcs::Version at, TimePoint deadline) {

@@ -140,11 +140,9 @@ void StoreEffects::perform(const ha::WriteKey& e) {
   start(write_key(e, within(patience())));
 }
 awaitable<void> StoreEffects::write_key(ha::WriteKey order, TimePoint deadline) {
-  const auto binding = order.session_bound ? dcs::Binding::session : dcs::Binding::permanent;
   SessionId session;
   if (order.session_bound) session = machine.facts().session;
-  auto result = co_await cluster_store_.write(
-      order.key, order.value, order.at, order.fence, deadline, binding);
+  auto result = co_await cluster_store_.write(order, deadline);
   if (result.has_value()) {
     post(ha::Written{order.kind, std::move(order.value), std::move(session), *result});
   } else {

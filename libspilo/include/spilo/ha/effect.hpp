@@ -105,6 +105,8 @@ struct WriteKey {
   std::optional<dcs::Version> at;  // none: no condition; zero version: the key must be absent
   std::optional<LeaderKey> fence;
   bool session_bound = false;  // deleted with our session, like the claim on `initialize`
+  // The version that the key `config` must have. Zero: no condition.
+  dcs::Version config_version{};
   bool operator==(const WriteKey&) const = default;
 };
 struct EraseKey {

@@ -57,6 +57,8 @@ class ClusterStore {
                             std::optional<LeaderKey> fence,
                             TimePoint deadline,
                             dcs::Binding binding = dcs::Binding::permanent);
+  // Writes one key if all conditions in `order` hold.
+  Async<dcs::Version> write(ha::WriteKey order, TimePoint deadline);
   Async<void> erase(std::string key, dcs::Version at, TimePoint deadline);
   // Deletes all keys of the cluster; for `spiloctl remove`. After a certain error nothing is deleted.
   Async<void> erase_all(TimePoint deadline);
