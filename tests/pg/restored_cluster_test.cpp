@@ -78,8 +78,14 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
                         " $datadir\n"
                         "echo \"recovery_target_time = '2001-01-01 00:00:00+00'\" >> "
                         "$datadir/postgresql.auto.conf"));
+  // The server of the recovery does not archive the new timeline. The next server does.
+  const std::string archiver = bench.directory / "archiver";
+  e.options.parameters.set("archive_mode", "always")
+      .set("archive_command", "test %f != 00000002.history || cp postmaster.opts " + archiver);
   e.agent();
   REQUIRE_OK(e.perform(ha::TaskKind::bootstrap));
+  CHECK(wait_until([&] { return !slurp(archiver).empty(); }, 60s));
+  CHECK(slurp(archiver).find("postgresql.creating.conf") == std::string::npos);
   CHECK(to_int(e.observe().timeline) == 2);
   // With keep_existing_recovery_conf, both recovery_conf and the program's settings apply.
   Node f(bench, "n7");

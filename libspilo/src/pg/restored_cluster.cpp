@@ -215,6 +215,17 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
                                 "recovery_target_time=",
                                 "recovery_target_xid="})
       more.push_back(fmt::format("--{}", setting));
+  // If the agent and its guard are killed, this server continues while another node creates the
+  // cluster. Its timeline must not get into the archive then. Without an archive command, PostgreSQL
+  // keeps the files until its next start.
+  if (is_new) {
+    more.emplace_back("--archive_command=");
+    if (programs.major() >= 15) more.emplace_back("--archive_library=");
+    // With `always`, PostgreSQL would also keep each restored segment, and could fill the disk.
+    const auto mode = co_await configuration.in_files("archive_mode");
+    if (mode.has_error()) co_return mode.error();
+    if (*mode == "always") more.emplace_back("--archive_mode=on");
+  }
   more.emplace_back("--listen_addresses=");
   more.push_back("--unix_socket_directories=" + socket.path());
   more.push_back("--hba_file=" + hba);
