@@ -566,6 +566,25 @@ TEST_CASE("a promoted copy removes the replaced data only if it has streamed") {
   CHECK(b.observe_until([&](const NodeView&) { return has_old_directory(b) != streamed; }));
 }
 
+TEST_CASE("a promoted copy keeps replaced data with more WAL than the agent has seen it stream") {
+  Bench bench;
+  Pair pair(bench);
+  auto& a = pair.a;
+  auto& b = pair.b;
+  b.agent();
+  REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(a.stop());
+  fs::copy(a.options.data_dir,
+           b.options.data_dir + ".old-spilo-1764035161",
+           fs::copy_options::recursive);
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.perform(ha::TaskKind::rejoin, b));
+  CHECK(b.observe_until([&](const NodeView&) {
+    return b.logged.find("commits that this primary lacks") != std::string::npos;
+  }));
+  CHECK(has_old_directory(b));
+}
+
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {
   Bench bench;
   Node a(bench, "n1");

@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "files.hpp"
+#include "log_end.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "writers.hpp"
@@ -319,7 +320,7 @@ void NewCopy::give_up_interrupted() {
   background_.spawn(data_.remove_places(places_in(*mark)), "remove an interrupted copy");
 }
 
-void NewCopy::remove_replaced(const SystemId& cluster) {
+void NewCopy::remove_replaced(const SystemId& cluster, bool promoted) {
   if (!has_replaced_ || removing_) return;
   give_up_interrupted();
   const auto parent = parent_of(places_.beside());
@@ -337,6 +338,11 @@ void NewCopy::remove_replaced(const SystemId& cluster) {
     // Do not remove a directory that has another cluster's data, or in which a server runs.
     const auto control = read_control_file(path);
     if (control.has_value() && control->system_id != cluster) continue;
+    // If the copy was promoted before it had caught up, the old data may have the only copy of a commit.
+    if (promoted && control.has_value() && log_end(path, *control) > streamed_to_) {
+      log_.warning("keeping {}: it may have commits that this primary lacks", path);
+      continue;
+    }
     if (!guard::server_processes_exist(path.c_str())) found = std::move(path);
   }
   has_replaced_ = !found.empty();

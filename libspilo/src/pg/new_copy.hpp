@@ -2,6 +2,7 @@
 // made beside the data directory.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <string>
 #include <string_view>
@@ -67,14 +68,14 @@ class NewCopy {
   // Call this after the old files were set aside, so that remove_replaced() looks for them.
   void note_replaced() noexcept {
     has_replaced_ = true;
-    has_streamed_ = false;
+    streamed_to_.reset();
   }
-  void note_stream() noexcept { has_streamed_ = true; }
+  void note_stream(Lsn position) noexcept { streamed_to_ = position; }
   // True if this agent has seen the server stream since the data were last replaced.
-  bool has_streamed() const noexcept { return has_streamed_; }
+  bool has_streamed() const noexcept { return streamed_to_.has_value(); }
   // Removes old data directories that a new copy has replaced, and a copy that was interrupted. Call
   // this when replication works with the new copy, and no task runs.
-  void remove_replaced(const SystemId& cluster);
+  void remove_replaced(const SystemId& cluster, bool promoted);
 
  private:
   bool in_data_directory(const std::string& path) const;
@@ -86,7 +87,7 @@ class NewCopy {
   Clock& clock_;
   Background& background_;
   Logger log_;
-  bool has_streamed_ = false;
+  std::optional<Lsn> streamed_to_;
   bool has_replaced_ = true;  // an earlier agent may have replaced some
   bool removing_ = false;
   std::set<std::string> kept_;  // see finds_cluster_to_keep()

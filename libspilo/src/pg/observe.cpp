@@ -509,13 +509,14 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     }
     // The upstream can begin a stream, and only then notice that it has removed the WAL.
     const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
-    if (view.streaming && !task_running) copy.note_stream();
+    if (view.streaming && !task_running) copy.note_stream(view.last_lsn());
     // A new copy can be promoted before a second observation sees its stream. A copy that has never
     // streamed may be an old backup, so the replaced data are kept then.
     const bool leads_replica =
         copy.has_streamed() && view.role == NodeView::Role::primary &&
         std::ranges::count(view.wal_senders, "streaming", &WalSender::state) > 0;
-    if (!task_running && (accepted || leads_replica)) copy.remove_replaced(view.system_id);
+    if (!task_running && (accepted || leads_replica))
+      copy.remove_replaced(view.system_id, leads_replica);
     view.lacks_archive =
         view.role == NodeView::Role::replica && view.running() && view.problem.empty() &&
         configuration.restores() &&
