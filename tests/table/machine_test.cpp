@@ -409,6 +409,23 @@ TEST_CASE("machine: a leader does not rely on a pause that it is removing from `
   }));
 }
 
+TEST_CASE("machine: a primary without a known lease continues only in a recorded pause") {
+  for (const bool recorded : {false, true}) {
+    auto c = healthy();
+    c.i_lead();
+    c.config().pause = true;
+    c.memory = ha::Memory{};
+    c.memory.started_at = t0 - 20s;
+    c.cluster().term.holder = c.id.node;
+    c.cluster().leader->session = SessionId("of the previous run");
+    if (recorded) c.cluster().status.paused = c.id.node;
+    c.facts.store_answers = false;
+    c.facts.store_answered_at = t0 - 10s;
+    const bool killed = ha::decide(c.id, c.facts, c.memory).memory.killed_at == t0;
+    CHECK(killed != recorded);
+  }
+}
+
 TEST_CASE("machine: a restarted leader keeps its guard's deadline until it has written the pause") {
   auto c = healthy();
   c.i_lead();

@@ -180,10 +180,11 @@ bool observing(Plan& plan) {
 // to the agent's new session, or another node holds the lock. Until then, the guard kills the
 // server at the deadline that the previous run of the agent has set. If there is no such deadline,
 // this rule kills the server once the store has not answered for retry_timeout.
+// A recorded pause sets `deadline` to zero, so this rule does not apply then.
 bool lease_unknown(Plan& plan) {
   const bool store_speaks =
       plan.cluster != nullptr && plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
-  if (!plan.writable || plan.paused || plan.deadline || store_speaks) return false;
+  if (!plan.writable || plan.deadline || store_speaks) return false;
   if (was_paused(plan)) return false;
   const auto silent_since = plan.cluster == nullptr
                                 ? plan.mem.started_at
