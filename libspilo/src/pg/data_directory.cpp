@@ -14,10 +14,6 @@
 
 namespace spilo::pg {
 
-namespace {
-
-// Returns the directories outside of a data directory that belong to it. They are the targets of
-// the links pg_wal and pg_tblspc/*.
 Result<std::set<std::string>> places_elsewhere(const std::string& directory) {
   std::vector<std::string> links{directory + "/pg_wal"};
   const auto spaces = directory + "/pg_tblspc";
@@ -32,8 +28,6 @@ Result<std::set<std::string>> places_elsewhere(const std::string& directory) {
   }
   return out;
 }
-
-}  // namespace
 
 std::vector<NewFile> standby_signal(const std::string& directory, bool standby) {
   std::vector<NewFile> out;

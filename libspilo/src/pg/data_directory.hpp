@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -17,6 +18,10 @@ namespace spilo::pg {
 // The kind of the directories that the agent removes once a new copy streams: see move_aside(). A
 // person who saves a data directory may call it `D.old-SECONDS`, so the name must differ from that.
 inline constexpr const char* replaced_kind = "old-spilo";
+
+// Returns the directories outside of a data directory that belong to it. They are the targets of
+// the links pg_wal and pg_tblspc/*.
+Result<std::set<std::string>> places_elsewhere(const std::string& directory);
 
 class DataDirectory {
  public:
