@@ -106,6 +106,19 @@ TEST_CASE("decide: the next leader does not carry out a switchover from the back
   CHECK(decision.memory.served_request == c.cluster().failover.version);
 }
 
+TEST_CASE("decide: a standby does not report a restore in `sync` while it requests the lock") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
+  c.memory.restored_at = t0 - 1min;
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE_MESSAGE(effect_of<ha::AcquireLock>(decision) != nullptr, decision.summary);
+  CHECK(effect_of<ha::WriteKey>(decision) == nullptr);
+}
+
 TEST_CASE("decide: a store that was restored from a backup") {
   check({
       {"a primary takes the lock back from the leader that a restored store names",

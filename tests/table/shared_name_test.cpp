@@ -329,3 +329,19 @@ TEST_CASE("decide: another server may use the name of a member") {
        {warning, R"(write status={"optime":1000} fenced)", no_voters}},
   });
 }
+
+TEST_CASE("decide: a leader remembers only the standby names that it sends to PostgreSQL") {
+  auto c = healthy();
+  // The other server has gone, so outvote_strangers() would set 'ANY 2 (n2,n3)'.
+  leads(c, "quorum", "23", 1, "ANY 3 (n2,n3)");
+  streams(c, "n2");
+  streams(c, "n3");
+  c.say_failsafe_mode();
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(effect_of<ha::SetSyncNames>(decision) != nullptr);
+  CHECK(decision.memory.sync_asked.count == 1);
+
+  c.memory = decision.memory;
+  c.facts.in_flight.insert(ha::InFlight::sync_names);
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.sync_asked.count == 1);
+}
