@@ -92,6 +92,14 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          c.memory.restored_at = t0 - 1s;
        },
        "n2>900 keep:n2 keep:n3"},
+      {"a replica drops no slot after a restore while its leader relies on promises",
+       [](Case& c) {
+         without(c, "n3");
+         c.cluster().leader.reset();
+         c.memory.restored_at = c.memory.unlocked_since = t0 - 1s;
+         c.memory.promises[NodeName("n2")].until = t0 + 5s;
+       },
+       "n2>900 keep:n2 keep:n3"},
       {"without `status` a replica drops only a slot that crowds the disk",
        [](Case& c) {
          without(c, "n3");

@@ -352,9 +352,9 @@ void keep_slots(Plan& plan) {
   // replica keeps a slot that is newer than `status`, until the leader writes this key again.
   // Until the next grant, `optime` is this node's own record: see keep_configuration().
   const auto status_at = plan.restored ? Lsn{} : plan.cluster->status.optime;
+  const bool follows = leader_of_slots(plan) != plan.id.node;
   for (const auto& [name, position] : plan.node->slots)
-    if (plan.leader_other && position > status_at && !crowds_disk(plan, name))
-      next.spared.push_back(name);
+    if (follows && position > status_at && !crowds_disk(plan, name)) next.spared.push_back(name);
   const bool logical_due = plan_logical(plan, next);
   warn_of_withheld(plan);
 
