@@ -111,6 +111,19 @@ TEST_CASE("machine: the ttl from before a restore counts although the store show
   CHECK(machine.facts().cluster->config->timing.ttl == ttl);
 }
 
+TEST_CASE("machine: the next leader retains the slot of a member that joined after the backup") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  c.cluster().status.retain_slots = {"gone"};
+  REQUIRE_FALSE(doubts_after_read(machine, c, t0));
+  c.cluster().status.retain_slots.clear();
+  c.cluster().config_version = {11, 9};
+  REQUIRE(doubts_after_read(machine, c, t0 + 1s));
+  c.i_lead();
+  machine.step(t0 + 2s, {}, ha::LockAcquired{*c.cluster().leader, c.cluster().term, {}});
+  CHECK(machine.memory().slots_seen.contains("gone"));
+}
+
 TEST_CASE("machine: a standby that has seen nothing newer learns from `sync` of a restored store") {
   auto c = healthy();
   c.config().synchronous_mode = true;

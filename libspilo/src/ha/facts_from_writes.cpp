@@ -40,6 +40,9 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.released_at = TimePoint{};
   m_.failsafe_offered.clear();  // these writes required the previous grant
   take_over_positions(restored);
+  // The next read shows only the backup's `retain_slots`: see keep_configuration().
+  if (restored && f_.cluster && m_.slots_seen.empty())
+    for (const auto& name : f_.cluster->status.retain_slots) m_.slots_seen[name] = f_.now;
   if (event.paused == id_.node) note_recorded_pause(m_);
   m_.sync_before.reset();
   // An emptied store has no `sync` to go back to. Without this key, any member could be elected.

@@ -194,6 +194,12 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   // how far its log reached.
   if (!status.paused.empty()) view.status.paused = status.paused;
   view.status.optime = std::max(view.status.optime, status.optime);
+  // A member that joined after the backup may be absent now, and still needs its slot.
+  for (const auto& name : status.retain_slots) {
+    if (std::ranges::count(view.status.retain_slots, name) > 0) continue;
+    view.status.retain_slots.push_back(name);
+    if (status.slots.contains(name)) view.status.slots[name] = status.slots.at(name);
+  }
   // An operator may have changed the configuration since the restore.
   const bool changed = !restored_now && view.config_version != before.config_version;
   // The change may also be from a member that missed the start of synchronous mode or the demotion of this site,
