@@ -483,6 +483,36 @@ bool hands_over(Cluster& cluster, const ClusterView& view) {
   return own != nullptr && own->get_bool("hands_over");
 }
 
+// Whether the request in `before` can have taken effect, although it has been deleted since. A
+// handover that has begun does not need the request.
+bool may_have_begun(Cluster& cluster, const ClusterView& before) {
+  const auto holder = [](const ClusterView& view) {
+    return view.leader ? view.leader->holder : NodeName();
+  };
+  const auto& request = before.failover;
+  const auto& old_leader = request.leader.empty() ? request.led_by : request.leader;
+  if (!old_leader.empty() && holder(before) != old_leader) return true;
+  if (before.leader && holder(before) == request.candidate) return true;
+  // Ask the leader before reading the store: it reports a handover only while it has the lock.
+  if (hands_over(cluster, before)) return true;
+  const auto now = cluster.app().wait(cluster.read(cluster.app().in(5s)));
+  return now.has_error() || holder(now->view) != holder(before);
+}
+
+Exit report_deletion(Cluster& cluster, const ClusterView& before) {
+  auto& app = cluster.app();
+  const auto& at = before.failover.scheduled_at;
+  const bool due = !at || *at <= app.clock().wall_now();
+  if (due && !app.options().compat && may_have_begun(cluster, before)) {
+    app.say(
+        "The request was deleted, but the change of the leader may already have begun. Check with "
+        "`spiloctl list` which member leads.");
+    return Exit::unknown;
+  }
+  app.say(at ? "Success: scheduled switchover deleted" : "Success: the request was deleted");
+  return Exit::done;
+}
+
 Exit flush_switchover(Cluster& cluster, const ClusterView& view) {
   auto& app = cluster.app();
   const bool scheduled = view.failover.scheduled_at.has_value();
@@ -510,10 +540,7 @@ Exit flush_switchover(Cluster& cluster, const ClusterView& view) {
     const bool lacks_store = answer.has_value() && answer->status == 503;
     in_doubt = in_doubt || lacks_store || (answer.has_error() && !is_certain(answer.error()));
     if (answer.has_error() || lacks_store) continue;
-    if (answer->ok() || (answer->status == 404 && in_doubt)) {
-      app.say("Success: scheduled switchover deleted");
-      return Exit::done;
-    }
+    if (answer->ok() || (answer->status == 404 && in_doubt)) return report_deletion(cluster, view);
     return declined(app, "flush scheduled switchover", member, *answer);
   }
   // No member could delete the request, so delete it in the store. This fails if the request has changed
@@ -526,8 +553,7 @@ Exit flush_switchover(Cluster& cluster, const ClusterView& view) {
                            scheduled ? "No node answers, and t" : "T",
                            cluster.where(),
                            cleared.error().text()));
-  app.say(scheduled ? "Success: scheduled switchover deleted" : "Success: the request was deleted");
-  return Exit::done;
+  return report_deletion(cluster, view);
 }
 
 }  // namespace

@@ -134,3 +134,21 @@ TEST_CASE("a switchover that has begun can't be flushed") {
   CHECK(has(ran.out, "Failed: n1 already hands over"));
   CHECK(*world.get("failover") == request);
 }
+
+TEST_CASE("flush reports no success if the handover may still complete") {
+  CliWorld world;
+  std::atomic<int> questions{0};
+  StubApi api([&](const StubApi::Request&) -> std::pair<int, std::string> {
+    return {200, ++questions > 1 ? R"({"spilo":{"hands_over":true}})" : "{}"};
+  });
+  world.put_cluster(api.url());
+  world.put("failover", R"({"leader":"n1","member":"n2"})");
+  SUBCASE("the leader begins just before the deletion") {}
+  SUBCASE("the leader has released the lock") {
+    world.erase("leader");
+  }
+  const auto ran = world.ctl({"flush", "demo", "switchover"});
+  CHECK(ran.code == 5);
+  CHECK(has(ran.out, "may already have begun"));
+  CHECK(*world.get("failover") == "{}");
+}
