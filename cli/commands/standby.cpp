@@ -146,6 +146,13 @@ Exit await_goal(Cluster& cluster,
   return Exit::unknown;
 }
 
+// Whether `standby_cluster` is set, but no leader has carried out the demotion yet.
+bool demotion_is_pending(const ClusterView& view) {
+  const auto follows = [](const Member& member) { return member.role == demotion.role; };
+  return view.config && view.config->standby_cluster && !view.term.holder.empty() &&
+         !view.term.follows_outside && std::ranges::none_of(view.members, follows);
+}
+
 // Reads the cluster. During a switchover there is no leader for a moment, and the next one has not
 // taken its role yet. So wait for its role. An election can take longer, so the promotion of a standby
 // cluster waits for a leader up to its time limit.
@@ -160,7 +167,8 @@ Picture load_settled(Cluster& cluster, const Goal& goal, const VerbOptions& opti
     require_members(cluster, now.view);
     const auto* leader = now.view.leader ? now.view.member(now.view.leader->holder) : nullptr;
     const bool settled = leader != nullptr && leader->role != "replica";
-    const bool elects = leader == nullptr && now.view.config && now.view.config->standby_cluster;
+    const bool elects = leader == nullptr && now.view.config && now.view.config->standby_cluster &&
+                        !demotion_is_pending(now.view);
     const TimePoint until = start + (patient && elects ? limit : std::min<Duration>(limit, 5s));
     if (settled || app.clock().now() >= until) return now;
     if (!told) app.say("Waiting for the cluster's leader");
@@ -168,25 +176,32 @@ Picture load_settled(Cluster& cluster, const Goal& goal, const VerbOptions& opti
   }
 }
 
-// Writes `standby_cluster` back after `promote-cluster` has removed it, but before a member has been
-// promoted. Otherwise the promotion would happen later, for example at the end of a pause.
-Exit withdraw_promotion(Cluster& cluster,
-                        const Picture& picture,
-                        const VerbOptions& options,
-                        const json::Value& section) {
+// Withdraws the opposite order, which no leader has carried out yet. Otherwise that order would take
+// effect later, for example at the end of a pause.
+Exit withdraw_order(Cluster& cluster,
+                    const Picture& picture,
+                    const VerbOptions& options,
+                    const Goal& goal,
+                    const json::Value& section) {
   auto& app = cluster.app();
-  if (!options.force &&
-      !app.confirm(fmt::format("The promotion of {} is pending. Withdraw it?", cluster.name())))
-    throw Stop(Exit::error, "Aborted cluster demotion");
+  const Goal& pending = goal.standby ? promotion : demotion;
+  if (!options.force && !app.confirm(fmt::format(
+                            "The {} of {} is pending. Withdraw it?", pending.noun, cluster.name())))
+    throw Stop(Exit::error, fmt::format("Aborted cluster {}", goal.noun));
   const InterruptNotice notice(change_was_sent, app.options().compat);
   if (const auto refusal = set_section(cluster, picture, section)) {
     app.say(fmt::format(
-        "Failed: demote cluster, status code={}, ({})", refusal->status, brief(*refusal)));
+        "Failed: {} cluster, status code={}, ({})", goal.verb, refusal->status, brief(*refusal)));
     return exit_of_refusal(app, *refusal);
   }
-  app.say(
-      "`standby_cluster` is set again. A promotion that has already begun can still complete: "
-      "check with `spiloctl list` before you promote the other site.");
+  if (goal.standby)
+    app.say(
+        "`standby_cluster` is set again. A promotion that has already begun can still complete: "
+        "check with `spiloctl list` before you promote the other site.");
+  else
+    app.say(
+        "The demotion is withdrawn, so the next leader runs as a primary. No member leads yet: "
+        "`spiloctl why` tells the reason.");
   return Exit::unknown;
 }
 
@@ -224,7 +239,9 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
   const bool still_follows =
       holder != nullptr ? holder->role == demotion.role : picture.view.term.follows_outside;
   if (goal.standby && still_follows && picture.view.config && !picture.view.config->standby_cluster)
-    return withdraw_promotion(cluster, picture, options, section);
+    return withdraw_order(cluster, picture, options, goal, section);
+  if (!goal.standby && holder == nullptr && demotion_is_pending(picture.view))
+    return withdraw_order(cluster, picture, options, goal, section);
   if (holder == nullptr)
     throw Stop(Exit::error, fmt::format("Cluster has no leader, {} is not possible", goal.noun));
   // If the leader cannot follow the configured external server, it remains a primary although

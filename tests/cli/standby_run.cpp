@@ -149,6 +149,18 @@ TEST_CASE("demote-cluster withdraws a promotion that the leader has not carried 
   CHECK(has(*world.get("config"), R"("standby_cluster":{"host":"10.9.9.9"})"));
 }
 
+TEST_CASE("promote-cluster withdraws a pending demotion while no node leads") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h"}})");
+  world.put("term", R"({"number":1,"holder":"n1"})");
+  world.erase("leader");
+  const auto ran = world.ctl({"promote-cluster", "--force", "--timeout", "1"});
+  CHECK(ran.code == 5);
+  CHECK(has(ran.out, "The demotion is withdrawn"));
+  CHECK_FALSE(has(*world.get("config"), "standby_cluster"));
+}
+
 TEST_CASE("demote-cluster does not inherit --discard from a pending order") {
   CliWorld world;
   world.put_cluster();
