@@ -320,3 +320,15 @@ TEST_CASE("machine: a node that missed a leader recognises that the leader's key
   reader.read(view);
   CHECK(reader.machine.memory().lease_may_last == reader.at + view.config->timing.ttl);
 }
+
+TEST_CASE("decide: the log omits the wait for the next answer of a leader whose key was deleted") {
+  auto c = healthy();
+  all_answer(c);
+  c.memory.lease_may_last = t0 - 50ms;
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).interim);
+  c.memory.unlocked_since = t0 - 60s;
+  c.answered("n2", 900, t0 - 30s);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "race-deleted");
+  CHECK(decision.interim);
+}

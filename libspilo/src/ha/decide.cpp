@@ -77,7 +77,8 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
                   .rule = plan.rule,
                   .summary = std::move(plan.summary),
                   .needs_operator = plan.needs_operator,
-                  .conclusion = varies ? plan.conclusion : std::string_view()};
+                  .conclusion = varies ? plan.conclusion : std::string_view(),
+                  .interim = plan.interim};
 }
 
 std::span<const NamedRule> rules() noexcept {

@@ -38,6 +38,7 @@ struct Plan {
   bool needs_operator = false;  // see Outcome
   std::string summary;
   std::string_view conclusion;     // Decision::conclusion
+  bool interim = false;            // Decision::interim
   bool candidate_is_late = false;  // this node was named to lead, and has not got the lock in time
   bool must_publish = false;       // publish() writes the member key even if it is unchanged
 

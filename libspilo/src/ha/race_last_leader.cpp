@@ -84,6 +84,17 @@ const PeerStatus* agents_denial(Plan& plan) {
   return found == probes.answers.end() ? nullptr : *found;
 }
 
+// Whether the last leader's agent has denied in an earlier round that it leads, and still has time to
+// answer in this round.
+bool awaits_next_denial(Plan& plan) {
+  const auto* last = key_of_last_leader(plan);
+  if (last == nullptr || last->api_url.empty()) return false;
+  const auto earlier = plan.f.peers.find(last->name);
+  return earlier != plan.f.peers.end() && earlier->second.answered &&
+         earlier->second.asked_at >= plan.mem.unlocked_since &&
+         !probe(plan, {last}, round_began(plan)).waiting_for.empty();
+}
+
 // Returns the time of the next question to the last leader's PostgreSQL. If that server has no agent, no event reports its end.
 // A question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
 TimePoint answer_expires(const Plan& plan) {
@@ -276,6 +287,7 @@ bool race_deleted(Plan& plan) {
                          (denial->reachable || (!denial->read_failed && denial->asked_at >= until));
     if (!may_renew_lease(plan) || gave_up || plan.id.plant.no_renewal_check) return false;
     plan.wake_at(round_began(plan) + round_of(plan));
+    plan.interim = awaits_next_denial(plan);
     return plan.say(
         "not racing: the lock of {} was deleted, but its session still lives, and that node may "
         "still be a primary. If this lasts, that node may be unable to read the store. Then stop "
@@ -296,6 +308,7 @@ bool race_deleted(Plan& plan) {
   plan.wake_at(until);
   if (runs_patroni && !answered)
     return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
+  plan.interim = awaits_next_denial(plan);
   return plan.say(
       "not racing: the lock of {} was deleted before its lease expired, by its agent or by a "
       "person. "

@@ -10,7 +10,7 @@ namespace spilo {
 void NodeLog::report(std::string_view event, const ha::Decision& decision) {
   // The rule `observing` only makes a new observation, after which another rule decides. If it were
   // recorded, the log and the list of decisions would have two entries for each decision.
-  if (decision.rule == "observing") return;
+  if (decision.rule == "observing" || decision.interim) return;
   const bool concludes = !decision.conclusion.empty() && decision.conclusion != last_conclusion_;
   const bool changed = decision.rule != last_rule_ || concludes;
   if (changed) last_conclusion_ = decision.conclusion;

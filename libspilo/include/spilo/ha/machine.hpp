@@ -28,6 +28,9 @@ struct Decision {
   // Some rules apply for a long time, and come to several conclusions meanwhile. For these rules this
   // is `summary` without its values. It is empty while such a rule only repeats its questions.
   std::string_view conclusion;
+  // True while the node waits briefly for a member to repeat its last answer. The log omits such a
+  // decision.
+  bool interim = false;
   bool operator==(const Decision&) const = default;
 };
 
