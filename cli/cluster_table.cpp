@@ -348,6 +348,10 @@ std::string service_info(const json::Value& document, WallTime now) {
   if (const auto* list = document.find("members"); list && list->as_array())
     for (const auto& member : *list->as_array())
       if (const auto data = member.get_string("own_history"); !data.empty()) {
+        // The agents compare the text of Member::by_hand, so it can't change. It names only one cause.
+        constexpr auto foreign_timeline =
+            "no leader of this cluster has begun its timeline (possible causes: a promotion by "
+            "hand, a recovered backup, WAL from another site)";
         const bool outside = member.get_string("role") == "standby_leader";
         const auto name = member.get_string("name");
         out += fmt::format(
@@ -356,7 +360,7 @@ std::string service_info(const json::Value& document, WallTime now) {
             "   to give them up:    spiloctl reinit --force {4} {0} --from-leader\n",
             name,
             outside ? "external server" : "leader",
-            data,
+            data == Member::by_hand ? foreign_timeline : data,
             outside ? "stop the other site, then spiloctl promote-cluster"
                     : "spiloctl failover --candidate " + name,
             document.get_string("scope"));

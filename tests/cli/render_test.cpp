@@ -136,6 +136,13 @@ TEST_CASE("the leader of a standby cluster tells how to choose if its external s
   CHECK(info.find("spiloctl reinit --force demo alpha --from-leader\n") != std::string::npos);
 }
 
+TEST_CASE("a timeline that no leader has begun is not blamed on a person") {
+  auto view = demo();
+  view.members[1].own_history = Member::by_hand;
+  const auto info = service_info(cluster_document(view, Scope("demo")));
+  CHECK(info.find("no leader of this cluster has begun its timeline") != std::string::npos);
+}
+
 TEST_CASE("the age of the last backup stands below the table") {
   auto view = demo();
   view.members[0].backup = object(R"({"last": 1000, "type": "full", "archived": 8140})");
