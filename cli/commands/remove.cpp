@@ -2,7 +2,6 @@
 #include <fmt/format.h>
 
 #include "cli/cluster.hpp"
-#include "cli/cluster_table.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 
@@ -32,7 +31,7 @@ Exit remove(App& app, const VerbOptions& options) {
                            "right?",
                            cluster.where(),
                            cluster.name()));
-  app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
+  show_members(app, cluster, picture);
 
   // Several questions protect against a mistake, because a running cluster would lose its
   // configuration and its history.

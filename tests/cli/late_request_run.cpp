@@ -46,6 +46,7 @@ TEST_CASE("the list of members says that a leader without the lock still leads")
   const auto ran = world.ctl({"list"});
   CHECK(has(ran.out, " n2 says: not racing\n"));
   CHECK_FALSE(has(ran.out, "No member leads"));
+  CHECK(has(world.ctl({"remove", "demo"}, "other\n").out, " n2 says: not racing\n"));
 }
 
 TEST_CASE("the list of members prefers what the agent of a primary without the lock says") {
