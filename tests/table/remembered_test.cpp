@@ -149,6 +149,23 @@ TEST_CASE("decide: a restarted agent still knows that a person has promoted its 
   CHECK(mark->what == Member::by_hand);
 }
 
+TEST_CASE("decide: a promoted site does not elect a replica on the other site's newer timeline") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.reserved = c.node().timeline;
+  c.node().timeline = TimelineId{to_int(term.reserved) + 1};
+  c.memory.outside.host = "10.9.9.9";
+  c.node().upstream = c.memory.outside.endpoint();
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary.find("has followed the other site") != std::string::npos);
+  REQUIRE(decision.memory.own_history);
+  CHECK(decision.memory.own_history->what == Member::by_hand);
+}
+
 TEST_CASE("decide: a node notes how new the store is when a member joins") {
   auto c = healthy();
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;

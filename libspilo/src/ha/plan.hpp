@@ -137,6 +137,9 @@ struct Plan {
   // store was restored from a backup. A node that has read none of the lost grants has no other
   // sign of this.
   bool is_forgotten(TimelineId timeline) const;
+  // Whether this replica has missed the promotion of its site, and has followed the external server to
+  // a newer timeline.
+  bool has_outside_timeline() const;
   // The newest timeline that a leader has begun or may begin. Zero if the store has no complete
   // record of the promotions.
   TimelineId recorded_timeline() const;

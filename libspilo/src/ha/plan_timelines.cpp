@@ -24,6 +24,12 @@ bool Plan::is_forgotten(TimelineId timeline) const {
   return recorded != TimelineId{} && timeline > recorded;
 }
 
+bool Plan::has_outside_timeline() const {
+  return !restored && !mem.store_went_back && is_forgotten(node->timeline) &&
+         cluster->term.holder != id.node && node->role == NodeView::Role::replica &&
+         !node->upstream.empty() && node->upstream == mem.outside.endpoint();
+}
+
 TimelineId Plan::granted_timeline() const {
   if (cluster == nullptr) return {};
   const auto& term = cluster->term;

@@ -155,6 +155,12 @@ bool race_excluded(Plan& plan) {
     return plan.say(
         "not racing yet: this node's data may come from a backup, and PostgreSQL still replays its "
         "WAL");
+  if (plan.has_outside_timeline())
+    return plan.say(
+        "not racing: this server has followed the other site since the promotion of this site, and "
+        "lacks this site's later commits. If no other member comes back: `spiloctl failover "
+        "--candidate {}`",
+        plan.id.node.str());
   if (const auto& own = plan.mem.own_history; own && !own->outside) {
     // The other members may have commits that this server lacks, because it was promoted too early.
     // So they can take the lock first.

@@ -88,6 +88,8 @@ bool has_timeline_by_hand(Plan& plan) {
   if (!plan.paused && !plan.lock_mine && plan.request.candidate != plan.id.node &&
       is_outdated_backup(plan))
     return true;
+  // The other site's timeline belongs to no grant of this cluster either.
+  if (plan.has_outside_timeline()) return true;
   // An earlier run of this agent has found this out.
   if (plan.node->remembered.by_hand == plan.node->timeline) return true;
   // The server of a paused leader continues without the lock.
