@@ -1,4 +1,5 @@
 // Tests members of a standby cluster that restore WAL from the other site's archive.
+#include <csignal>
 #include <fstream>
 
 #include "pg/parts.hpp"
@@ -240,6 +241,22 @@ TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lac
   SUBCASE("the start hides that timeline") {
     start.own_wal_first = true;
   }
+  SUBCASE("the start of a replica that never streams hides that timeline") {
+    start.own_wal_first = true;
+    start.follow = false;
+  }
+  SUBCASE("a reload hides that timeline from the restart after the crash of a backend") {
+    REQUIRE_OK(primary.stop());
+    REQUIRE_OK(replica.perform(ha::Task{.kind = ha::TaskKind::reload, .own_wal_first = true}));
+    const auto* question = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
+    REQUIRE(replica.observe().running());
+    const auto before = replica.value(question);
+    REQUIRE(::kill(std::stoi(before), SIGKILL) == 0);
+    CHECK(replica.observe_until([&](const NodeView& view) {
+      return view.running() && replica.value(question) != before && has_commit(view);
+    }));
+    return;
+  }
   SUBCASE("a comparison has made PostgreSQL refuse that timeline") {
     const auto end = replica.value("SELECT pg_last_wal_replay_lsn()");
     REQUIRE_OK(replica.perform(ha::TaskKind::reload));
@@ -261,6 +278,17 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues i
   configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   REQUIRE_OK(leader.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  CHECK(leader.value("SELECT count(*) FROM t") == "0");
+  SUBCASE("the external server does not answer") {
+    ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
+    rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
+    REQUIRE(leader.perform(rejoin).has_error());
+  }
+  SUBCASE("the site is promoted") {
+    configure_site(leader, json::Value());
+    promote_site(leader, TimelineId{3});
+  }
   CHECK(leader.observe_until(
       [&](const NodeView&) { return leader.value("SELECT count(*) FROM t") == "1"; }));
 }

@@ -560,11 +560,12 @@ void Plan::start(Task task) {
   // A restored backup has no notes of the agent. It must follow the last leader's timeline, not a newer one in the archive.
   const bool has_notes = mem.remembered.newest_grant != 0;
   if (task.kind == TaskKind::start || task.kind == TaskKind::restart ||
-      task.kind == TaskKind::clone || task.kind == TaskKind::rejoin) {
+      task.kind == TaskKind::clone || task.kind == TaskKind::rejoin)
     task.newest_timeline = has_notes ? recorded_timeline() : granted_timeline();
-    task.own_wal_first = cluster != nullptr && cluster->term.own_history && standby != nullptr &&
-                         !standby->host.empty();
-  }
+  // A replica gets the other site's restore_command before the store has recorded the demotion.
+  const bool has_own = cluster != nullptr ? cluster->term.own_history : mem.remembered.own_history;
+  task.own_wal_first =
+      outside != nullptr && !outside->host.empty() && (standby == nullptr || has_own);
   // After a loss of the store, a newer timeline in the archive may come from a restored backup. A
   // replica that followed it would drop the end of its own WAL before any comparison.
   // A rejoin also starts the server without a comparison, if the leader does not answer.

@@ -168,6 +168,15 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   if (starts)
     configuration.use_sync_names(primary ? std::move(task.sync_names)
                                          : sync_commits.names_of_standby());
+  // These tasks can give a running standby the other site's restore_command. For the rejoin of a standby
+  // leader, see keep_site_commits(). For the time after promote-cluster, see restore_rest().
+  const bool configures = task.kind == ha::TaskKind::reload || task.kind == ha::TaskKind::follow ||
+                          (task.kind == ha::TaskKind::rejoin && !task.upstream.own_history);
+  if (configures && !configuration.keeps_site_restore_command() && postmaster.live() &&
+      postmaster.is_standby()) {
+    const auto hidden = put_own_wal_first(task);
+    if (hidden.has_error()) log.warning("{}", hidden.error().text());
+  }
   switch (task.kind) {
     case ha::TaskKind::bootstrap:
       co_return co_await bootstrap(task);

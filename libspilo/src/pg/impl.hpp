@@ -213,6 +213,10 @@ struct PgController::Impl {
   // Marks a former primary's segments before `end` for the archive, if their status files are lost.
   boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
   boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
+  Result<void> put_own_wal_first(const ha::Task& task);
+  void show_archived_timelines();
+  boost::asio::awaitable<std::optional<Lsn>> archived_end_of(TimelineId own);
+  boost::asio::awaitable<void> keep_site_commits(ha::Task task, NodeView view);
   Async<void> start_standby(ha::Task task,
                             std::optional<Following> wanted,
                             bool only_replay = false);

@@ -547,9 +547,13 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       if (view.role == NodeView::Role::replica) marks.clean(file->pid);
     }
   }
-  // The server has chosen the timeline for its start: see start_standby().
-  if (!task_running && (view.running() || view.waits_for_primary))
-    ::unlink(fmt::format("{}/{}", options.data_dir, own_wal_first_file).c_str());
+  // End the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
+  if (!task_running && (view.running() || view.waits_for_primary)) {
+    const auto kept = read_file(fmt::format("{}/{}", options.data_dir, own_wal_first_file));
+    if (kept.has_value() &&
+        (view.waits_for_primary || *kept < fmt::format("{:08X}", to_int(view.timeline))))
+      show_archived_timelines();
+  }
   // PostgreSQL also restarts itself, after the crash of a backend. It must find all its WAL then, too.
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming) {
     const auto completed = co_await marks.complete_newest(deadline);

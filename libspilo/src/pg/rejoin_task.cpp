@@ -262,8 +262,6 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   if (postmaster.live()) {
     if (postmaster.is_standby()) {
       const auto earlier = this->seen;
-      // After the crash of a backend, PostgreSQL restarts itself on the archive's newest timeline. After
-      // a checkpoint, PostgreSQL refuses a timeline that lacks the replayed commits.
       const bool risks_commits =
           task.upstream.own_history && configuration.restores() && earlier && earlier->running();
       // Do not stop a standby if its upstream can't be reached: there would be no server to compare
@@ -273,7 +271,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       const auto answers = co_await others.ask(task.upstream, due);
       // Do not return errc::timed_out: callers take it to mean that a server is slow to start.
       if (answers.has_error()) {
-        if (risks_commits) checkpoints.start("checkpoint for the commits of this site");
+        if (risks_commits) co_await keep_site_commits(task, *earlier);
         co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
         const bool restarts = co_await needs_restart_for_archive(task);
         if (restarts) {
@@ -305,8 +303,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
         co_await find_stream_problem(task.upstream, live);
       if (!task.force) {
         const auto needed = co_await must_stop(task, live);
-        if (needed.has_error() && risks_commits)
-          checkpoints.start("checkpoint for the commits of this site");
+        if (needed.has_error() && risks_commits) co_await keep_site_commits(task, *earlier);
         if (needed.has_error()) co_return needed.error();
         if (!*needed) co_return Result<void>{};
       }

@@ -18,8 +18,8 @@ constexpr const char* next_timeline_file = "pg_wal/spilo.next_timeline";
 // The file with the newest history that the archive had when a standby was started with
 // limited_restore_command(). The path is relative to the data directory.
 constexpr const char* foreign_history_file = "pg_wal/spilo.foreign_history";
-// While this file exists, a standby finds no history files in the WAL archive. The path is relative to
-// the data directory.
+// While this file exists, a standby finds no history files in the WAL archive. The agent removes the file
+// once the standby runs on a newer timeline than the file names. The path is relative to the data directory.
 constexpr const char* own_wal_first_file = "pg_wal/spilo.own_wal_first";
 // The file with the history of a standby's upstream. The path is relative to the data directory.
 constexpr const char* upstream_history_path = "pg_wal/spilo.upstream.history";

@@ -61,9 +61,10 @@ Async<void> PgController::Impl::start(ha::Task task) {
       log.warning("the archive lacks the shutdown checkpoint of this site: {}",
                   archived.error().text());
   }
-  // A standby that never streams gets all its WAL from the archive.
-  if (!task.follow) co_return co_await start_server(false, wanted, task.timeout);
-  co_return co_await start_standby(std::move(task), wanted);
+  if (task.follow) co_return co_await start_standby(std::move(task), wanted);
+  // A standby that never streams needs all timelines of the archive after its start.
+  if (const auto hidden = put_own_wal_first(task); hidden.has_error()) co_return hidden;
+  co_return co_await start_server(false, wanted, task.timeout);
 }
 
 // An earlier power failure may have lost status files of earlier timelines, so marks their segments, too.
@@ -259,12 +260,57 @@ boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId 
   const bool hidden =
       configuration.restores() &&
       (!seen || first_hidden_by(seen->restore_command) != TimelineId{} ||
+       exists(fmt::format("{}/{}", options.data_dir, own_wal_first_file)) ||
        !seen->restore_command.ends_with(checked_restore_command(configuration.restore_command())));
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
   if (!hidden || first == TimelineId{}) co_return first;
   while (co_await is_archived(first, 3s)) first = after(first);
   co_return first;
+}
+
+// Hides the archive's newer timelines if the task asks for that, and shows them otherwise. PostgreSQL
+// chooses the newest timeline at its start, and again after the crash of a backend. It then drops the WAL
+// that this timeline lacks. A standby that streams gets the history files from its upstream instead.
+Result<void> PgController::Impl::put_own_wal_first(const ha::Task& task) {
+  // A backup may need the newer timelines for its start.
+  if (!task.own_wal_first || exists(options.data_dir + "/backup_label")) {
+    show_archived_timelines();
+    return {};
+  }
+  // A replica with the tag nostream has no other source, so hide the timelines only during its start.
+  const bool only_archive = options.nostream && !task.upstream.remote;
+  return write_unsynced(fmt::format("{}/{}", options.data_dir, own_wal_first_file),
+                        only_archive ? "" : fmt::format("{:08X}", to_int(marks.newest())));
+}
+
+void PgController::Impl::show_archived_timelines() {
+  ::unlink(fmt::format("{}/{}", options.data_dir, own_wal_first_file).c_str());
+}
+
+// Returns the position at which the archive's newest timeline has left the timeline `own`. Zero: it does
+// not descend from `own`. No value: the archive has no newer timeline, or does not answer.
+boost::asio::awaitable<std::optional<Lsn>> PgController::Impl::archived_end_of(TimelineId own) {
+  const auto newest = co_await newest_archived_history(after(own));
+  const auto history = parse_timeline_history(newest.substr(newest.find('\n') + 1));
+  // The mark of a skipped number has the position 0/1. If it is the last file, the next call has failed.
+  if (history.empty() || history.back().end == Lsn{1}) co_return std::nullopt;
+  const auto line = std::ranges::find(history, own, &TimelineEnd::timeline);
+  co_return line == history.end() ? Lsn{} : line->end;
+}
+
+// For the leader of a demoted site that can't follow the external server. Lets this leader restore the
+// archive's newest timeline only if that timeline has all WAL of this leader.
+boost::asio::awaitable<void> PgController::Impl::keep_site_commits(ha::Task task, NodeView view) {
+  // pg_wal may already have the history file. After a checkpoint, PostgreSQL refuses that timeline.
+  checkpoints.start("checkpoint for the commits of this site");
+  if (!view.problem.empty()) co_return;
+  const auto end = co_await archived_end_of(view.timeline);
+  if (end && *end >= view.replayed) {
+    if (!view.replays) show_archived_timelines();
+  } else if (const auto hidden = put_own_wal_first(task); hidden.has_error()) {
+    log.warning("{}", hidden.error().text());
+  }
 }
 
 // Starts a standby, if necessary without a part of the WAL archive. Another cluster may use the same
@@ -307,14 +353,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
     more.push_back("--restore_command=" +
                    limited_restore_command(configuration.restore_command(), foreign));
   }
-  // A running standby refuses a timeline that does not continue its WAL. So hide the archive's timelines
-  // until an observation shows that the server has started. A backup may need them for its start.
-  const auto marker = fmt::format("{}/{}", options.data_dir, own_wal_first_file);
-  ::unlink(marker.c_str());
-  if (task.own_wal_first && !exists(options.data_dir + "/backup_label")) {
-    const auto written = write_unsynced(marker, "");
-    if (written.has_error()) co_return written.error();
-  }
+  if (const auto hidden = put_own_wal_first(task); hidden.has_error()) co_return hidden;
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more), only_replay);
   const bool called_off = co_await cancelled();

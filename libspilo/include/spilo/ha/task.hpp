@@ -127,8 +127,8 @@ struct Task {
   bool keeps_log_end = false;
   // For rejoin: the newest timeline that the store allows for the present leader. Zero: unknown.
   TimelineId granted_timeline{};
-  // For tasks that start a replica: replay all local WAL before a newer timeline of the archive,
-  // because the other site may lack the last commits.
+  // For tasks that start or configure a replica: hide the archive's newer timelines, because the
+  // other site may lack the last commits of this site.
   bool own_wal_first = false;
   bool operator==(const Task&) const = default;
 };
