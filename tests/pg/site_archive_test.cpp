@@ -257,6 +257,17 @@ TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lac
     }));
     return;
   }
+  SUBCASE("a promotion warns that it omits that timeline") {
+    start.own_wal_first = true;
+    REQUIRE_OK(replica.stop());
+    REQUIRE_OK(replica.perform(start));
+    REQUIRE(replica.observe_until(has_commit));
+    configure_site(replica, json::Value());
+    promote_site(replica, TimelineId{3});
+    CHECK(replica.value("SELECT count(*) FROM t") == "2");
+    CHECK(replica.logged.find("omits the archive's newest timeline") != std::string::npos);
+    return;
+  }
   SUBCASE("a comparison has made PostgreSQL refuse that timeline") {
     const auto end = replica.value("SELECT pg_last_wal_replay_lsn()");
     REQUIRE_OK(replica.perform(ha::TaskKind::reload));

@@ -173,7 +173,14 @@ Async<void> PgController::Impl::restore_rest() {
       end = ArchiveEnd(clock.now());
     }
     if (*continued) end.expect_replay();
-    if (end.is_reached(startup, view->makes_progress, now)) co_return Result<void>{};
+    if (end.is_reached(startup, view->makes_progress, now)) {
+      const auto left_at = co_await archived_end_of(view->timeline);
+      if (!left_at) co_return Result<void>{};
+      co_return Error(errc::conflict,
+                      fmt::format("the promotion omits the archive's newest timeline, {}",
+                                  *left_at < view->replayed ? "which lacks WAL of this server"
+                                                            : "which PostgreSQL has not restored"));
+    }
     if (end.stands_still(now)) co_return Error(errc::timed_out, "the replay stands still");
     if (!co_await sleep_until(clock, now + ArchiveEnd::step)) co_return Error(errc::cancelled);
   }
