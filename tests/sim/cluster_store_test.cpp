@@ -275,3 +275,16 @@ TEST_CASE("cluster store: all keys of a cluster are read, and can be erased") {
   REQUIRE(f.run(f.n1, f.one.erase_all(f.soon())).has_value());
   CHECK(f.dcs.snapshot(f.scope).all().empty());
 }
+
+TEST_CASE("cluster store: a grant can require a configuration without writing it") {
+  Fixture f;
+  const auto s1 = f.open(f.n1, f.store1);
+  ha::AcquireLock order;
+  f.dcs.put(f.scope, "config", R"({"ttl":30})");
+  order.config_version = f.load().config_version;
+  f.dcs.put(f.scope, "config", R"({"ttl":20})");
+  CHECK(f.acquire(f.n1, f.one, "n1", s1, order).error().is(errc::conflict));
+  order.config_version = f.load().config_version;
+  CHECK(f.acquire(f.n1, f.one, "n1", s1, order).has_value());
+  CHECK(f.load().config_version == order.config_version);
+}

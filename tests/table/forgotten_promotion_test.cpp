@@ -151,3 +151,14 @@ TEST_CASE("decide: a named member says that a higher timeline may be the other s
   c.answered("n3", 1000);
   CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("n2 has missed") != std::string::npos);
 }
+
+TEST_CASE("decide: a grant to a standby leader requires the configuration that it has read") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.cluster().leader->session = SessionId("s0");
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->config.empty());
+  CHECK(grant->config_version == c.cluster().config_version);
+}

@@ -119,10 +119,9 @@ Async<ha::LockAcquired> ClusterStore::acquire_lock(NodeName self,
   transaction.put(keys::term, codec::dump_term(term));
   if (order.sync) transaction.put(keys::sync, codec::dump_sync(*order.sync));
   if (order.losses) transaction.put(keys::losses, codec::dump_losses(*order.losses));
-  if (!order.config.empty()) {
+  if (!order.config.empty() || order.config_version != dcs::Version{})
     transaction.require(keys::config, at_or_absent(order.config_version));
-    transaction.put(keys::config, std::move(order.config));
-  }
+  if (!order.config.empty()) transaction.put(keys::config, std::move(order.config));
   if (!order.status.empty()) {
     granted.paused = codec::parse_status(order.status).paused;
     transaction.require(keys::status, at_or_absent(order.status_version));

@@ -69,7 +69,7 @@ struct AcquireLock {
   // The new value of the key `losses`. None: the key is not changed.
   std::optional<std::vector<LogPosition>> losses;
   // The new value of the key `config`. It replaces the value with the version `config_version`.
-  // Empty: the key is not changed.
+  // Empty: the key is not changed, but it must still have `config_version` unless that is zero.
   std::string config;
   dcs::Version config_version;
   // The new value of the key `status`. It replaces the value with the version `status_version`.
