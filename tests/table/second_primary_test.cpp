@@ -345,3 +345,16 @@ TEST_CASE("decide: a primary that takes the lock in a pause records the pause wi
   REQUIRE(grant != nullptr);
   CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
 }
+
+TEST_CASE("decide: a grant in a restored store records the pause again") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.cluster().status.paused = c.id.node;  // as read before the restore
+  c.memory.restored_at = t0 - 1s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
+  CHECK(grant->status_version == c.cluster().status_version);
+}

@@ -478,8 +478,9 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   if (standby != nullptr && !writable) order.config_version = cluster->config_version;
   // Record the pause with the grant. If the store's answer is lost, this primary continues without a
   // lease, and the other members must wait for it: see race_paused().
-  if (unfenced() && writable && unlocked && !restored && term.has_grant() &&
-      cluster->status.paused != id.node) {
+  // A restored store may lack the name that `cluster` shows: see keep_configuration().
+  const bool unnamed = unlocked && term.has_grant() && cluster->status.paused != id.node;
+  if (unfenced() && writable && (restored || unnamed)) {
     auto status = cluster->status;
     status.paused = id.node;
     order.status = codec::dump_status(status);
