@@ -358,3 +358,19 @@ TEST_CASE("decide: a grant in a restored store records the pause again") {
   CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
   CHECK(grant->status_version == c.cluster().status_version);
 }
+
+TEST_CASE("decide: a grant in an emptied store records the pause and the last position again") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.memory.pause_told = true;
+  c.cluster().leader.reset();
+  c.cluster().term = Term{};
+  c.cluster().status = ClusterStatus{};
+  c.cluster().status_version = dcs::Version{};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
+  CHECK(grant->status.find(R"("optime":1000)") != std::string::npos);
+}

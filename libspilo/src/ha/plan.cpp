@@ -479,9 +479,11 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // Record the pause with the grant. If the store's answer is lost, this primary continues without a
   // lease, and the other members must wait for it: see race_paused().
   // A restored store may lack the name that `cluster` shows: see keep_configuration().
-  const bool unnamed = unlocked && term.has_grant() && cluster->status.paused != id.node;
+  const bool emptied = mem.pause_told && cluster->status_version == dcs::Version{};
+  const bool unnamed =
+      unlocked && (term.has_grant() || emptied) && cluster->status.paused != id.node;
   if (unfenced() && writable && (restored || unnamed)) {
-    auto status = cluster->status;
+    auto status = emptied ? mem.status_written : cluster->status;
     status.paused = id.node;
     order.status = codec::dump_status(status);
     order.status_version = cluster->status_version;
