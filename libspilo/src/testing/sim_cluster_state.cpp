@@ -61,7 +61,7 @@ bool SimCluster::run_until_healthy(Duration at_most) {
   const auto end = world_.now() + at_most;
   while (world_.now() < end && world_.violations().empty()) {
     if (unhealthy().empty()) return true;
-    world_.run_for(milliseconds(100));
+    world_.run_for(std::chrono::milliseconds(100));
   }
   return unhealthy().empty();
 }
