@@ -1,16 +1,16 @@
-#!/usr/bin/python3
+#!/usr/bin/python3 -B
 """clang_tidy.py SOURCE_DIR BUILD_DIR: clang-tidy checks all C++ files, with the checks of .clang-tidy.
 
 Nearly every file includes the standard library, Asio or doctest, and clang-tidy would spend most of its time on them. So it reads
 three joined files: one of all products, one of tests/node and one of all other tests. tests/node is apart because it uses
 spilo::Node, and several other tests have a class of that name. Include directories and definitions come from BUILD_DIR.
 """
-import json
 import re
-import shlex
 import subprocess
 import sys
 from pathlib import Path
+
+from build_options import options
 
 source, build = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
 
@@ -35,19 +35,6 @@ def joined(files: list[Path]) -> str:
     return "\n".join([*headers, *apart, *rest, ""])
 
 
-def options() -> list[str]:
-    """The include directories and definitions of all targets."""
-    found: dict[tuple[str, ...], None] = {}
-    for entry in json.loads((build / "compile_commands.json").read_text()):
-        words = shlex.split(entry["command"])
-        for word, following in zip(words, words[1:]):
-            if word.startswith(("-I", "-D")):
-                found[(word,)] = None
-            elif word == "-isystem":
-                found[(word, following)] = None
-    return [word for option in found for word in option]
-
-
 version = subprocess.run(["clang-tidy", "--version"], capture_output=True, text=True, check=True).stdout
 if " 14." not in version:
     # Each version of clang-tidy reports other problems. This project follows version 14, which is in Debian 12.
@@ -64,7 +51,7 @@ runs = []
 for name, group in groups.items():
     unit = build / f"tidy_{name}.cpp"
     unit.write_text(joined(group))
-    command = ["clang-tidy", "--quiet", f"--config-file={source}/.clang-tidy", str(unit), "--", "-std=c++20", "-w", *options()]
+    command = ["clang-tidy", "--quiet", f"--config-file={source}/.clang-tidy", str(unit), "--", "-std=c++20", "-w", *options(build)]
     runs.append(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
 output = "".join(run.communicate()[0] for run in runs)
 failed = any(run.returncode != 0 for run in runs)
