@@ -582,7 +582,9 @@ TEST_CASE("a promoted copy keeps replaced data with more WAL than the agent has 
   CHECK(b.observe_until([&](const NodeView&) {
     return b.logged.find("commits that this primary lacks") != std::string::npos;
   }));
-  CHECK(has_old_directory(b));
+  // No later agent removes the directory under its new name.
+  CHECK(b.logged.find("keeping " + b.options.data_dir + ".found-") != std::string::npos);
+  CHECK_FALSE(has_old_directory(b));
 }
 
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {

@@ -338,12 +338,17 @@ void NewCopy::remove_replaced(const SystemId& cluster, bool promoted) {
     // Do not remove a directory that has another cluster's data, or in which a server runs.
     const auto control = read_control_file(path);
     if (control.has_value() && control->system_id != cluster) continue;
+    if (guard::server_processes_exist(path.c_str())) continue;
     // If the copy was promoted before it had caught up, the old data may have the only copy of a commit.
+    // Rename the directory. Otherwise the next agent would remove it once this node is a replica again.
     if (promoted && control.has_value() && log_end(path, *control) > streamed_to_) {
-      log_.warning("keeping {}: it may have commits that this primary lacks", path);
+      const auto kept = data_.move_aside(path, "found");
+      if (kept.has_error()) log_.error("{}", kept.error().text());
+      log_.warning("keeping {}: it may have commits that this primary lacks",
+                   kept.has_value() ? *kept : path);
       continue;
     }
-    if (!guard::server_processes_exist(path.c_str())) found = std::move(path);
+    found = std::move(path);
   }
   has_replaced_ = !found.empty();
   if (found.empty()) return;
