@@ -119,6 +119,18 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          tag(c, "n3", R"({"replicatefrom":"n1"})");
        },
        "n2>900 n3>950"},
+      {"a replica also moves the slot of such a standby while the leader relies on promises",
+       [](Case& c) {
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().sync.voters = {NodeName("n3")};
+         member(c, "n3").xlog_location = Lsn{950};
+         tag(c, "n3", R"({"replicatefrom":"n1"})");
+         c.cluster().leader.reset();
+         c.memory.unlocked_since = t0 - 1s;
+         c.memory.promises[NodeName("n2")].until = t0 + 5s;
+       },
+       "n2>900 n3>950"},
       {"a replica keeps no slot for a member with the tag nostream",
        [](Case& c) { tag(c, "n3", R"({"nostream":true})"); },
        "n2>900"},

@@ -77,9 +77,10 @@ bool gives_way(const Plan& plan, const Member& member) {
 
 std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   Wanted wanted(plan);
+  const bool leads = leader_of_slots(plan) == plan.id.node;
   // A node that never leads needs only the slots of members that stream from it. But a leader stays
   // the leader when it gets the tag nofailover.
-  const bool may_lead = !plan.id.tags.nofailover || leader_of_slots(plan) == plan.id.node;
+  const bool may_lead = !plan.id.tags.nofailover || leads;
   const bool everywhere = may_lead && plan.config.member_slots_ttl > Duration{};
   const auto* leader = plan.leader_member();
   const bool leader_is_old = leader != nullptr && std::atoi(leader->version.c_str()) < 4;
@@ -96,8 +97,7 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
     } else {
       // A synchronous standby streams from the leader despite its tag replicatefrom, perhaps for
       // ever: see next_upstream(). Its slot on this replica must still advance.
-      const bool with_leader =
-          plan.synchronous && plan.leader_other && plan.cluster->sync.names(name);
+      const bool with_leader = plan.synchronous && !leads && plan.cluster->sync.names(name);
       wanted.add(codec::slot_name(name), here && !with_leader, reader);
     }
   }
