@@ -185,6 +185,10 @@ Exit withdraw_order(Cluster& cluster,
                     const json::Value& section) {
   auto& app = cluster.app();
   const Goal& pending = goal.standby ? promotion : demotion;
+  if (!goal.standby)
+    app.say(
+        "Warning: the withdrawal gives this site a primary, even if the demotion completes in the "
+        "meantime. If the other site has a primary, both sites then accept writes.");
   if (!options.force && !app.confirm(fmt::format(
                             "The {} of {} is pending. Withdraw it?", pending.noun, cluster.name())))
     throw Stop(Exit::error, fmt::format("Aborted cluster {}", goal.noun));
@@ -200,7 +204,7 @@ Exit withdraw_order(Cluster& cluster,
         "check with `spiloctl list` before you promote the other site.");
   else
     app.say(
-        "The demotion is withdrawn, so the next leader runs as a primary. No member leads yet: "
+        "The demotion is withdrawn, so the next leader runs as a primary. If no member leads, "
         "`spiloctl why` tells the reason.");
   return Exit::unknown;
 }

@@ -157,6 +157,7 @@ TEST_CASE("promote-cluster withdraws a pending demotion while no node leads") {
   world.erase("leader");
   const auto ran = world.ctl({"promote-cluster", "--force", "--timeout", "1"});
   CHECK(ran.code == 5);
+  CHECK(has(ran.out, "both sites then accept writes"));
   CHECK(has(ran.out, "The demotion is withdrawn"));
   CHECK_FALSE(has(*world.get("config"), "standby_cluster"));
 }
