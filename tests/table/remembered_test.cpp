@@ -160,6 +160,12 @@ TEST_CASE("decide: a promoted site does not elect a replica on the other site's 
   c.node().timeline = TimelineId{to_int(term.reserved) + 1};
   c.memory.outside.host = "10.9.9.9";
   c.node().upstream = c.memory.outside.endpoint();
+  SUBCASE("its server still follows the other site") {}
+  SUBCASE("its server has started again without an upstream") {
+    c.memory.timeline_from_outside =
+        ha::decide(c.id, c.facts, c.memory).memory.timeline_from_outside;
+    c.node().upstream.clear();
+  }
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.find("has followed the other site") != std::string::npos);
   REQUIRE(decision.memory.own_history);

@@ -27,7 +27,7 @@ bool Plan::is_forgotten(TimelineId timeline) const {
 bool Plan::has_outside_timeline() const {
   return !restored && !mem.store_went_back && is_forgotten(node->timeline) &&
          cluster->term.holder != id.node && node->role == NodeView::Role::replica &&
-         !node->upstream.empty() && node->upstream == mem.outside.endpoint();
+         node->timeline == mem.timeline_from_outside;
 }
 
 TimelineId Plan::granted_timeline() const {
