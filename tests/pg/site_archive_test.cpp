@@ -268,6 +268,20 @@ TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lac
     CHECK(replica.logged.find("omits the archive's newest timeline") != std::string::npos);
     return;
   }
+  SUBCASE("a promotion skips the number of that timeline in a slow archive") {
+    start.own_wal_first = true;
+    REQUIRE_OK(replica.stop());
+    const auto slow = fmt::format("[ %f = 00000002.history ] && sleep 3.5; cp {}/pg_wal/%f %p",
+                                  outside.options.data_dir);
+    configure_site(replica, json::Value::object().set("restore_command", slow));
+    REQUIRE_OK(replica.perform(start));
+    REQUIRE(replica.observe_until(has_commit));
+    configure_site(replica, json::Value());
+    REQUIRE_OK(
+        replica.perform(ha::Task{.kind = ha::TaskKind::promote, .timeline_min = TimelineId{2}}));
+    CHECK(replica.value("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)") == "00000003");
+    return;
+  }
   SUBCASE("a comparison has made PostgreSQL refuse that timeline") {
     const auto end = replica.value("SELECT pg_last_wal_replay_lsn()");
     REQUIRE_OK(replica.perform(ha::TaskKind::reload));

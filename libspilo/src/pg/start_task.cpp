@@ -265,7 +265,9 @@ boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId 
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
   if (!hidden || first == TimelineId{}) co_return first;
-  while (co_await is_archived(first, 3s)) first = after(first);
+  // The other site has often used this number, and its archive may be slow.
+  const Duration limit = configuration.keeps_site_restore_command() && !archive_hangs ? 10s : 3s;
+  while (co_await is_archived(first, limit)) first = after(first);
   co_return first;
 }
 
