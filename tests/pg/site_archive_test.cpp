@@ -310,6 +310,13 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues i
     rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
     REQUIRE(leader.perform(rejoin).has_error());
   }
+  SUBCASE("the external server stays a standby on the old timeline") {
+    REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start}));
+    REQUIRE(other.primary.observe_until([](const NodeView& v) { return v.running(); }));
+    ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
+    rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
+    REQUIRE_OK(leader.perform(rejoin));
+  }
   SUBCASE("the site is promoted") {
     configure_site(leader, json::Value());
     promote_site(leader, TimelineId{3});

@@ -59,8 +59,10 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     // The rest of our WAL may have commits that the external server lacks.
     if ((*way == GiveWay::parted || *way == GiveWay::follow) && incomplete) co_return still_replays;
     if (*way == GiveWay::parted) co_return true;
-    if (*way != GiveWay::follow) co_return false;  // wait for its promotion
-    co_return co_await must_stop_to_follow(task);
+    if (*way == GiveWay::follow) co_return co_await must_stop_to_follow(task);
+    // Wait for the external server's promotion. Another server of its site may be promoted instead.
+    if (live != nullptr && configuration.restores()) co_await keep_site_commits(task, *live);
+    co_return false;
   }
   const auto decision = decide_rejoin(*facts);
   if (decision.step == RejoinStep::refuse)
