@@ -363,7 +363,9 @@ TEST_CASE("decide: a grant in an emptied store records the pause and the last po
   auto c = healthy();
   c.i_lead();
   c.config().pause = true;
-  SUBCASE("the agent has recorded this pause before") { c.memory.pause_told = true; }
+  SUBCASE("the agent has recorded this pause before") {
+    c.memory.pause_told = true;
+  }
   SUBCASE("the agent knows no record of this pause") {
     c.memory.status_written = ClusterStatus{};
     c.facts.guard_deadline = TimePoint{};
