@@ -305,24 +305,31 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues i
   REQUIRE_OK(leader.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
   REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
   CHECK(leader.value("SELECT count(*) FROM t") == "0");
+  const auto has_commit = [&](const NodeView&) {
+    return leader.value("SELECT count(*) FROM t") == "1";
+  };
+  ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
+  rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
+  // The task changes nothing during a call of restore_command. So repeat it, as the agent does.
+  const auto rejoins = [&](const NodeView& view) {
+    std::ignore = leader.perform(rejoin);
+    return has_commit(view);
+  };
   SUBCASE("the external server does not answer") {
-    ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
-    rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
     REQUIRE(leader.perform(rejoin).has_error());
+    CHECK(leader.observe_until(rejoins));
   }
   SUBCASE("the external server stays a standby on the old timeline") {
     REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start}));
     REQUIRE(other.primary.observe_until([](const NodeView& v) { return v.running(); }));
-    ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
-    rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
     REQUIRE_OK(leader.perform(rejoin));
+    CHECK(leader.observe_until(rejoins));
   }
   SUBCASE("the site is promoted") {
     configure_site(leader, json::Value());
     promote_site(leader, TimelineId{3});
+    CHECK(leader.observe_until(has_commit));
   }
-  CHECK(leader.observe_until(
-      [&](const NodeView&) { return leader.value("SELECT count(*) FROM t") == "1"; }));
 }
 
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
