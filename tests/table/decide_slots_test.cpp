@@ -67,6 +67,13 @@ void without(Case& c, const char* name) {
 }  // namespace
 
 TEST_CASE("decide: a replica keeps the WAL that others would need after a failover") {
+  static const auto tag_synchronous_standby = [](Case& c) {
+    c.config().synchronous_mode = true;
+    c.cluster().sync.leader = NodeName("n2");
+    c.cluster().sync.voters = {NodeName("n3")};
+    member(c, "n3").xlog_location = Lsn{950};
+    tag(c, "n3", R"({"replicatefrom":"n1"})");
+  };
   check_plans({
       {"a replica keeps a slot for each other member at its position in `status`",
        [](Case&) {},
@@ -111,21 +118,11 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
        [](Case& c) { tag(c, "n3", R"({"replicatefrom":"n1"})"); },
        "n2>900 n3"},
       {"a replica moves the slot of a synchronous standby whose tag replicatefrom names it",
-       [](Case& c) {
-         c.config().synchronous_mode = true;
-         c.cluster().sync.leader = NodeName("n2");
-         c.cluster().sync.voters = {NodeName("n3")};
-         member(c, "n3").xlog_location = Lsn{950};
-         tag(c, "n3", R"({"replicatefrom":"n1"})");
-       },
+       [](Case& c) { tag_synchronous_standby(c); },
        "n2>900 n3>950"},
       {"a replica also moves the slot of such a standby while the leader relies on promises",
        [](Case& c) {
-         c.config().synchronous_mode = true;
-         c.cluster().sync.leader = NodeName("n2");
-         c.cluster().sync.voters = {NodeName("n3")};
-         member(c, "n3").xlog_location = Lsn{950};
-         tag(c, "n3", R"({"replicatefrom":"n1"})");
+         tag_synchronous_standby(c);
          c.cluster().leader.reset();
          c.memory.unlocked_since = t0 - 1s;
          c.memory.promises[NodeName("n2")].until = t0 + 5s;
