@@ -346,6 +346,21 @@ TEST_CASE("decide: a primary that takes the lock in a pause records the pause wi
   CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
 }
 
+TEST_CASE("decide: a primary that takes over the lock of Patroni records the pause with it") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().pause = true;
+  c.cluster().leader->session = SessionId("of Patroni");
+  c.cluster().term = c.memory.last_term = Term{};
+  c.memory.was_primary = false;
+  c.facts.guard_deadline = TimePoint{};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->rebind.has_value());
+  CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
+}
+
 TEST_CASE("decide: a grant in a restored store records the pause again") {
   auto c = healthy();
   c.i_lead();

@@ -480,8 +480,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // lease, and the other members must wait for it: see race_paused().
   // A restored store may lack the name that `cluster` shows: see keep_configuration().
   const bool emptied = mem.pause_told && cluster->status_version == dcs::Version{};
-  const bool unnamed = unlocked && cluster->status.paused != id.node;
-  if (unfenced() && writable && (restored || unnamed)) {
+  if (unfenced() && writable && (restored || cluster->status.paused != id.node)) {
     auto status = emptied ? mem.status_written : cluster->status;
     // Without a position, a replica that lags too much could be elected.
     if (status.optime == Lsn{}) status.optime = node->last_lsn();
