@@ -111,6 +111,36 @@ TEST_CASE(
   }
 }
 
+TEST_CASE("the old data are not started after a failed method has changed their tablespace") {
+  bool no_params = false;
+  SUBCASE("the method writes beside the data directory") {}
+  SUBCASE("the method writes into the data directory") {
+    no_params = true;
+  }
+  Bench bench;
+  Source source(bench);
+  Node b(bench, "n2");
+  const std::string space = bench.directory / "space";
+  std::filesystem::create_directory(space);
+  REQUIRE_OK(source.a.sql("CREATE TABLESPACE s LOCATION '" + space + "'"));
+  REQUIRE_OK(source.a.sql("CREATE TABLE u TABLESPACE s AS SELECT 1 AS i"));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
+  REQUIRE(b.observe_until(Node::streams));
+  const auto place =
+      b.value("SELECT pg_tablespace_location(oid) FROM pg_tablespace WHERE spcname = 's'");
+  REQUIRE(place.starts_with(space));
+  const auto is_marked_after = [&](const std::string& commands) {
+    b.options.replica_methods = {method("restore", script(bench, "restore.sh", commands))};
+    b.options.replica_methods[0].no_params = no_params;
+    b.agent();
+    REQUIRE(b.perform(ha::TaskKind::clone, source.a).has_error());
+    return std::filesystem::exists(b.options.data_dir + ".rewinding");
+  };
+  CHECK_FALSE(is_marked_after("exit 1"));
+  CHECK(is_marked_after("truncate -s 0 " + place + "/*/*/*; exit 1"));
+  CHECK(is_marked_after("exit 1"));
+}
+
 TEST_CASE(
     "a method without arguments knows the data directory, and the old data come back after a "
     "failure") {

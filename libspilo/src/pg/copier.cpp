@@ -4,9 +4,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <optional>
 #include <utility>
 
 #include "cluster_memory.hpp"
@@ -43,6 +45,25 @@ bool written_since(const std::string& directory, WallTime since) {
   for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec))
     if (is_new(entry->path())) return true;
   return false;
+}
+
+// Returns the time of the last change in the tablespaces of `data_dir`, or nothing after an error.
+std::optional<std::chrono::nanoseconds> last_tablespace_change(const std::string& data_dir) {
+  namespace fs = std::filesystem;
+  std::chrono::nanoseconds last{};
+  std::error_code ec;
+  fs::recursive_directory_iterator entry(data_dir + "/pg_tblspc",
+                                         fs::directory_options::follow_directory_symlink |
+                                             fs::directory_options::skip_permission_denied,
+                                         ec);
+  for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
+    struct stat info {};
+    if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
+    last = std::max(
+        last,
+        std::chrono::seconds(info.st_ctim.tv_sec) + std::chrono::nanoseconds(info.st_ctim.tv_nsec));
+  }
+  return ec ? std::nullopt : std::optional(last);
 }
 
 }  // namespace
@@ -127,6 +148,17 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
     const bool in_place = works_in_place(method) && !method.command.empty();
+    // A program usually restores a tablespace at its original place, over the files of the old data.
+    // So the old data must not be started unless their tablespaces turn out to be unchanged.
+    const bool risks_tablespaces = !method.command.empty() && !method.keep_data &&
+                                   !data_.mixed_files() &&
+                                   !names_in(places_.data_dir() + "/pg_tblspc").empty();
+    std::optional<std::chrono::nanoseconds> last_change;
+    if (risks_tablespaces) {
+      last_change = last_tablespace_change(places_.data_dir());
+      const auto marked = data_.mark_rewinding(true);
+      if (marked.has_error()) co_return marked.error();
+    }
     Async<void> work = method.command.empty() ? basebackup(upstream)
                        : in_place             ? copy_in_place(method, upstream)
                                               : copy_beside(method, upstream);
@@ -137,6 +169,14 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     // no other copy for a long time.
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
+    if (last_change && !copy_.program_unfinished() &&
+        last_change == last_tablespace_change(places_.data_dir())) {
+      const auto unmarked = data_.mark_rewinding(false);
+      if (unmarked.has_error()) log_.error("{}", unmarked.error().text());
+    } else if (risks_tablespaces) {
+      log_.warning("{} may have changed a tablespace of the old data: this node needs a new copy",
+                   method.name);
+    }
     if (co_await cancelled()) break;
     // The next method would replace data that have come back.
     if (problem.is(errc::conflict) || (!had_data && has_data())) break;
