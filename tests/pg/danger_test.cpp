@@ -10,8 +10,10 @@
 #include <optional>
 #include <vector>
 
+#include "../../libspilo/src/pg/new_copy.hpp"
 #include "pg/pair.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "spilo/runtime/system_clock.hpp"
 #include "support/no_free_descriptor.hpp"
 
 using namespace spilo;
@@ -585,6 +587,35 @@ TEST_CASE("a promoted copy keeps replaced data with more WAL than the agent has 
   // No later agent removes the directory under its new name.
   CHECK(b.logged.find("keeping " + b.options.data_dir + ".found-") != std::string::npos);
   CHECK_FALSE(has_old_directory(b));
+}
+
+TEST_CASE("a replica keeps replaced data with more WAL until it has caught up") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.stop());
+  const auto control = pg::read_control_file(a.options.data_dir);
+  REQUIRE(control.has_value());
+  const std::string path = bench.directory / "copy";
+  const auto old = path + ".old-spilo-1764035161";
+  fs::copy(a.options.data_dir, old, fs::copy_options::recursive);
+  boost::asio::io_context io{1};
+  SystemClock clock{io.get_executor()};
+  const auto owner = std::make_shared<int>();
+  pg::Background background{io.get_executor(), Logger()};
+  background.belongs_to(owner);
+  pg::Places places{path, a.options};
+  pg::DataDirectory data{places, clock, Logger()};
+  pg::NewCopy copy{places, data, clock, background, Logger()};
+  const auto is_kept_at = [&](Lsn received) {
+    copy.note_stream(received);
+    copy.remove_replaced(control->system_id, false, Lsn{2000});
+    io.restart();
+    io.run_for(60s);
+    return fs::exists(old);
+  };
+  CHECK(is_kept_at(Lsn{1000}));
+  CHECK_FALSE(is_kept_at(Lsn{2000}));
 }
 
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {

@@ -320,7 +320,7 @@ void NewCopy::give_up_interrupted() {
   background_.spawn(data_.remove_places(places_in(*mark)), "remove an interrupted copy");
 }
 
-void NewCopy::remove_replaced(const SystemId& cluster, bool promoted) {
+void NewCopy::remove_replaced(const SystemId& cluster, bool promoted, Lsn upstream_end) {
   if (!has_replaced_ || removing_) return;
   give_up_interrupted();
   const auto parent = parent_of(places_.beside());
@@ -330,6 +330,7 @@ void NewCopy::remove_replaced(const SystemId& cluster, bool promoted) {
     return name.starts_with(prefix) && is_stamp(name.substr(prefix.size()));
   };
   std::string found;
+  bool waits = false;
   for (const auto& name : names_in(parent)) {
     // The first release used the kind "old". Remove such a directory only in the agent's own folder.
     if (!has_kind(name, replaced_kind) && (places_.inside().empty() || !has_kind(name, "old")))
@@ -348,9 +349,15 @@ void NewCopy::remove_replaced(const SystemId& cluster, bool promoted) {
                    kept.has_value() ? *kept : path);
       continue;
     }
+    // The upstream can be lost before a copy of an old backup has caught up.
+    if (streamed_to_ < upstream_end && control.has_value() &&
+        log_end(path, *control) > streamed_to_) {
+      waits = true;
+      continue;
+    }
     found = std::move(path);
   }
-  has_replaced_ = !found.empty();
+  has_replaced_ = waits || !found.empty();
   if (found.empty()) return;
   removing_ = true;
   log_.info("the new copy streams: removing {}", found);

@@ -74,8 +74,9 @@ class NewCopy {
   // True if this agent has seen the server stream since the data were last replaced.
   bool has_streamed() const noexcept { return streamed_to_.has_value(); }
   // Removes old data directories that a new copy has replaced, and a copy that was interrupted. Call
-  // this when replication works with the new copy, and no task runs.
-  void remove_replaced(const SystemId& cluster, bool promoted);
+  // this when replication works with the new copy, and no task runs. Until a replica has received
+  // the WAL up to `upstream_end`, it keeps directories with more WAL than its own.
+  void remove_replaced(const SystemId& cluster, bool promoted, Lsn upstream_end);
 
  private:
   bool in_data_directory(const std::string& path) const;

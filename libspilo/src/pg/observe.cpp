@@ -516,7 +516,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
         copy.has_streamed() && view.role == NodeView::Role::primary &&
         std::ranges::count(view.wal_senders, "streaming", &WalSender::state) > 0;
     if (!task_running && (accepted || leads_replica))
-      copy.remove_replaced(view.system_id, leads_replica);
+      copy.remove_replaced(view.system_id, leads_replica, view.upstream_end);
     view.lacks_archive =
         view.role == NodeView::Role::replica && view.running() && view.problem.empty() &&
         configuration.restores() &&
