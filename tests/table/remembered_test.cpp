@@ -172,6 +172,37 @@ TEST_CASE("decide: a promoted site does not elect a replica on the other site's 
   CHECK(decision.memory.own_history->what == Member::by_hand);
 }
 
+TEST_CASE("decide: a replica recognises another timeline with the number of a promoted site") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.timeline = term.reserved = c.node().timeline = TimelineId{3};
+  term.lsn = Lsn{500};
+  HistoryLine promotion{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}};
+  promotion.new_leader = "n2";
+  c.cluster().history = std::vector{promotion};
+  c.node().history = {promotion, HistoryLine{.timeline = TimelineId{2}, .switch_lsn = Lsn{800}}};
+  bool foreign = true;
+  SUBCASE("both sites have left the shared timeline at one position") {}
+  SUBCASE("the other site has left the shared timeline later") {
+    term.lsn = Lsn{510};
+    c.node().history.front().switch_lsn = Lsn{600};
+  }
+  SUBCASE("the replica has the leader's history") {
+    c.node().history = {promotion};
+    foreign = false;
+  }
+  SUBCASE("the store's history lacks the leader's second promotion") {
+    term.lsn = Lsn{800};
+    foreign = false;
+  }
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK(summary.starts_with("not racing: timeline 3 of this server") == foreign);
+}
+
 TEST_CASE("decide: a node notes how new the store is when a member joins") {
   auto c = healthy();
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;

@@ -168,8 +168,14 @@ bool Plan::on_other_branch() const {
   if (!cluster->history || cluster->history->empty() || node->history.empty()) return false;
   const auto& stored = cluster->history->back();
   const auto& own = node->history.back();
-  return node->timeline == cluster->timeline() && own.timeline == stored.timeline &&
-         stored.switch_lsn != Lsn{} && own.switch_lsn != stored.switch_lsn;
+  if (stored.switch_lsn == Lsn{} || own.switch_lsn == stored.switch_lsn) return false;
+  if (node->timeline == cluster->timeline()) return own.timeline == stored.timeline;
+  // If the leader has skipped numbers, only `term` has the number of its timeline.
+  if (node->timeline != term.timeline || stored.new_leader != term.holder.str()) return false;
+  // `history` may still end with an earlier promotion of the same leader.
+  const bool is_last = term.lsn != Lsn{} && stored.switch_lsn >= term.lsn;
+  return is_last ||
+         std::ranges::count(node->history, stored.switch_lsn, &HistoryLine::switch_lsn) == 0;
 }
 
 bool Plan::has_whole_log() const {

@@ -131,8 +131,8 @@ bool race_excluded(Plan& plan) {
   if (plan.on_other_branch() && !plan.confirmed_every_commit())
     return plan.say(
         "not racing: timeline {} of this server began at {}, but the cluster's began at {}. A "
-        "person "
-        "may have promoted this server. Stop this agent until another member leads. To continue "
+        "person may have promoted this server, or this server has followed the other site. "
+        "Stop this agent until another member leads. To continue "
         "with the data of this node instead: `spiloctl failover --candidate {}`",
         to_int(plan.node->timeline),
         spilo::to_text(plan.node->history.back().switch_lsn),
