@@ -162,8 +162,14 @@ TEST_CASE("decide: a promoted site does not elect a replica on the other site's 
   c.node().upstream = c.memory.outside.endpoint();
   SUBCASE("its server still follows the other site") {}
   SUBCASE("its server has started again without an upstream") {
-    c.memory.timeline_from_outside =
-        ha::decide(c.id, c.facts, c.memory).memory.timeline_from_outside;
+    c.memory.remembered.from_outside = c.node().remembered.from_outside =
+        ha::decide(c.id, c.facts, c.memory).memory.remembered.from_outside;
+    c.node().upstream.clear();
+  }
+  SUBCASE("its agent has restarted too") {
+    c.node().remembered.from_outside = true;
+    c.memory.remembered = {};
+    c.memory.outside = {};
     c.node().upstream.clear();
   }
   const auto decision = ha::decide(c.id, c.facts, c.memory);

@@ -125,6 +125,7 @@ TEST_CASE("facts about the cluster count only in the directory that they were wr
   memory.sync = {20, 21};
   memory.status = {30, 31};
   memory.led_itself = true;
+  memory.from_outside = true;
   memory.led_server = "2026-01-02 03:04:05.123456+00:00";
   memory.failsafe = {{NodeName("n2"), "http://10.0.0.2:8008/patroni"}};
   CHECK(read_cluster_memory(options) == ClusterMemory{});

@@ -22,17 +22,6 @@ const std::array tables = {
     &replica_rules,    // another node holds it
 };
 
-// While no node leads, a server starts without an upstream. It then no longer shows where its timeline
-// came from.
-void remember_outside_timeline(Plan& plan) {
-  const auto* node = plan.node;
-  if (node == nullptr || !node->running() || node->upstream.empty()) return;
-  if (node->upstream == plan.mem.outside.endpoint())
-    plan.mem.timeline_from_outside = node->timeline;
-  else if (node->streaming)
-    plan.mem.timeline_from_outside = TimelineId{};
-}
-
 }  // namespace
 
 Decision decide(const Identity& identity, const Facts& facts, const Memory& memory) {
@@ -43,7 +32,6 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   }
   plan.mem.pause_told = plan.paused && plan.writable && !memory.pause_withdrawn &&
                         (memory.pause_told || plan.cluster->status.paused == identity.node);
-  remember_outside_timeline(plan);
   gather(plan);
   remember_cluster(plan);
   configure_late_data(plan);

@@ -140,6 +140,8 @@ struct Plan {
   // Whether this replica has missed the promotion of its site, and has followed the external server to
   // a newer timeline.
   bool has_outside_timeline() const;
+  // Whether the last upstream of this server was an external server, even in an earlier run of the agent.
+  bool last_followed_outside() const;
   // The newest timeline that a leader has begun or may begin. Zero if the store has no complete
   // record of the promotions.
   TimelineId recorded_timeline() const;

@@ -24,10 +24,22 @@ bool Plan::is_forgotten(TimelineId timeline) const {
   return recorded != TimelineId{} && timeline > recorded;
 }
 
+bool Plan::last_followed_outside() const {
+  if (node->role == NodeView::Role::primary) return false;
+  if (node->running()) {
+    if (!node->upstream.empty() && node->upstream == mem.outside.endpoint()) return true;
+    // A replica with the tag nostream never streams, so the leader's timeline also counts.
+    const auto* leader = leader_other ? leader_member() : nullptr;
+    if (leader != nullptr && (node->streaming || node->timeline == leader->timeline)) return false;
+  }
+  // While no node leads, a server starts without an upstream.
+  return (mem.remembered.newest_grant != 0 ? mem.remembered : node->remembered).from_outside;
+}
+
 bool Plan::has_outside_timeline() const {
   return !restored && !mem.store_went_back && is_forgotten(node->timeline) &&
          cluster->term.holder != id.node && node->role == NodeView::Role::replica &&
-         node->timeline == mem.timeline_from_outside;
+         last_followed_outside();
 }
 
 TimelineId Plan::granted_timeline() const {

@@ -168,8 +168,9 @@ void remember_cluster(Plan& plan) {
   }
   // A store that was restored or emptied does not have the number of the last grant of the lock.
   // Then keep the number that this node remembers.
-  const auto before =
-      std::exchange(plan.mem.remembered, ClusterMemory{.losses = std::move(losses)});
+  const auto before = std::exchange(
+      plan.mem.remembered,
+      ClusterMemory{.losses = std::move(losses), .from_outside = plan.last_followed_outside()});
   const auto& last = before.newest_grant != 0 ? before : kept;
   const auto& term = plan.cluster->term;
   if (shares_history(plan)) {

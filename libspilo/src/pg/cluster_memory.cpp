@@ -44,6 +44,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.by_hand = TimelineId{static_cast<std::uint32_t>(number("timeline_by_hand"))};
   out.led_itself = document->get_bool("led_itself");
   out.own_history = document->get_bool("own_history");
+  out.from_outside = document->get_bool("from_outside");
   out.led_server = document->get_string("led_server");
   if (const auto* members = document->find("failsafe"))
     out.failsafe = codec::parse_failsafe(json::dump(*members)).value_or(out.failsafe);
@@ -84,6 +85,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   document.set("timeline_by_hand", static_cast<std::int64_t>(to_int(memory.by_hand)));
   document.set("led_itself", memory.led_itself);
   document.set("own_history", memory.own_history);
+  document.set("from_outside", memory.from_outside);
   document.set("led_server", memory.led_server);
   if (const auto failsafe = json::parse(codec::dump_failsafe(memory.failsafe)))
     document.set("failsafe", *failsafe);

@@ -579,9 +579,6 @@ struct OutsideMemory {
   // The external server that this cluster followed last. That server might be a primary although it
   // does not hold the lock of this cluster.
   StandbyCluster outside;
-  // The timeline of this node's server when `outside` was last its upstream. Zero once that server
-  // streams from another upstream.
-  TimelineId timeline_from_outside{};
   // True if `standby_cluster` was in force on this node, and no read of the store has hinted at a
   // promotion since. In an emptied store, that setting can be outdated. See Plan::lost_standby_term().
   bool unpromoted = false;

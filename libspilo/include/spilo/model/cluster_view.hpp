@@ -256,6 +256,7 @@ struct ClusterMemory {
   std::string origin;                        // Term::origin when these data were last up to date
   std::string elected;                       // Term::Election::session under `newest_grant`
   TimelineId by_hand{};  // the timeline that a person has begun here, see Member::by_hand; 0: none
+  bool from_outside = false;  // the last upstream of this node's server was an external server
   bool operator==(const ClusterMemory&) const = default;
 };
 
