@@ -329,6 +329,7 @@ bool follow(Plan& plan) {
       Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
            .upstream = upstream,
            .reason = restarts ? "another program has started it with other settings" : change});
+  if (upstream.name.empty()) return plan.say("disconnecting this server from its upstream");
   return plan.say("following {}", upstream.name.str());
 }
 

@@ -105,7 +105,8 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
 Async<void> PgController::Impl::follow(ha::Task task) {
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "follow: PostgreSQL is not running");
-  say("following " + task.upstream.name.str());
+  const auto& name = task.upstream.name;
+  say(name.empty() ? "disconnecting from the upstream" : "following " + name.str());
   const bool may_confirm = dynamic.synchronous_mode && !dynamic.standby_cluster &&
                            !task.upstream.remote && !task.upstream.conn_url.empty();
   if (may_confirm && configuration.restores() && !follows(task.upstream)) {
