@@ -332,6 +332,23 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues i
   }
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a demoted site streams although a call of the archive hangs") {
+  const auto once = bench.directory / "once";
+  const auto command = fmt::format("rmdir {} && sleep 600; false", once);
+  configure_site(leader, json::Value::object().set("restore_command", command));
+  REQUIRE_OK(leader.perform(ha::Task{.kind = ha::TaskKind::start, .own_wal_first = true}));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  std::filesystem::create_directory(once);
+  REQUIRE(leader.observe_until([&](const NodeView&) { return !std::filesystem::exists(once); }));
+  bench.clock.ahead += std::chrono::seconds(31);
+  ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream()};
+  rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
+  CHECK(leader.observe_until([&](const NodeView& view) {
+    if (!view.streaming) (void)leader.perform(rejoin);
+    return view.streaming;
+  }));
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";

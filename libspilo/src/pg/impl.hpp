@@ -232,6 +232,8 @@ struct PgController::Impl {
   Async<bool> must_stop(ha::Task task, const NodeView* live);
   // Lets the running standby follow another server. True: the standby must be stopped for this.
   Async<bool> must_stop_to_follow(ha::Task task);
+  boost::asio::awaitable<bool> connection_changed(ha::Upstream upstream);
+  Async<bool> repair_stream(ha::Task task, const NodeView* live, const RejoinFacts* facts);
   Async<void> repair(ha::Task task, RejoinDecision decision, bool upstream_answers = true);
   boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
   Lsn outside_end{};           // end of the external server's log when it was asked last

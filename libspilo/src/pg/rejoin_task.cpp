@@ -59,7 +59,13 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
     // The rest of our WAL may have commits that the external server lacks.
     if ((*way == GiveWay::parted || *way == GiveWay::follow) && incomplete) co_return still_replays;
     if (*way == GiveWay::parted) co_return true;
-    if (*way == GiveWay::follow) co_return co_await must_stop_to_follow(task);
+    if (*way == GiveWay::follow) {
+      if (live != nullptr && !live->streaming && other_file.empty() && follows(task.upstream)) {
+        const bool changed = co_await connection_changed(task.upstream);
+        if (!changed) co_return co_await repair_stream(task, live, &*facts);
+      }
+      co_return co_await must_stop_to_follow(task);
+    }
     // Wait for the external server's promotion. Another server of its site may be promoted instead.
     if (live != nullptr && configuration.restores()) co_await keep_site_commits(task, *live);
     co_return false;
@@ -116,14 +122,8 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
   // The same applies if its start has hidden the number of the timeline on which it is now.
   const auto hidden = live != nullptr ? first_hidden_by(live->restore_command) : TimelineId{};
   if (needs_archive && hidden != TimelineId{} && live->timeline >= hidden) co_return true;
-  // Connect again if the upstream had no slot for this server until now, if the account for
-  // replication has changed, or if another host of the external server is a primary now.
-  const auto now = followed_now();
-  const auto wanted = co_await following(task.upstream);
-  if (wanted.has_value() && now &&
-      (wanted->conninfo != now->conninfo || wanted->slot != now->slot)) {
-    co_return co_await must_stop_to_follow(task);
-  }
+  const bool changed = co_await connection_changed(task.upstream);
+  if (changed) co_return co_await must_stop_to_follow(task);
   // PostgreSQL connects again only after it has replayed the WAL that it has. If a query holds up the
   // replay, perhaps for hours, no commit can wait for this standby meanwhile.
   if (task.synchronous) {
@@ -152,6 +152,23 @@ Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
              task.upstream.name.str());
     co_return true;
   }
+  co_return co_await repair_stream(task, live, &*facts);
+}
+
+// True if the upstream had no slot for this server until now, if the account for replication has
+// changed, or if another host of the external server is a primary now.
+boost::asio::awaitable<bool> PgController::Impl::connection_changed(ha::Upstream upstream) {
+  const auto now = followed_now();
+  const auto wanted = co_await following(std::move(upstream));
+  co_return wanted.has_value() && now &&
+      (wanted->conninfo != now->conninfo || wanted->slot != now->slot);
+}
+
+// For a standby that can follow its upstream, but does not stream. True: the standby must stop.
+Async<bool> PgController::Impl::repair_stream(ha::Task task,
+                                              const NodeView* live,
+                                              const RejoinFacts* facts) {
+  const auto now = followed_now();
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !needs_archive &&
       end_old_receiver(postmaster.pid(), clock.now())) {
