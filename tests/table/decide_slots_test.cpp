@@ -344,6 +344,23 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          tag(c, "n3", R"({"replicatefrom":"n2"})");
        },
        "n2 n3>950"},
+      {"with member_slots_ttl 0 a leader keeps the slot of a cascading member",
+       [&](Case& c) {
+         leads(c);
+         c.config().member_slots_ttl = 0s;
+         member(c, "n3").xlog_location = Lsn{950};
+         tag(c, "n3", R"({"replicatefrom":"n2"})");
+       },
+       "n2 n3>950"},
+      {"with member_slots_ttl 0 a leader moves the permanent slot of a cascading member",
+       [&](Case& c) {
+         leads(c);
+         c.config().member_slots_ttl = 0s;
+         c.config().permanent_slots = {"n3"};
+         member(c, "n3").xlog_location = Lsn{950};
+         tag(c, "n3", R"({"replicatefrom":"n2"})");
+       },
+       "n2 n3>950"},
       {"a leader does not move the slot of a member whose other source is down",
        [&](Case& c) {
          leads(c);

@@ -91,7 +91,8 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
     // leader runs Patroni before 4.0. Use the position that the member publishes.
     const bool says_itself = !member.tags.replicatefrom.empty() || leader_is_old;
     const auto reader = says_itself ? member.xlog_location : Lsn{};
-    if (!here && !everywhere) continue;
+    // The leader keeps the slots of cascading members, too: they can stream from it at any time.
+    if (!here && !everywhere && !leads) continue;
     if (gives_way(plan, member)) {
       wanted.add(codec::slot_name(name), false, plan.node->redo);
     } else {
