@@ -214,6 +214,7 @@ struct PgController::Impl {
   boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
   boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
   Result<void> put_own_wal_first(const ha::Task& task);
+  std::string own_wal_first_path() const;
   void show_archived_timelines();
   boost::asio::awaitable<std::optional<Lsn>> archived_end_of(TimelineId own);
   boost::asio::awaitable<void> keep_site_commits(ha::Task task, NodeView view);

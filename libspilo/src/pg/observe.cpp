@@ -549,7 +549,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   }
   // End the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
   if (!task_running && (view.running() || view.waits_for_primary)) {
-    const auto kept = read_file(fmt::format("{}/{}", options.data_dir, own_wal_first_file));
+    const auto kept = read_file(own_wal_first_path());
     if (kept.has_value() &&
         (view.waits_for_primary || *kept < fmt::format("{:08X}", to_int(view.timeline))))
       show_archived_timelines();

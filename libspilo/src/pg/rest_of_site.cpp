@@ -138,7 +138,7 @@ Async<void> PgController::Impl::restore_rest() {
   if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
   const auto began = clock.wall_now();
   if (!co_await archive_may_have_more()) co_return Result<void>{};
-  if (exists(fmt::format("{}/{}", options.data_dir, own_wal_first_file))) {
+  if (exists(own_wal_first_path())) {
     const LogPosition own{seen->timeline, seen->replayed};
     const auto left_at = co_await archived_end_of(own.timeline);
     if (!left_at || *left_at >= own.lsn) show_archived_timelines();

@@ -260,7 +260,7 @@ boost::asio::awaitable<TimelineId> PgController::Impl::free_timeline(TimelineId 
   const bool hidden =
       configuration.restores() &&
       (!seen || first_hidden_by(seen->restore_command) != TimelineId{} ||
-       exists(fmt::format("{}/{}", options.data_dir, own_wal_first_file)) ||
+       exists(own_wal_first_path()) ||
        !seen->restore_command.ends_with(checked_restore_command(configuration.restore_command())));
   // PostgreSQL asks the archive less often if timelines are hidden. So this question does not make a
   // promotion slower. If the archive hangs, the promotion must not wait for long.
@@ -282,12 +282,16 @@ Result<void> PgController::Impl::put_own_wal_first(const ha::Task& task) {
   }
   // A replica with the tag nostream has no other source, so hide the timelines only during its start.
   const bool only_archive = options.nostream && !task.upstream.remote;
-  return write_unsynced(fmt::format("{}/{}", options.data_dir, own_wal_first_file),
+  return write_unsynced(own_wal_first_path(),
                         only_archive ? "" : fmt::format("{:08X}", to_int(marks.newest())));
 }
 
+std::string PgController::Impl::own_wal_first_path() const {
+  return fmt::format("{}/{}", options.data_dir, own_wal_first_file);
+}
+
 void PgController::Impl::show_archived_timelines() {
-  ::unlink(fmt::format("{}/{}", options.data_dir, own_wal_first_file).c_str());
+  ::unlink(own_wal_first_path().c_str());
 }
 
 // Returns the position at which the archive's newest timeline has left the timeline `own`. Zero: it does
