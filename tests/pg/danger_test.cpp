@@ -508,10 +508,7 @@ TEST_CASE("only the remains of our own copies are removed") {
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until([](const NodeView& v) { return v.streaming; }));
   // Copy again. When the new copy streams, the agent removes the old one.
-  ha::Task reinit;
-  reinit.kind = ha::TaskKind::rejoin;
-  reinit.force = true;
-  reinit.upstream = a.as_upstream();
+  const auto reinit = reinit_from(a);
   REQUIRE_OK(b.perform(reinit));
   REQUIRE(b.observe_until([&](const NodeView& v) {
     return v.streaming && b.logged.find("the new copy streams: removing") != std::string::npos;

@@ -23,14 +23,6 @@ bool has_sibling(const std::string& path, const std::string& suffix) {
   return false;
 }
 
-ha::Task reinit_from(const Node& node) {
-  ha::Task task;
-  task.kind = ha::TaskKind::rejoin;
-  task.force = true;
-  task.upstream = node.as_upstream();
-  return task;
-}
-
 }  // namespace
 
 TEST_CASE(

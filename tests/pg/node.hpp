@@ -235,4 +235,11 @@ inline std::string stand_in(const Bench& bench, const std::string& name, const s
     REQUIRE(spilo_result.has_value());                                                          \
   } while (false)
 
+// The task that `spiloctl reinit` starts.
+inline ha::Task reinit_from(const Node& node) {
+  ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = node.as_upstream()};
+  task.force = true;
+  return task;
+}
+
 }  // namespace spilo::test

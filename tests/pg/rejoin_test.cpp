@@ -67,10 +67,7 @@ TEST_CASE("the new primary lacks rows of the old one, and of a replica that cras
   // An operator wants a new copy of the old primary's data. Before that, the archive gets the WAL that
   // it has refused until now.
   std::filesystem::create_directory(rescued);
-  ha::Task reinit;
-  reinit.kind = ha::TaskKind::rejoin;
-  reinit.force = true;
-  reinit.upstream = b.as_upstream();
+  const auto reinit = reinit_from(b);
   REQUIRE_OK(a.perform(reinit));
   CHECK(std::filesystem::exists(rescued + "/" + old_segment));
 }

@@ -113,10 +113,7 @@ TEST_CASE(
   // Slow the copy down, so that the test can cancel it halfway.
   b.options.basebackup = {{"max-rate", "1M"}};
   b.agent();
-  ha::Task reinit;
-  reinit.kind = ha::TaskKind::rejoin;
-  reinit.force = true;
-  reinit.upstream = a.as_upstream();
+  const auto reinit = reinit_from(a);
   boost::asio::cancellation_signal signal;
   std::optional<Result<void>> outcome;
   boost::asio::co_spawn(bench.io,

@@ -344,7 +344,7 @@ TEST_CASE_FIXTURE(AfterFailover, "a demoted site streams although a call of the 
   ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream()};
   rejoin.own_wal_first = rejoin.upstream.remote = rejoin.upstream.own_history = true;
   CHECK(leader.observe_until([&](const NodeView& view) {
-    if (!view.streaming) (void)leader.perform(rejoin);
+    if (!view.streaming) std::ignore = leader.perform(rejoin);
     return view.streaming;
   }));
 }
