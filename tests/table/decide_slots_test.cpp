@@ -344,10 +344,20 @@ TEST_CASE("decide: the leader keeps the slot of an absent member for member_slot
          tag(c, "n3", R"({"replicatefrom":"n2"})");
        },
        "n2 n3>950"},
-      {"with member_slots_ttl 0 a leader keeps the slot of a cascading member",
+      {"with member_slots_ttl 0 a leader has no slot for a cascading member",
        [&](Case& c) {
          leads(c);
          c.config().member_slots_ttl = 0s;
+         tag(c, "n3", R"({"replicatefrom":"n2"})");
+       },
+       "n2"},
+      {"with member_slots_ttl 0 a leader keeps the slot of a tagged synchronous standby",
+       [&](Case& c) {
+         leads(c);
+         c.config().member_slots_ttl = 0s;
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n1");
+         c.cluster().sync.voters = {NodeName("n3")};
          member(c, "n3").xlog_location = Lsn{950};
          tag(c, "n3", R"({"replicatefrom":"n2"})");
        },

@@ -91,15 +91,18 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
     // leader runs Patroni before 4.0. Use the position that the member publishes.
     const bool says_itself = !member.tags.replicatefrom.empty() || leader_is_old;
     const auto reader = says_itself ? member.xlog_location : Lsn{};
-    // The leader keeps the slots of cascading members, too: they can stream from it at any time.
-    if (!here && !everywhere && !leads) continue;
+    // A synchronous standby streams from the leader despite its tag replicatefrom, perhaps for
+    // ever: see next_upstream(). Its slot on a replica must still advance.
+    const bool synchronous = plan.synchronous && plan.cluster->sync.names(name);
+    // Only the position of a cascading member can advance its permanent slot on the leader.
+    const bool permanent =
+        std::ranges::count(plan.config.permanent_slots, codec::slot_name(name)) > 0;
+    const bool leader_needs = leads && (synchronous || permanent);
+    if (!here && !everywhere && !leader_needs) continue;
     if (gives_way(plan, member)) {
       wanted.add(codec::slot_name(name), false, plan.node->redo);
     } else {
-      // A synchronous standby streams from the leader despite its tag replicatefrom, perhaps for
-      // ever: see next_upstream(). Its slot on this replica must still advance.
-      const bool with_leader = plan.synchronous && !leads && plan.cluster->sync.names(name);
-      wanted.add(codec::slot_name(name), here && !with_leader, reader);
+      wanted.add(codec::slot_name(name), here && (leads || !synchronous), reader);
     }
   }
   if (!may_lead) return wanted.take();
