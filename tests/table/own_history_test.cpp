@@ -33,6 +33,28 @@ TEST_CASE("decide: a member that was promoted while its agent did not run says s
   CHECK(promoted(3));
 }
 
+TEST_CASE("decide: a member that was promoted beside a leader in failsafe mode says so") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().term.reserved = TimelineId{2};
+  c.node().timeline = TimelineId{3};
+  c.node().streaming = false;
+  c.node().upstream.clear();
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  c.memory.had_primary_data = true;
+  c.memory.shared_history = false;
+  c.memory.optime_heard_in = c.cluster().term.number;
+  const auto marked = [&] { return ha::decide(c.id, c.facts, c.memory).memory.own_history; };
+  CHECK(marked());
+  SUBCASE("no leader has asked for a promise") {
+    c.memory.optime_heard_in = 0;
+  }
+  SUBCASE("the server has joined the leader") {
+    c.memory.shared_history = true;
+  }
+  CHECK_FALSE(marked());
+}
+
 TEST_CASE("decide: a replica that has followed a member that was promoted by hand says so") {
   auto c = healthy();
   c.node().remembered.newest_grant = 2;

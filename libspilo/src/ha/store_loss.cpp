@@ -76,6 +76,17 @@ bool has_left_leader(Plan& plan) {
   return false;
 }
 
+// Whether this agent has found a primary's data here while another node led on failsafe promises.
+// The leader's first request can arrive after this agent has restarted the server as a standby.
+bool found_beside_failsafe_leader(const Plan& plan) {
+  const auto& term = plan.cluster->term;
+  const bool asked = plan.mem.optime_heard_in != 0 && plan.mem.optime_heard_in == term.number;
+  // A server that follows the leader may have a timeline which the leader could not record.
+  const bool joined = plan.mem.shared_history || !plan.node->upstream.empty();
+  return plan.unlocked && !plan.paused && asked && plan.mem.had_primary_data && !joined &&
+         plan.node->remembered.newest_grant != 0;
+}
+
 // Whether a person has begun this server's timeline: by a promotion of this server or of its upstream,
 // or by the recovery of a backup. No grant of the lock has begun that timeline.
 // Such a timeline must not keep other members from leading.
@@ -92,6 +103,7 @@ bool has_timeline_by_hand(Plan& plan) {
   if (plan.has_outside_timeline()) return true;
   // An earlier run of this agent has found this out.
   if (plan.node->remembered.by_hand == plan.node->timeline) return true;
+  if (found_beside_failsafe_leader(plan)) return true;
   // The server of a paused leader continues without the lock.
   const auto& paused = plan.cluster->status.paused;
   const auto led_at = plan.f.last_primary_led_at;
