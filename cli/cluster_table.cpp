@@ -354,12 +354,16 @@ std::string service_info(const json::Value& document, WallTime now) {
             "hand, a recovered backup, WAL from another site)";
         const bool outside = member.get_string("role") == "standby_leader";
         const auto name = member.get_string("name");
+        const auto finding = lacks_leader(document)
+                                 ? std::string("may have data that the last leader lacked")
+                                 : fmt::format("has data that the {} lacks, and does not follow it",
+                                               outside ? "external server" : "leader");
         out += fmt::format(
-            " {0} has data that the {1} lacks, and does not follow it: {2}\n"
+            " {0} {1}: {2}\n"
             "   to go on with them: {3}\n"
             "   to give them up:    spiloctl reinit --force {4} {0} --from-leader\n",
             name,
-            outside ? "external server" : "leader",
+            finding,
             data == Member::by_hand ? foreign_timeline : data,
             outside ? "stop the other site, then spiloctl promote-cluster"
                     : "spiloctl failover --candidate " + name,

@@ -136,6 +136,14 @@ TEST_CASE("the leader of a standby cluster tells how to choose if its external s
   CHECK(info.find("spiloctl reinit --force demo alpha --from-leader\n") != std::string::npos);
 }
 
+TEST_CASE("without a leader the list does not claim that the leader lacks data") {
+  auto view = demo();
+  view.leader.reset();
+  view.members[1].own_history = "its data were not compared";
+  const auto info = service_info(cluster_document(view, Scope("demo")));
+  CHECK(info.find("may have data that the last leader lacked") != std::string::npos);
+}
+
 TEST_CASE("a timeline that no leader has begun is not blamed on a person") {
   auto view = demo();
   view.members[1].own_history = Member::by_hand;
