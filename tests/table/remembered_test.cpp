@@ -201,6 +201,14 @@ TEST_CASE("decide: a replica recognises another timeline with the number of a pr
     c.node().history = {promotion};
     foreign = false;
   }
+  SUBCASE("the replica has not reached the timeline of the last promotion") {
+    c.node().history = {promotion};
+    promotion.timeline = TimelineId{3};
+    promotion.switch_lsn = term.lsn = Lsn{1000};
+    term.reserved = TimelineId{4};
+    c.cluster().history->push_back(promotion);
+    foreign = false;
+  }
   SUBCASE("the store's history lacks the leader's second promotion") {
     term.lsn = Lsn{800};
     foreign = false;

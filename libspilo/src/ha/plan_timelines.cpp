@@ -181,6 +181,8 @@ bool Plan::on_other_branch() const {
   const auto& stored = cluster->history->back();
   const auto& own = node->history.back();
   if (stored.switch_lsn == Lsn{} || own.switch_lsn == stored.switch_lsn) return false;
+  // After a usual promotion, `term` still has the previous timeline, which is no other branch.
+  if (node->timeline < cluster->timeline()) return false;
   if (node->timeline == cluster->timeline()) return own.timeline == stored.timeline;
   // If the leader has skipped numbers, only `term` has the number of its timeline.
   if (node->timeline != term.timeline || stored.new_leader != term.holder.str()) return false;
