@@ -137,6 +137,7 @@ TEST_CASE("the old data are not started after a failed method has changed their 
     return std::filesystem::exists(b.options.data_dir + ".rewinding");
   };
   CHECK_FALSE(is_marked_after("exit 1"));
+  CHECK_FALSE(is_marked_after("exit 0"));
   CHECK(is_marked_after("truncate -s 0 " + place + "/*/*/*; exit 1"));
   CHECK(is_marked_after("exit 1"));
 }

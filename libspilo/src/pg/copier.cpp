@@ -208,7 +208,11 @@ Async<void> Copier::copy_beside(DirectoryMethod method, ha::Upstream upstream) {
   if (cleaned.has_error()) co_return cleaned.error();
   auto marked = copy_.mark_building();
   if (marked.has_error()) co_return marked.error();
-  co_return co_await run_for_copy(std::move(method), std::move(upstream), places_.new_dir());
+  auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.new_dir());
+  if (made.has_error()) co_return made;
+  const auto control = read_control_file(places_.new_dir());
+  if (control.has_error()) co_return control.error().in("the copy is not usable");
+  co_return made;
 }
 
 // Runs the program that makes the copy, and ends it if it hangs. A program that hangs for ever
