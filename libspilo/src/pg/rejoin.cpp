@@ -269,7 +269,7 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
                         facts.upstream_system_id.str())};
   if (facts.unfinished_rewind)
     return {RejoinStep::full_copy,
-            "an earlier pg_rewind was interrupted, so the files can't be trusted"};
+            "an earlier pg_rewind or copy was interrupted, so the files can't be trusted"};
   const auto end = local_end(facts);
   const auto parted = find_divergence(
       end.timeline, facts.local_history, facts.upstream_timeline, facts.upstream_history);
