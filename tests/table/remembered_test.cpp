@@ -178,6 +178,17 @@ TEST_CASE("decide: a promoted site does not elect a replica on the other site's 
   CHECK(decision.memory.own_history->what == Member::by_hand);
 }
 
+TEST_CASE("decide: a restarted agent forgets the other site only on the leader's timeline") {
+  auto c = healthy();
+  c.memory.remembered = {};
+  c.node().remembered.from_outside = true;
+  c.node().streaming = true;
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.remembered.from_outside);
+  c.node().upstream = "10.9.9.9:5432";
+  c.node().timeline = TimelineId{5};
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.from_outside);
+}
+
 TEST_CASE("decide: a replica recognises another timeline with the number of a promoted site") {
   auto c = healthy();
   c.nobody_leads();

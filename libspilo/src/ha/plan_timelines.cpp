@@ -28,9 +28,9 @@ bool Plan::last_followed_outside() const {
   if (node->role == NodeView::Role::primary) return false;
   if (node->running()) {
     if (!node->upstream.empty() && node->upstream == mem.outside.endpoint()) return true;
-    // A replica with the tag nostream never streams, so the leader's timeline also counts.
+    // A stream proves nothing, because a restarted agent does not know the external server's address.
     const auto* leader = leader_other ? leader_member() : nullptr;
-    if (leader != nullptr && (node->streaming || node->timeline == leader->timeline)) return false;
+    if (leader != nullptr && node->timeline == leader->timeline) return false;
   }
   // While no node leads, a server starts without an upstream.
   return (mem.remembered.newest_grant != 0 ? mem.remembered : node->remembered).from_outside;
