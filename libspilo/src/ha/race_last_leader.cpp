@@ -265,6 +265,12 @@ bool race_outlived(Plan& plan) {
         last_leader(plan).str(),
         refusal);
   }
+  if (question->followed && plan.last_followed_outside())
+    return plan.say(
+        "not racing: {0} or the PostgreSQL of {1} answers that it is a primary. {0} may belong to "
+        "the other site. Start the agents of this site's other members",
+        plan.node->upstream,
+        last_leader(plan).str());
   return plan.say(
       "not racing: the PostgreSQL of {}, the last leader, answers that it is still a primary. If "
       "its agent does not come back, start the agent, or stop that server",
