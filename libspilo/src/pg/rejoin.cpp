@@ -83,7 +83,7 @@ bool lost_on(const RejoinFacts& facts, TimelineId timeline) {
 // all its data before the upstream's history continued. So no node knew at that time which member
 // had the newest data.
 RejoinDecision keep(const std::string& why) {
-  return {RejoinStep::keep, why + ", and the store was lost or restored since"};
+  return {RejoinStep::keep, why + ", and the store was created, lost or restored since"};
 }
 
 RejoinDecision copy(const RejoinFacts& facts, std::string why) {
