@@ -349,6 +349,45 @@ TEST_CASE_FIXTURE(AfterFailover, "a demoted site streams although a call of the 
   }));
 }
 
+TEST_CASE_FIXTURE(StoppedCopy, "a standby leader gives up its slot only if the slot is not free") {
+  const auto hold = bench.directory / "hold";
+  const auto held = bench.directory / "held";
+  const auto command =
+      fmt::format("while [ -e {} ]; do touch {}; sleep 0.1; done; false", hold, held);
+  configure_site(leader, json::Value::object().set("restore_command", command));
+  REQUIRE_OK(leader.perform(ha::TaskKind::start));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.running() && !v.replays; }));
+  ha::Task task{.kind = ha::TaskKind::follow, .upstream = other.primary.as_upstream()};
+  task.upstream.remote = true;
+  const auto rejoins_with = [&](const std::string& words) {
+    return leader.observe_until([&](const NodeView&) {
+      const auto done =
+          leader.perform(ha::Task{.kind = ha::TaskKind::rejoin, .upstream = task.upstream});
+      return (done.has_error() ? done.error().text() : leader.logged).find(words) !=
+             std::string::npos;
+    });
+  };
+  Node neighbour(bench, "a2");
+  std::string slot_in_use;
+  SUBCASE("a slow archive delays the connection") {
+    slot_in_use = task.upstream.slot = "site";
+    std::filesystem::create_directory(hold);
+    REQUIRE(leader.observe_until([&](const NodeView&) { return std::filesystem::exists(held); }));
+    REQUIRE_OK(leader.perform(task));
+    CHECK(rejoins_with("does not stream from it"));
+    std::filesystem::remove(hold);
+  }
+  SUBCASE("another server uses the slot") {
+    task.upstream.slot = "a2";
+    REQUIRE_OK(neighbour.perform(ha::TaskKind::clone, other.primary));
+    REQUIRE(neighbour.observe_until(Node::streams));
+    REQUIRE_OK(leader.perform(task));
+    CHECK(rejoins_with("streaming without the slot"));
+  }
+  REQUIRE(leader.observe_until(Node::streams));
+  CHECK(leader.value("SHOW primary_slot_name") == slot_in_use);
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";

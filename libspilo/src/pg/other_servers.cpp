@@ -321,6 +321,20 @@ Async<void> OtherServers::ensure_slot(ha::Upstream upstream,
   co_return Result<void>{};
 }
 
+boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,
+                                                         std::string slot) const {
+  const auto deadline = clock_.now() + 5s;
+  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
+  if (opened.has_error()) co_return false;
+  const auto connection = std::move(*opened);
+  const auto question = fmt::format(
+      "SELECT count(*) > 0 FROM pg_replication_slots WHERE slot_name = {} AND "
+      "slot_type = 'physical' AND NOT active AND wal_status IS DISTINCT FROM 'lost'",
+      sql_literal(slot));
+  const auto answer = co_await connection->query(question, deadline);
+  co_return answer.has_value() && answer->is_true(0, 0);
+}
+
 // Waits until the control file of pg_rewind's source server has the server's present timeline,
 // because pg_rewind relies on this file. After a promotion, the first checkpoint writes the timeline
 // there. A standby of the new primary writes it when it makes its next restartpoint.

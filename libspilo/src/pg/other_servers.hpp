@@ -66,6 +66,8 @@ class OtherServers {
   // Creates our replication slot on the upstream server before we stream from it. That server's own
   // agent also creates slots for members, but it might learn of this node only later.
   Async<void> ensure_slot(ha::Upstream upstream, std::string slot, TimePoint deadline) const;
+  // Whether a standby could stream through this slot now. False if the upstream does not answer.
+  boost::asio::awaitable<bool> has_free_slot(ha::Upstream upstream, std::string slot) const;
   Async<void> wait_for_checkpoint_on(ha::Upstream upstream, TimePoint deadline) const;
   Async<void> has_no_sockets(ha::Upstream upstream) const;
 

@@ -178,7 +178,13 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
   const bool paused = live != nullptr && live->replay_paused;
   const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
                     facts->upstream_flush < live->last_lsn();
-  if (!task.upstream.remote || !now || now->slot.empty() || lags || paused) {
+  // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
+  bool keeps_slot = !task.upstream.remote || !now || now->slot.empty() || lags || paused;
+  if (!keeps_slot) {
+    keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
+    if (has_streaming_receiver(postmaster.pid())) co_return false;
+  }
+  if (keeps_slot) {
     co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
