@@ -42,12 +42,16 @@ TEST_CASE("decide: a member that was promoted beside a leader in failsafe mode s
   c.node().upstream.clear();
   c.node().remembered.newest_grant = c.cluster().term.number;
   c.memory.had_primary_data = true;
+  c.memory.primary_data_timeline = TimelineId{3};
   c.memory.shared_history = false;
   c.memory.optime_heard_in = c.cluster().term.number;
   const auto marked = [&] { return ha::decide(c.id, c.facts, c.memory).memory.own_history; };
   CHECK(marked());
   SUBCASE("no leader has asked for a promise") {
     c.memory.optime_heard_in = 0;
+  }
+  SUBCASE("a former primary has got this timeline from the archive") {
+    c.memory.primary_data_timeline = TimelineId{1};
   }
   SUBCASE("the server has joined the leader") {
     c.memory.shared_history = true;

@@ -83,7 +83,9 @@ bool found_beside_failsafe_leader(const Plan& plan) {
   const bool asked = plan.mem.optime_heard_in != 0 && plan.mem.optime_heard_in == term.number;
   // A server that follows the leader may have a timeline which the leader could not record.
   const bool joined = plan.mem.shared_history || !plan.node->upstream.empty();
-  return plan.unlocked && !plan.paused && asked && plan.mem.had_primary_data && !joined &&
+  // A former primary can also get that timeline from the archive.
+  const bool begun_here = plan.mem.primary_data_timeline == plan.node->timeline;
+  return plan.unlocked && !plan.paused && asked && begun_here && !joined &&
          plan.node->remembered.newest_grant != 0;
 }
 
@@ -146,7 +148,10 @@ void remember_cluster(Plan& plan) {
     if (!plan.f.task) plan.mem.own_history.reset();
   }
   if (plan.node->data_dir != NodeView::DataDir::initialized) return;
-  if (plan.node->role == NodeView::Role::primary) plan.mem.had_primary_data = true;
+  if (plan.node->role == NodeView::Role::primary) {
+    plan.mem.had_primary_data = true;
+    plan.mem.primary_data_timeline = plan.node->timeline;
+  }
   auto& seen = plan.mem.members_seen;
   const auto& kept = plan.node->remembered;
   if (!plan.mem.own_history && has_timeline_by_hand(plan))

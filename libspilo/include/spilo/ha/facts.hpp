@@ -648,6 +648,7 @@ struct StoreLossMemory {
   bool shared_history = false;
   // True if this run of the agent has seen a primary's data here, even if they now run as a replica.
   bool had_primary_data = false;
+  TimelineId primary_data_timeline{};          // the last timeline of those data as a primary
   ClusterMemory remembered;                    // what the data directory should store
   TimePoint status_noted_at{};                 // when the version of `status` in it was read
   std::map<NodeName, TimePoint> members_seen;  // when each member in `remembered` was last seen
