@@ -4,11 +4,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "cluster_memory.hpp"
@@ -47,10 +47,13 @@ bool written_since(const std::string& directory, WallTime since) {
   return false;
 }
 
-// Returns the time of the last change in the tablespaces of `data_dir`, or nothing after an error.
-std::optional<std::chrono::nanoseconds> last_tablespace_change(const std::string& data_dir) {
+using ChangeTimes = std::multiset<std::chrono::nanoseconds>;
+
+// Returns the change times of all files in the tablespaces of `data_dir`, or nothing after an error.
+// The latest time alone would hide a change after the clock was set back.
+std::optional<ChangeTimes> tablespace_change_times(const std::string& data_dir) {
   namespace fs = std::filesystem;
-  std::chrono::nanoseconds last{};
+  ChangeTimes times;
   std::error_code ec;
   fs::recursive_directory_iterator entry(data_dir + "/pg_tblspc",
                                          fs::directory_options::follow_directory_symlink |
@@ -59,11 +62,10 @@ std::optional<std::chrono::nanoseconds> last_tablespace_change(const std::string
   for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
     struct stat info {};
     if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
-    last = std::max(
-        last,
-        std::chrono::seconds(info.st_ctim.tv_sec) + std::chrono::nanoseconds(info.st_ctim.tv_nsec));
+    times.insert(std::chrono::seconds(info.st_ctim.tv_sec) +
+                 std::chrono::nanoseconds(info.st_ctim.tv_nsec));
   }
-  return ec ? std::nullopt : std::optional(last);
+  return ec ? std::nullopt : std::optional(std::move(times));
 }
 
 }  // namespace
@@ -153,9 +155,9 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     const bool risks_tablespaces = !method.command.empty() && !method.keep_data &&
                                    !data_.mixed_files() &&
                                    !names_in(places_.data_dir() + "/pg_tblspc").empty();
-    std::optional<std::chrono::nanoseconds> last_change;
+    std::optional<ChangeTimes> times_before;
     if (risks_tablespaces) {
-      last_change = last_tablespace_change(places_.data_dir());
+      times_before = tablespace_change_times(places_.data_dir());
       const auto marked = data_.mark_rewinding(true);
       if (marked.has_error()) co_return marked.error();
     }
@@ -169,8 +171,8 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     // no other copy for a long time.
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
-    if (last_change && !copy_.program_unfinished() &&
-        last_change == last_tablespace_change(places_.data_dir())) {
+    if (times_before && !copy_.program_unfinished() &&
+        times_before == tablespace_change_times(places_.data_dir())) {
       const auto unmarked = data_.mark_rewinding(false);
       if (unmarked.has_error()) log_.error("{}", unmarked.error().text());
     } else if (risks_tablespaces) {
