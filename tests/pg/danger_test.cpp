@@ -604,15 +604,16 @@ TEST_CASE("a replica keeps replaced data with more WAL until it has caught up") 
   pg::Places places{path, a.options};
   pg::DataDirectory data{places, clock, Logger()};
   pg::NewCopy copy{places, data, clock, background, Logger()};
-  const auto is_kept_at = [&](Lsn received) {
+  const auto is_kept_at = [&](Lsn received, Lsn upstream_end) {
     copy.note_stream(received);
-    copy.remove_replaced(control->system_id, false, Lsn{2000});
+    copy.remove_replaced(control->system_id, false, upstream_end);
     io.restart();
     io.run_for(60s);
     return fs::exists(old);
   };
-  CHECK(is_kept_at(Lsn{1000}));
-  CHECK_FALSE(is_kept_at(Lsn{2000}));
+  CHECK(is_kept_at(Lsn{1000}, Lsn{}));
+  CHECK(is_kept_at(Lsn{1000}, Lsn{2000}));
+  CHECK_FALSE(is_kept_at(Lsn{2000}, Lsn{2000}));
 }
 
 TEST_CASE("a complete copy is not lost if the agent dies between the two renames") {

@@ -350,8 +350,8 @@ void NewCopy::remove_replaced(const SystemId& cluster, bool promoted, Lsn upstre
       continue;
     }
     // The upstream can be lost before a copy of an old backup has caught up.
-    if (streamed_to_ < upstream_end && control.has_value() &&
-        log_end(path, *control) > streamed_to_) {
+    const bool caught_up = upstream_end != Lsn{} && streamed_to_ >= upstream_end;
+    if (!caught_up && control.has_value() && log_end(path, *control) > streamed_to_) {
       waits = true;
       continue;
     }

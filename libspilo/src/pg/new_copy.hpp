@@ -76,6 +76,7 @@ class NewCopy {
   // Removes old data directories that a new copy has replaced, and a copy that was interrupted. Call
   // this when replication works with the new copy, and no task runs. Until a replica has received
   // the WAL up to `upstream_end`, it keeps directories with more WAL than its own.
+  // `upstream_end` is 0 until the upstream has sent its first message.
   void remove_replaced(const SystemId& cluster, bool promoted, Lsn upstream_end);
 
  private:
