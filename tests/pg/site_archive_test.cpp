@@ -379,6 +379,12 @@ TEST_CASE_FIXTURE(StoppedCopy, "a standby leader gives up its slot only if the s
   }
   SUBCASE("another server uses the slot") {
     task.upstream.slot = "a2";
+    SUBCASE("one host") {}
+    SUBCASE("the first host is a standby on which the slot is free") {
+      task.upstream.conn_url = fmt::format("host=127.0.0.1,127.0.0.1 port={},{}",
+                                           neighbour.options.port,
+                                           other.primary.options.port);
+    }
     REQUIRE_OK(neighbour.perform(ha::TaskKind::clone, other.primary));
     REQUIRE(neighbour.observe_until(Node::streams));
     REQUIRE_OK(leader.perform(task));

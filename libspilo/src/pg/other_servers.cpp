@@ -324,7 +324,7 @@ Async<void> OtherServers::ensure_slot(ha::Upstream upstream,
 boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,
                                                          std::string slot) const {
   const auto deadline = clock_.now() + 5s;
-  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
+  auto opened = co_await open_to_primary(params_for(upstream, rewind_account()), deadline);
   if (opened.has_error()) co_return false;
   const auto connection = std::move(*opened);
   const auto question = fmt::format(
