@@ -375,6 +375,12 @@ TEST_CASE_FIXTURE(StoppedCopy, "a standby leader gives up its slot only if the s
     REQUIRE(leader.observe_until([&](const NodeView&) { return std::filesystem::exists(held); }));
     REQUIRE_OK(leader.perform(task));
     CHECK(rejoins_with("does not stream from it"));
+    SUBCASE("the slot stays") {}
+    SUBCASE("the other site drops the slot") {
+      REQUIRE_OK(other.primary.sql("SELECT pg_drop_replication_slot('site')"));
+      CHECK(rejoins_with("streaming without the slot"));
+      slot_in_use.clear();
+    }
     std::filesystem::remove(hold);
   }
   SUBCASE("another server uses the slot") {

@@ -369,6 +369,7 @@ struct PgController::Impl {
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.
   bool without_remote_slot = false;
+  bool slot_was_missing = false;  // the last call of following() had to create the slot
   LostSlots lost_slots{log};
   TimePoint replay_looked_at{};
   TimelineId restarted_for{};  // the upstream's timeline when must_stop() last asked for a restart

@@ -306,7 +306,7 @@ Async<std::uint64_t> OtherServers::data_size(ha::Upstream upstream) const {
   co_return size;
 }
 
-Async<void> OtherServers::ensure_slot(ha::Upstream upstream,
+Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
                                       std::string slot,
                                       TimePoint deadline) const {
   auto params = params_for(upstream, options_.replication);
@@ -318,7 +318,7 @@ Async<void> OtherServers::ensure_slot(ha::Upstream upstream,
       fmt::format("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL", sql_identifier(slot));
   const auto made = co_await connection->query(statement, deadline);
   if (made.has_error() && connection->sqlstate() != "42710") co_return made.error();
-  co_return Result<void>{};
+  co_return made.has_value();
 }
 
 boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,

@@ -65,7 +65,8 @@ class OtherServers {
   Async<std::uint64_t> data_size(ha::Upstream upstream) const;
   // Creates our replication slot on the upstream server before we stream from it. That server's own
   // agent also creates slots for members, but it might learn of this node only later.
-  Async<void> ensure_slot(ha::Upstream upstream, std::string slot, TimePoint deadline) const;
+  // Returns true if the slot was missing.
+  Async<bool> ensure_slot(ha::Upstream upstream, std::string slot, TimePoint deadline) const;
   // Whether a standby could stream through this slot now. False if the upstream does not answer.
   boost::asio::awaitable<bool> has_free_slot(ha::Upstream upstream, std::string slot) const;
   Async<void> wait_for_checkpoint_on(ha::Upstream upstream, TimePoint deadline) const;

@@ -181,7 +181,8 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
   // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
   bool keeps_slot = !task.upstream.remote || !now || now->slot.empty() || lags || paused;
   if (!keeps_slot) {
-    keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
+    // The other site's agent drops a slot that its configuration does not list, and will do so again.
+    if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
     if (has_streaming_receiver(postmaster.pid())) co_return false;
   }
   if (keeps_slot) {

@@ -38,6 +38,7 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
                                    : upstream.slot;
   if (out.slot.empty() || !answers) co_return out;
   auto ready = co_await others.ensure_slot(upstream, out.slot, answer_due());
+  slot_was_missing = ready.has_value() && *ready;
   // Continue without the slot. The upstream might still be starting, and it also creates the slots
   // of its members itself.
   if (ready.has_error())
