@@ -661,7 +661,8 @@ TEST_CASE(
     CAPTURE(long_ago);
     auto c = healthy();
     c.nobody_leads();
-    if (long_ago) c.memory.unlocked_since = t0 - 10min;
+    c.memory.unlocked_since = t0 - 10min;
+    if (long_ago) c.memory.compared_since = c.memory.unlocked_since;
     c.answered("n2", 900);
     c.answered("n3", 1000).failover_priority = 2;
     const auto decision = ha::decide(c.id, c.facts, c.memory);

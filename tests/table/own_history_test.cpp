@@ -59,6 +59,18 @@ TEST_CASE("decide: a member that was promoted beside a leader in failsafe mode s
   CHECK_FALSE(marked());
 }
 
+TEST_CASE("decide: a member that was promoted by hand lets the others go first after a promise") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  c.memory.compared_since = c.memory.unlocked_since = t0 - 10min;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+  c.memory.promises[NodeName("n2")].until = t0 + 1s;
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.memory.promises.clear();
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-excluded");
+}
+
 TEST_CASE("decide: a replica that has followed a member that was promoted by hand says so") {
   auto c = healthy();
   c.node().remembered.newest_grant = 2;
@@ -274,7 +286,7 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        [](Case& c) {
          c.nobody_leads();
          c.memory.own_history = ha::OwnHistory{.what = "promoted"};
-         c.memory.unlocked_since = t0 - 11s;
+         c.memory.compared_since = c.memory.unlocked_since = t0 - 11s;
          c.unreachable("n2");
          c.unreachable("n3");
        },

@@ -384,7 +384,7 @@ TEST_CASE("decide: a backup that a person has recovered does not count as the ne
   }
   c.memory = ha::decide(c.id, c.facts, c.memory).memory;
   CHECK(c.memory.own_history);
-  c.memory.unlocked_since = t0 - 1min;
+  c.memory.compared_since = c.memory.unlocked_since = t0 - 1min;
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.find("are from a backup, and lack WAL") != std::string::npos, summary);
 }

@@ -312,7 +312,7 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        [&](Case& c) {
          lost(c, "13", 1);
          c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
-         c.memory.unlocked_since = t0 - 11s;
+         c.memory.compared_since = c.memory.unlocked_since = t0 - 11s;
          older(c);
        },
        "acquire-lock",

@@ -15,6 +15,9 @@ Duration round_of(const Plan& plan);
 // The start of the present round. Only answers from this round count, so the members are asked
 // again in each round while there is no leader.
 TimePoint round_began(const Plan& plan);
+// When this node could first compete for the free lock. In failsafe mode and in a pause, the lock has
+// been free for much longer.
+TimePoint election_began(Plan& plan);
 // Whether the last leader has kept the member list in `failsafe` up to date. A Patroni leader does
 // this only if the configuration enables failsafe mode. Otherwise the list is still that of an
 // earlier leader.

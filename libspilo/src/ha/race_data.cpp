@@ -164,7 +164,7 @@ bool race_excluded(Plan& plan) {
   if (const auto& own = plan.mem.own_history; own && !own->outside) {
     // The other members may have commits that this server lacks, because it was promoted too early.
     // So they can take the lock first.
-    const auto until = plan.mem.unlocked_since + times::candidate(plan.t.loop_wait);
+    const auto until = election_began(plan) + times::candidate(plan.t.loop_wait);
     if (!own->promoted_by_hand() || plan.now < until) {
       plan.wake_at(until);
       return plan.say(

@@ -406,7 +406,7 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   // member might never get the votes that it needs.
   const bool preferred = !plan.cluster->term.released_by(peer.node) &&
                          peer.failover_priority > plan.id.tags.failover_priority &&
-                         plan.now < plan.mem.unlocked_since + times::absent_rival(plan.t.ttl);
+                         plan.now < plan.mem.compared_since + times::absent_rival(plan.t.ttl);
   if (peer.lsn == plan.node->last_lsn() && preferred && plan.request.candidate != plan.id.node)
     return plan.say(
         "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
@@ -494,8 +494,7 @@ bool acquire_lock(Plan& plan) {
     plan.emit_once(InFlight::observe, ObservePostgres{});
     return plan.say("no node leads; checking PostgreSQL before racing");
   }
-  auto& compared_since = plan.mem.compared_since;
-  if (compared_since < plan.mem.unlocked_since) compared_since = plan.now;
+  election_began(plan);  // starts the time limits of the waits below
   const auto since = std::max(round_began(plan), count_from);
   const auto others = other_members(plan);
   const auto probes = probe(plan, others, since);

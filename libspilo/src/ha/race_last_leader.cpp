@@ -221,6 +221,7 @@ bool race_promised(Plan& plan) {
   if (leader == nullptr) return false;
   const auto& promise = plan.mem.promises.at(*leader);
   plan.wake_at(promise.until);
+  plan.mem.compared_since = TimePoint{};  // the election begins after the promise
   if (follow_without_lock(plan, *leader, promise)) return true;
   return plan.say(
       "not racing: {} leads without the store, and this node has promised not to take the lock "

@@ -19,6 +19,11 @@ TimePoint round_began(const Plan& plan) {
   return plan.now < remembers ? began : std::max(began, remembers);
 }
 
+TimePoint election_began(Plan& plan) {
+  if (plan.mem.compared_since < plan.mem.unlocked_since) plan.mem.compared_since = plan.now;
+  return plan.mem.compared_since;
+}
+
 bool failsafe_is_kept(const Plan& plan) {
   const auto& term = plan.cluster->term;
   if (!plan.cluster->failsafe || plan.cluster->failsafe->empty()) return false;
