@@ -148,7 +148,9 @@ class Bench {
   std::string fresh_scope() const;
   template <class T>
   void excuse(const Store& store, const Result<T>& result) const {
-    if (result.has_error() && result.error().is(errc::session_lost) && ran_out(store)) throw Late();
+    if (result.has_value() || !ran_out(store)) return;
+    // After the end of a lease, an adapter may also refuse to use the session with a slow server.
+    if (result.error().is(errc::session_lost) || result.error().is(errc::unavailable)) throw Late();
   }
 
   Subject& subject_;
