@@ -71,6 +71,19 @@ TEST_CASE("decide: a member that was promoted by hand lets the others go first a
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-excluded");
 }
 
+TEST_CASE("decide: a member that was promoted by hand then still waits for a member that starts") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  c.unreachable("n2");
+  c.answered("n3", 900).has_more = true;
+  for (const auto ago : {11s, 21s}) {
+    c.memory.compared_since = c.memory.unlocked_since = t0 - ago;
+    const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+    CHECK_MESSAGE(summary.starts_with("not racing yet: n3") == (ago == 11s), summary);
+  }
+}
+
 TEST_CASE("decide: a replica that has followed a member that was promoted by hand says so") {
   auto c = healthy();
   c.node().remembered.newest_grant = 2;

@@ -135,6 +135,15 @@ bool has_forgotten_data(const Plan& plan, const PeerStatus& peer) {
          peer.timeline > plan.node->timeline && plan.is_forgotten(peer.timeline);
 }
 
+// Until when this node waits for a member that starts. A node that a person has promoted has first
+// left the lock to the others, and that time does not count: see race_excluded().
+TimePoint own_log_wait_ends(const Plan& plan) {
+  const auto& own = plan.mem.own_history;
+  const auto stood_back =
+      own && own->promoted_by_hand() ? times::candidate(plan.t.loop_wait) : Duration{};
+  return plan.mem.compared_since + stood_back + times::own_log;
+}
+
 // After its start, a server first replays its own WAL. Until then it has more than its position shows,
 // so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For
 // other nodes the votes show whether they have every acknowledged commit.
@@ -153,7 +162,7 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   if (!waits || plan.has_whole_log()) return false;
   // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
   const bool led_in_pause = !term.released && plan.cluster->status.paused == peer.node;
-  const bool late = plan.now >= plan.mem.compared_since + times::own_log;
+  const bool late = plan.now >= own_log_wait_ends(plan);
   if (late && !led_in_pause) return false;
   ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
   if (late)
@@ -179,8 +188,7 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
   const bool has_written = peer.reachable && peer.timeline == term.end_timeline &&
                            peer.lsn > term.end && is_ahead(plan, peer);
   // That server may never start. So wait without a limit only if it has answered as a primary.
-  const bool patient =
-      plan.wrote_after_release() || plan.now < plan.mem.compared_since + times::own_log;
+  const bool patient = plan.wrote_after_release() || plan.now < own_log_wait_ends(plan);
   const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
   if (!has_written && !untold) return false;
   ask_again(plan, peer.node, times::observe_changes);
