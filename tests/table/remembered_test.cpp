@@ -6,6 +6,20 @@
 using namespace spilo;
 using namespace spilo::tables;
 
+namespace {
+
+// The leader n2 is lost, and n3 has less WAL than this node.
+Case after_loss_of_site_leader() {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.cluster().term.holder = NodeName("n2");
+  return c;
+}
+
+}  // namespace
+
 TEST_CASE("decide: what a node remembers of its cluster") {
   auto c = healthy();
   auto memory = ha::decide(c.id, c.facts, c.memory).memory;
@@ -150,12 +164,8 @@ TEST_CASE("decide: a restarted agent still knows that a person has promoted its 
 }
 
 TEST_CASE("decide: a promoted site does not elect a replica on the other site's newer timeline") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.answered("n3", 900);
+  auto c = after_loss_of_site_leader();
   auto& term = c.cluster().term;
-  term.holder = NodeName("n2");
   term.reserved = c.node().timeline;
   c.node().timeline = TimelineId{to_int(term.reserved) + 1};
   c.memory.outside.host = "10.9.9.9";
@@ -190,12 +200,8 @@ TEST_CASE("decide: a restarted agent forgets the other site only on the leader's
 }
 
 TEST_CASE("decide: a replica recognises another timeline with the number of a promoted site") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.answered("n3", 900);
+  auto c = after_loss_of_site_leader();
   auto& term = c.cluster().term;
-  term.holder = NodeName("n2");
   term.timeline = term.reserved = c.node().timeline = TimelineId{3};
   term.lsn = Lsn{500};
   HistoryLine promotion{.timeline = TimelineId{1}, .switch_lsn = Lsn{500}};
