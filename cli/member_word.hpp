@@ -13,7 +13,9 @@ struct Word {
   std::string rule;
   std::string summary;
   // Whether the member takes no lock because the last leader's server still accepts writes.
-  bool primary_lives() const { return rule == "race-outlived" || rule == "race-promised"; }
+  bool primary_lives() const {
+    return rule == "race-outlived" || rule == "race-promised" || rule == "race-promoted-by-hand";
+  }
 };
 Word word_of(Cluster& cluster, const Member& member);
 

@@ -20,6 +20,7 @@ constexpr std::pair<std::string_view, std::string_view> phases[] = {
     {"handover-release", "handing over"},
     {"wait-for-heir", "lock released"},
     {"race-outlived", "waiting"},
+    {"race-promoted-by-hand", "waiting"},
     {"race-by-request", "taking the lock"},
     {"acquire-lock", "taking the lock"},
     {"promote", "promoting"},

@@ -218,7 +218,22 @@ void AddEvent::operator()(PostgresObserved& event) {
   compare_with_last_run(f_.node->remembered);
 }
 
+void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
+  const auto found = m_.servers_of_pause.find(event.after_pause);
+  // Ignore the answer if another pause has begun since the question.
+  if (found == m_.servers_of_pause.end() || !found->second.asked) return;
+  auto& server = found->second;
+  server.asked = false;
+  server.answered_at = f_.now;
+  // A refusal counts only from a known primary. Otherwise a standby that starts or hangs would block
+  // the election.
+  if (event.leads == true || (!event.refusal.empty() && server.led_at != TimePoint{}))
+    server.led_at = f_.now;
+  if (event.leads == false && event.instead.empty()) server.led_at = TimePoint{};
+}
+
 void AddEvent::operator()(LastPrimaryAnswered& event) {
+  if (!event.after_pause.empty()) return note_role_after_pause(event);
   if (event.outside) {
     f_.in_flight.erase(InFlight::ask_outside);
     // PostgreSQL is starting or stopping, so it does not tell its role yet.

@@ -291,6 +291,21 @@ void AddEvent::operator()(ClusterRead& event) {
   f_.cluster = std::move(view);
   if (f_.node) compare_with_last_run(f_.node->remembered);
   if (was_paused && !paused()) forget_expired_lease();
+  note_servers_of_pause(paused());
+}
+
+// Keeps the members' addresses for race_promoted_by_hand(). The key of a stopped agent expires.
+void AddEvent::note_servers_of_pause(bool paused) {
+  auto& servers = m_.servers_of_pause;
+  // A leader whose key still shows the pause may be about to lose its lock.
+  const auto& view = *f_.cluster;
+  const auto* leader = view.leader ? view.member(view.leader->holder) : nullptr;
+  if (!paused && leader != nullptr && !leader->pause) return servers.clear();
+  if (paused)
+    for (auto& [name, server] : servers) server = ServerOfPause{.conn_url = server.conn_url};
+  for (const auto& member : view.members)
+    if ((paused || member.pause) && !member.conn_url.empty())
+      servers[member.name].conn_url = member.conn_url;
 }
 
 // Called at the end of a pause. A primary that was cut off from the store has continued without its

@@ -73,6 +73,10 @@ bool race_outlived(Plan& plan);
 bool race_deleted(Plan& plan);
 bool race_paused(Plan& plan);
 
+// The other members after a pause (race_after_pause.cpp).
+bool race_after_pause(Plan& plan);
+bool race_promoted_by_hand(Plan& plan);
+
 // An operator's request (race_by_request.cpp).
 bool race_named(Plan& plan);
 bool race_by_request(Plan& plan);

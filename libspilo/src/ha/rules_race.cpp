@@ -201,6 +201,14 @@ constexpr std::array race_table = {
         "one.",
         while_it_may_write<race_paused>,
         Outcome::needs_operator},
+    RuleEntry{"race-after-pause",
+              "After a pause, a node first asks the PostgreSQL of each other member for its role.",
+              race_after_pause},
+    RuleEntry{"race-promoted-by-hand",
+              "After a pause, no replica is promoted while another member's PostgreSQL runs as a "
+              "primary.",
+              while_it_may_write<race_promoted_by_hand>,
+              Outcome::needs_operator},
     RuleEntry{"race-restored",
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",

@@ -70,6 +70,7 @@ awaitable<void> PostgresEffects::ask_last_primary(ha::AskLastPrimary question) {
     auto other = co_await ask_role(NodeName(), std::string(), within(question.patience), false);
     if (may_lead(other)) answer = std::move(other);
   }
+  if (question.after_pause) answer.after_pause = question.member;
   post(std::move(answer));
 }
 awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(NodeName member,

@@ -42,9 +42,10 @@ struct AskLastPrimary {
   // How long to wait for a connection. If the server accepts the connection, it gets more time to
   // answer.
   Duration patience{};
-  bool outside = false;   // the question is for the external server in `standby_cluster`
-  NodeName member = {};   // the member whose server is asked; empty: any server may answer
-  bool followed = false;  // also ask the server that ours follows, if it is another one
+  bool outside = false;      // the question is for the external server in `standby_cluster`
+  NodeName member = {};      // the member whose server is asked; empty: any server may answer
+  bool followed = false;     // also ask the server that ours follows, if it is another one
+  bool after_pause = false;  // `member` is not the last leader, but a person may have promoted it
   bool operator==(const AskLastPrimary&) const = default;
 };
 struct ProbePeer {

@@ -70,6 +70,7 @@ struct LastPrimaryAnswered {
   // member's server. Then `leads == false` proves nothing about the last leader. Empty: the server
   // has answered itself, or nothing was found.
   std::string instead = {};
+  NodeName after_pause = {};  // the member of a question with AskLastPrimary::after_pause
 };
 struct PeerAnswered {
   PeerStatus status;

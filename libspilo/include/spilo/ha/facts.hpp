@@ -337,6 +337,16 @@ struct OwnHistory {
   bool operator==(const OwnHistory&) const = default;
 };
 
+// The server of a member that this node has seen during a pause. A person may have promoted it.
+struct ServerOfPause {
+  std::string conn_url;
+  bool asked = false;       // a question for its role has not ended yet
+  TimePoint answered_at{};  // the end of the last question; zero: none has ended since the pause
+  TimePoint led_at{};  // when it last counted as a primary; zero: never, or it is a standby now
+  bool leads() const noexcept { return led_at != TimePoint{} && led_at == answered_at; }
+  bool operator==(const ServerOfPause&) const = default;
+};
+
 // The memory is grouped by subject, so that a function can take only the group that it needs.
 
 struct LockMemory {
@@ -353,6 +363,7 @@ struct LockMemory {
   TimePoint positions_count_from{};
   // When this primary last found the paused leader's server running beside it without the lock.
   TimePoint led_beside_at{};
+  std::map<NodeName, ServerOfPause> servers_of_pause;  // kept until a node leads after the pause
   // When a member last reported a failsafe promise while `failsafe` listed another machine with this
   // node's name.
   TimePoint promise_reported_at{};

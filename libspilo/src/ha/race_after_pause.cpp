@@ -1,0 +1,70 @@
+// The race rules for a replica that a person has promoted during a pause. Its agent may be down, so
+// that only its PostgreSQL can tell.
+#include <utility>
+
+#include "race.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// Whether these rules ask the server of `member`. The rule race-outlived asks the last leader.
+bool is_checked(const Plan& plan, const NodeName& member) {
+  return plan.unlocked && !plan.paused && plan.standby == nullptr && member != plan.id.node &&
+         member != last_leader(*plan.cluster, plan.mem);
+}
+
+void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
+  if (std::exchange(server.asked, true)) return;
+  plan.emit(AskLastPrimary{
+      .conn_url = server.conn_url, .patience = 300ms, .member = member, .after_pause = true});
+}
+
+// Whether a former primary may be restarting. Its agent restarts it as a standby, and only then
+// reports its WAL position for the election.
+bool may_be_restarting(const Plan& plan, const NodeName& member, const ServerOfPause& server) {
+  const auto* key = plan.cluster->member(member);
+  const bool back =
+      key != nullptr && !key->pause && key->role == "replica" && key->state == "running";
+  return server.led_at != TimePoint{} && plan.now < server.led_at + times::silent_primary && !back;
+}
+
+}  // namespace
+
+bool race_after_pause(Plan& plan) {
+  const NodeName* awaited = nullptr;
+  for (auto& [member, server] : plan.mem.servers_of_pause) {
+    if (!is_checked(plan, member) || server.answered_at != TimePoint{}) continue;
+    ask_for_role(plan, member, server);
+    awaited = &member;
+  }
+  return awaited != nullptr &&
+         plan.ask("no node leads; asking the PostgreSQL of {} whether it accepts writes",
+                  awaited->str());
+}
+
+bool race_promoted_by_hand(Plan& plan) {
+  for (auto& [member, server] : plan.mem.servers_of_pause) {
+    if (!is_checked(plan, member)) continue;
+    if (!server.leads() && (!may_be_restarting(plan, member, server) || plan.named_in_failover()))
+      continue;
+    if (const auto again = server.answered_at + 1s; plan.now < again)
+      plan.wake_at(again);
+    else
+      ask_for_role(plan, member, server);
+    if (server.leads())
+      return plan.say(
+          "not racing: the PostgreSQL of {0} runs as a primary after the pause. To keep its "
+          "commits, start the agent of {0}. If {0} does not take the lock then, run `spiloctl "
+          "failover --candidate {0}`. To give up these commits, stop that server",
+          member.str());
+    return plan.say(
+        "not racing: the PostgreSQL of {} ran as a primary after the pause, and may be restarting. "
+        "This node waits for up to a minute. If that server is certainly stopped, you can give up "
+        "its commits now: `spiloctl failover --candidate {}`",
+        member.str(),
+        plan.id.node.str());
+  }
+  return false;
+}
+
+}  // namespace spilo::ha

@@ -1,0 +1,64 @@
+// Table tests of the election after a pause in which a person has promoted a replica.
+#include <doctest/doctest.h>
+
+#include "last_leader_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+TEST_CASE("machine: no replica is promoted beside a primary whose agent has left in a pause") {
+  const std::string waits = "race-promoted-by-hand";
+  const NodeName promoted("n3");
+  auto c = healthy();
+  c.config().pause = true;
+  ha::Machine machine(c.id);
+  machine.step(t0 - 1min, {}, ha::GuardReady{.ready = true});
+  look(machine, c, t0 - 1s);
+  c.nobody_leads();
+  c.node().streaming = false;
+  c.cluster().term.released = true;
+  look(machine, c, t0);
+  auto key = *c.cluster().member(promoted);
+  std::erase_if(c.cluster().members, [&](const Member& one) { return one.name == promoted; });
+  c.config().pause = false;
+  auto now = t0 + 1s;
+  // Gives the same answer once a second until `time`.
+  const auto rule_after = [&](Duration time, ha::LastPrimaryAnswered answer) {
+    answer.after_pause = promoted;
+    std::string rule;
+    while (now < t0 + time) {
+      now += 1s;
+      look(machine, c, now);
+      rule = machine.step(now, {}, answer).rule;
+    }
+    return rule;
+  };
+  REQUIRE(look(machine, c, now).rule == "race-after-pause");
+  const ha::LastPrimaryAnswered down{.leads = false, .instead = "refused"};
+  SUBCASE("a lost machine does not delay the election") {
+    CHECK(rule_after(2s, {}) == "acquire-lock");
+  }
+  SUBCASE("a primary counts until it answers as a standby") {
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    CHECK(rule_after(5min, {.refusal = "too many clients"}) == waits);
+    CHECK(rule_after(5min + 2s, down) == waits);
+    CHECK(rule_after(5min + 4s, {.leads = false}) != waits);
+  }
+  SUBCASE("a primary counts until its agent reports a replica") {
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    key.role = "replica";
+    key.state = "running";
+    c.cluster().members.push_back(key);
+    CHECK(rule_after(3s, {.instead = "a standby answers"}) != waits);
+  }
+  SUBCASE("a stopped primary counts for a minute") {
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    CHECK(rule_after(60s, down) == waits);
+    CHECK(rule_after(64s, down) != waits);
+  }
+  SUBCASE("a named candidate waits only while the primary runs") {
+    c.cluster().failover.candidate = c.id.node;
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    CHECK(rule_after(3s, down) != waits);
+  }
+}
