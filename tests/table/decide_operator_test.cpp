@@ -271,6 +271,21 @@ TEST_CASE("decide: the members wait for the slow candidate of a switchover") {
   });
 }
 
+TEST_CASE("decide: the wait for a named candidate begins at the end of a failsafe promise") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n3");
+  c.unreachable("n2");
+  c.answered("n3", 1000);
+  c.memory.unlocked_since = t0 - 10min;
+  c.memory.promises[NodeName("n2")].until = t0 + 1s;
+  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.memory.promises.clear();
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-by-request");
+  c.memory.positions_count_from = t0 - 11s;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
+}
+
 TEST_CASE("decide: a candidate that could not be promoted leaves the lock to others") {
   check({{"a candidate whose promotion has just failed does not take the lock",
           [](Case& c) {

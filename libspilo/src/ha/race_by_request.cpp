@@ -204,9 +204,13 @@ bool race_by_request(Plan& plan) {
     // Leave the lock to the candidate for a limited time. If the candidate must first wait for the
     // end of the last leader's promises, ask in each round whether the candidate is still alive.
     const bool waits = overrides_failsafe(plan);
-    const auto since = waits ? last_promise_over(plan) : plan.mem.unlocked_since;
+    // The candidate could not take the lock while the last leader could still accept writes.
+    auto& count_from = plan.mem.positions_count_from;
+    count_from = std::min(count_from, plan.now);
+    const auto free_since = std::max(plan.mem.unlocked_since, count_from);
+    const auto since = waits ? std::max(last_promise_over(plan), free_since) : free_since;
     const auto patience = since + times::candidate(plan.t.loop_wait);
-    const auto asked = waits ? round_began(plan) : plan.mem.unlocked_since;
+    const auto asked = waits ? round_began(plan) : free_since;
     const auto candidates = find_candidate(plan, request.candidate, handed_over_at(plan), asked);
     if (plan.now < patience && (candidates.best != nullptr || !candidates.waiting_for.empty() ||
                                 candidate_is_slow(plan))) {
