@@ -84,6 +84,31 @@ TEST_CASE("decide: a member that was promoted by hand then still waits for a mem
   }
 }
 
+TEST_CASE("decide: a member that was promoted by hand waits for a replica with later WAL") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  c.memory.compared_since = c.memory.unlocked_since = t0 - 11s;
+  c.node().timeline = TimelineId{3};
+  auto& promotion = c.node().history.emplace_back();
+  promotion.timeline = TimelineId{2};
+  promotion.switch_lsn = Lsn{1000};
+  c.unreachable("n2");
+  c.answered("n3", 2000);
+  const auto waits = [&] {
+    return ha::decide(c.id, c.facts, c.memory).summary.find("n3 has later WAL") !=
+           std::string::npos;
+  };
+  CHECK(waits());
+  SUBCASE("the replica has no WAL from after the promotion") {
+    c.answered("n3", 1000);
+  }
+  SUBCASE("the replica does not take the lock") {
+    c.memory.compared_since = c.memory.unlocked_since = t0 - 10min;
+  }
+  CHECK_FALSE(waits());
+}
+
 TEST_CASE("decide: a replica that has followed a member that was promoted by hand says so") {
   auto c = healthy();
   c.node().remembered.newest_grant = 2;

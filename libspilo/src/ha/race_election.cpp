@@ -329,6 +329,21 @@ bool is_newer(const Plan& plan, const PeerStatus& peer) {
   return std::pair(peer.timeline, peer.lsn) > std::pair(plan.node->timeline, plan.node->last_lsn());
 }
 
+// Waits for a limited time if a person has promoted this server, and `peer` has later WAL of the last
+// leader. If the agent of `peer` has just started, that member can take the lock only after a ttl.
+bool leaves_lock_to_unpromoted(Plan& plan, const PeerStatus& peer) {
+  const auto& own = plan.mem.own_history;
+  const auto until = plan.mem.compared_since + times::absent_rival(plan.t.ttl);
+  if (!own || !own->promoted_by_hand() || plan.synchronous || plan.now >= until ||
+      peer.timeline < plan.cluster_timeline() ||
+      !is_past_timeline_end(plan.node->history, {peer.timeline, peer.lsn}))
+    return false;
+  plan.wake_at(until);
+  return plan.say(
+      "not racing yet: a person has promoted this server, and {} has later WAL of the last leader",
+      peer.node.str());
+}
+
 // Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
 bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (!peer.reachable) {
@@ -365,6 +380,7 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
         "--candidate NAME`",
         peer.node.str());
   }
+  if (leaves_lock_to_unpromoted(plan, peer)) return true;
   // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But a synchronous standby of
   // libspilo can take it, so compare the logs if it is on this node's timeline.
   const bool is_rival = plan.synchronous && sync.names(peer.node) && !peer.home.empty() &&
