@@ -135,6 +135,19 @@ TEST_CASE("decide: a member without data no longer reports data that the leader 
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
 }
 
+TEST_CASE("decide: a replica that has caught up with the leader reports no promotion by hand") {
+  auto c = healthy();
+  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
+  SUBCASE("it does not stream") {
+    c.node().streaming = false;
+  }
+  SUBCASE("it does not replay the leader's WAL") {
+    c.node().replayed = Lsn{900};
+  }
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.own_history);
+}
+
 TEST_CASE("decide: the notes of data that are kept after a restore get another origin") {
   auto c = healthy();
   c.cluster().term.origin = c.memory.remembered.origin = c.node().remembered.origin = "first";

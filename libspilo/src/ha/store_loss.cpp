@@ -228,6 +228,11 @@ void remember_cluster(Plan& plan) {
   if (!current && plan.mem.store_went_back && own && !own->promoted_by_hand() &&
       (plan.standby == nullptr || !own->outside))
     plan.mem.remembered.origin = "before-restore";
+  // A leader in failsafe mode can record its timeline late. If this replica has caught up with the
+  // leader on that timeline, no person has begun the timeline.
+  if (own && own->what == Member::by_hand && proven && current && plan.leader_other &&
+      !plan.is_forgotten(plan.node->timeline) && !plan.on_other_branch())
+    plan.mem.own_history.reset();
   const auto unrecorded = current ? TimelineId{} : last.by_hand;
   plan.mem.remembered.by_hand =
       own && own->what == Member::by_hand && plan.is_forgotten(plan.node->timeline)
