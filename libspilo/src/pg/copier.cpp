@@ -4,14 +4,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <boost/asio/this_coro.hpp>
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <future>
+#include <memory>
 #include <optional>
 #include <set>
 #include <utility>
 
 #include "cluster_memory.hpp"
+#include "disk_work.hpp"
 #include "files.hpp"
 #include "writers.hpp"
 
@@ -49,23 +53,43 @@ bool written_since(const std::string& directory, WallTime since) {
 
 using ChangeTimes = std::multiset<std::chrono::nanoseconds>;
 
-// Returns the change times of all files in the tablespaces of `data_dir`, or nothing after an error.
+// Returns the change times of all files in `directories`, or nothing after an error.
 // The latest time alone would hide a change after the clock was set back.
-std::optional<ChangeTimes> tablespace_change_times(const std::string& data_dir) {
+std::optional<ChangeTimes> read_change_times(const std::vector<std::string>& directories) {
   namespace fs = std::filesystem;
   ChangeTimes times;
-  std::error_code ec;
-  fs::recursive_directory_iterator entry(data_dir + "/pg_tblspc",
-                                         fs::directory_options::follow_directory_symlink |
-                                             fs::directory_options::skip_permission_denied,
-                                         ec);
-  for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
-    struct stat info {};
-    if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
-    times.insert(std::chrono::seconds(info.st_ctim.tv_sec) +
-                 std::chrono::nanoseconds(info.st_ctim.tv_nsec));
+  for (const auto& directory : directories) {
+    std::error_code ec;
+    fs::recursive_directory_iterator entry(directory,
+                                           fs::directory_options::follow_directory_symlink |
+                                               fs::directory_options::skip_permission_denied,
+                                           ec);
+    for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
+      struct stat info {};
+      if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
+      times.insert(std::chrono::seconds(info.st_ctim.tv_sec) +
+                   std::chrono::nanoseconds(info.st_ctim.tv_nsec));
+    }
+    if (ec) return std::nullopt;
   }
-  return ec ? std::nullopt : std::optional(std::move(times));
+  return times;
+}
+
+// Reads the times on another thread, because there can be millions of files. A cancellation does
+// not end the wait: the result decides whether the old data can be started.
+boost::asio::awaitable<std::optional<ChangeTimes>> change_times(
+    std::vector<std::string> directories) {
+  const auto outcome = std::make_shared<std::promise<std::optional<ChangeTimes>>>();
+  auto times = outcome->get_future();
+  const auto work = [outcome, directories] { outcome->set_value(read_change_times(directories)); };
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto reading = start_disk_work(executor, work);
+  if (!reading) work();
+  while (times.wait_for(0s) != std::future_status::ready) {
+    const auto ended = co_await wait_for(reading);
+    if (ended.has_value()) break;
+  }
+  co_return times.get();
 }
 
 }  // namespace
@@ -147,6 +171,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
            copy_.has_cluster_below(clock_.wall_now());
   };
   const bool had_data = has_data();
+  const std::vector<std::string> tablespaces(1, places_.data_dir() + "/pg_tblspc");
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
     const bool in_place = works_in_place(method) && !method.command.empty();
@@ -157,7 +182,8 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
                                    !names_in(places_.data_dir() + "/pg_tblspc").empty();
     std::optional<ChangeTimes> times_before;
     if (risks_tablespaces) {
-      times_before = tablespace_change_times(places_.data_dir());
+      times_before = co_await change_times(tablespaces);
+      if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
       const auto marked = data_.mark_rewinding(true);
       if (marked.has_error()) co_return marked.error();
     }
@@ -171,8 +197,9 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     // no other copy for a long time.
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
-    if (times_before && !copy_.program_unfinished() &&
-        times_before == tablespace_change_times(places_.data_dir())) {
+    std::optional<ChangeTimes> times_after;
+    if (times_before) times_after = co_await change_times(tablespaces);
+    if (times_before && !copy_.program_unfinished() && times_before == times_after) {
       const auto unmarked = data_.mark_rewinding(false);
       if (unmarked.has_error()) log_.error("{}", unmarked.error().text());
     } else if (risks_tablespaces) {
