@@ -142,6 +142,33 @@ TEST_CASE("the old data are not started after a failed method has changed their 
   CHECK(is_marked_after("exit 1"));
 }
 
+TEST_CASE("the old data are not started after a failed method has changed their tables or WAL") {
+  std::string files;
+  SUBCASE("the method ignores --datadir") {
+    files = "/base/1/1259";
+  }
+  SUBCASE("the method writes to the target of pg_wal") {
+    files = ".wal/0*";
+  }
+  Bench bench;
+  Source source(bench);
+  Node b(bench, "n2");
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
+  REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(b.stop());
+  const auto data = b.options.data_dir;
+  std::filesystem::rename(data + "/pg_wal", data + ".wal");
+  std::filesystem::create_directory_symlink(data + ".wal", data + "/pg_wal");
+  const auto is_marked_after = [&](const std::string& commands) {
+    b.options.replica_methods = {method("restore", script(bench, "restore.sh", commands))};
+    b.agent();
+    REQUIRE(b.perform(ha::TaskKind::clone, source.a).has_error());
+    return std::filesystem::exists(data + ".rewinding");
+  };
+  CHECK_FALSE(is_marked_after("exit 1"));
+  CHECK(is_marked_after("truncate -s 0 " + data + files + "; exit 1"));
+}
+
 TEST_CASE(
     "a method without arguments knows the data directory, and the old data come back after a "
     "failure") {

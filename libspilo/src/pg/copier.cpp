@@ -65,6 +65,11 @@ std::optional<ChangeTimes> read_change_times(const std::vector<std::string>& dir
                                                fs::directory_options::skip_permission_denied,
                                            ec);
     for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
+      // The agent itself can change these files.
+      if (entry->path().filename() == "archive_status") {
+        entry.disable_recursion_pending();
+        continue;
+      }
       struct stat info {};
       if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
       times.insert(std::chrono::seconds(info.st_ctim.tv_sec) +
@@ -79,6 +84,7 @@ std::optional<ChangeTimes> read_change_times(const std::vector<std::string>& dir
 // not end the wait: the result decides whether the old data can be started.
 boost::asio::awaitable<std::optional<ChangeTimes>> change_times(
     std::vector<std::string> directories) {
+  if (directories.empty()) co_return std::nullopt;
   const auto outcome = std::make_shared<std::promise<std::optional<ChangeTimes>>>();
   auto times = outcome->get_future();
   const auto work = [outcome, directories] { outcome->set_value(read_change_times(directories)); };
@@ -163,6 +169,16 @@ std::vector<DirectoryMethod> copy_methods(const ha::Task& task,
   return methods;
 }
 
+// Returns the directories of the old data that `method` can damage. A program can ignore --datadir,
+// or write to the target of a symbolic link.
+std::vector<std::string> Copier::directories_at_risk(const DirectoryMethod& method) const {
+  std::vector<std::string> out;
+  if (method.command.empty() || method.keep_data || data_.mixed_files()) return out;
+  for (const char* name : {"/base", "/global", "/pg_xact", "/pg_wal", "/pg_tblspc"})
+    if (exists(places_.data_dir() + name)) out.push_back(places_.data_dir() + name);
+  return out;
+}
+
 Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> methods) {
   const bool alone = upstream.conn_url.empty();
   Error problem(errc::invalid_argument, "a copy needs a member to copy from");
@@ -171,19 +187,17 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
            copy_.has_cluster_below(clock_.wall_now());
   };
   const bool had_data = has_data();
-  const std::vector<std::string> tablespaces(1, places_.data_dir() + "/pg_tblspc");
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
     const bool in_place = works_in_place(method) && !method.command.empty();
+    const auto at_risk = directories_at_risk(method);
+    const auto times_before = co_await change_times(at_risk);
+    if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
     // A program usually restores a tablespace at its original place, over the files of the old data.
-    // So the old data must not be started unless their tablespaces turn out to be unchanged.
-    const bool risks_tablespaces = !method.command.empty() && !method.keep_data &&
-                                   !data_.mixed_files() &&
-                                   !names_in(places_.data_dir() + "/pg_tblspc").empty();
-    std::optional<ChangeTimes> times_before;
+    // So the old data must not be started unless they turn out to be unchanged.
+    const bool risks_tablespaces =
+        !at_risk.empty() && !names_in(places_.data_dir() + "/pg_tblspc").empty();
     if (risks_tablespaces) {
-      times_before = co_await change_times(tablespaces);
-      if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
       const auto marked = data_.mark_rewinding(true);
       if (marked.has_error()) co_return marked.error();
     }
@@ -197,14 +211,20 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     // no other copy for a long time.
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
-    std::optional<ChangeTimes> times_after;
-    if (times_before) times_after = co_await change_times(tablespaces);
-    if (times_before && !copy_.program_unfinished() && times_before == times_after) {
-      const auto unmarked = data_.mark_rewinding(false);
-      if (unmarked.has_error()) log_.error("{}", unmarked.error().text());
-    } else if (risks_tablespaces) {
-      log_.warning("{} may have changed a tablespace of the old data: this node needs a new copy",
-                   method.name);
+    const auto times_after = co_await change_times(at_risk);
+    const bool changed = times_before ? times_before != times_after : risks_tablespaces;
+    // A program that ignores --datadir has succeeded, or a volume with other data was mounted.
+    const bool replaced =
+        problem.is(errc::conflict) ||
+        (problem.is(errc::not_found) && exists(places_.data_dir() + "/backup_label"));
+    const bool damaged = changed && (risks_tablespaces || !replaced);
+    if (damaged)
+      log_.warning("{} may have changed the old data: this node needs a new copy{}",
+                   method.name,
+                   in_place ? "" : ". If this program ignores --datadir, set no_params for it");
+    if (damaged != risks_tablespaces && !copy_.program_unfinished()) {
+      const auto marked = data_.mark_rewinding(damaged);
+      if (marked.has_error()) log_.error("{}", marked.error().text());
     }
     if (co_await cancelled()) break;
     // The next method would replace data that have come back.

@@ -59,6 +59,7 @@ class Copier {
                   Duration first);
 
  private:
+  std::vector<std::string> directories_at_risk(const DirectoryMethod& method) const;
   Async<void> run_for_copy(DirectoryMethod method, ha::Upstream upstream, std::string directory);
   CommandOptions arguments(const DirectoryMethod& method,
                            const ha::Upstream& upstream,
