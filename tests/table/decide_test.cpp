@@ -312,7 +312,9 @@ TEST_CASE("decide: following") {
         "7000000000000000001; the data directory was not touched. Point this node at the right "
         "scope, or move its "
         "data directory away to let it clone the cluster. If the store was restored from a backup "
-        "of a cluster that no longer exists, run `spiloctl remove`"}},
+        "of a cluster that no longer exists, run `spiloctl remove`. If a program in "
+        "create_replica_methods has restored these data, correct its source before you move the "
+        "directory away"}},
   });
 }
 

@@ -236,7 +236,8 @@ bool system_id_mismatch(Plan& plan) {
       "was not touched. "
       "Point this node at the right scope, or move its data directory away to let it clone the "
       "cluster. If the store was restored from a backup of a cluster that no longer exists, run "
-      "`spiloctl remove`",
+      "`spiloctl remove`. If a program in create_replica_methods has restored these data, correct "
+      "its source before you move the directory away",
       plan.id.node.str(),
       theirs.str(),
       plan.node->system_id.str());
