@@ -477,6 +477,22 @@ TEST_CASE(
   }
 }
 
+TEST_CASE("decide: the slot of an absent member expires if `slots` names all other members") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().permanent_slots = {"n1", "n2", "n3"};
+  c.cluster().status.retain_slots = {"gone"};
+  c.node().slots["gone"] = Lsn{700};
+  c.memory.slots_at = t0 - 1h;
+  c.memory.slots_seen = {{"gone", t0 - 31min}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(plan_of(decision) == "n2 n3");
+  const auto* write = effect_of<ha::WriteKey>(decision);
+  REQUIRE(write != nullptr);
+  CHECK(write->value.find("retain_slots") == std::string::npos);
+  CHECK_FALSE(ha::decide(c.id, c.facts, decision.memory).memory.slots_seen.contains("gone"));
+}
+
 TEST_CASE("decide: a leader clears the synchronous replication settings of the leader before") {
   auto c = healthy();
   c.i_lead();

@@ -68,7 +68,9 @@ void keep_status(Plan& plan) {
   status.lost_slots = lost_slots(plan);
   status.replayed = replayed_by_standbys(plan);
   status.paused = plan.paused && plan.node->accepts_writes() ? plan.id.node : NodeName();
-  for (const auto& [name, seen] : plan.mem.slots_seen) status.retain_slots.push_back(name);
+  for (const auto& [name, seen] : plan.mem.slots_seen)
+    if (std::ranges::count(plan.config.permanent_slots, name) == 0)
+      status.retain_slots.push_back(name);
   const bool vanished =
       plan.cluster->status.optime == Lsn{} && plan.cluster->read_started > plan.mem.status_at;
   // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
