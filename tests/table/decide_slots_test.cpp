@@ -493,6 +493,24 @@ TEST_CASE("decide: the slot of an absent member expires if `slots` names all oth
   CHECK_FALSE(ha::decide(c.id, c.facts, decision.memory).memory.slots_seen.contains("gone"));
 }
 
+TEST_CASE("decide: a leader keeps the slot of an absent member in an emptied store") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().status = ClusterStatus{};
+  c.node().slots["gone"] = Lsn{700};
+  c.memory.slots_at = t0 - 1h;
+  c.memory.slots_seen.clear();
+  SUBCASE("the agent has read `status` before the loss") {
+    c.memory.status_before_loss.retain_slots = {"dropped", "gone"};
+  }
+  SUBCASE("the agent has started after the loss") {
+    c.node().remembered.members = {NodeName("dropped"), NodeName("gone")};
+  }
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(plan_of(decision) == "gone n2 n3");
+  CHECK(decision.memory.slots_seen.contains("gone"));
+}
+
 TEST_CASE("decide: a leader clears the synchronous replication settings of the leader before") {
   auto c = healthy();
   c.i_lead();

@@ -75,6 +75,19 @@ bool gives_way(const Plan& plan, const Member& member) {
   return !member.tags.nostream && !streams && gives_way(plan, codec::slot_name(member.name));
 }
 
+// Returns the members' slots that `status` retains. If the store has lost this key, a leader uses its
+// last read of the key, and the members that its data directory lists.
+std::vector<std::string> retained_slots(const Plan& plan) {
+  const auto& status = plan.cluster->status;
+  if (status.optime != Lsn{} || !status.retain_slots.empty() ||
+      leader_of_slots(plan) != plan.id.node)
+    return status.retain_slots;
+  auto names = plan.mem.status_before_loss.retain_slots;
+  for (const auto& name : plan.node->remembered.members) names.push_back(codec::slot_name(name));
+  std::erase_if(names, [&](const auto& name) { return !plan.node->slots.contains(name); });
+  return names;
+}
+
 std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   Wanted wanted(plan);
   const bool leads = leader_of_slots(plan) == plan.id.node;
@@ -117,7 +130,7 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   if (plan.lock_mine && primary && !plan.mem.slots_seen.empty()) {
     for (const auto& [name, seen] : plan.mem.slots_seen) wanted.add(name, true);
   } else {
-    for (const auto& name : plan.cluster->status.retain_slots)
+    for (const auto& name : retained_slots(plan))
       wanted.add(name, primary, gives_way(plan, name) ? plan.node->redo : Lsn{});
   }
   return wanted.take();
@@ -318,7 +331,7 @@ void remember_slots(Plan& plan) {
   // counts their absence from now on. After that, the list only contains what this leader has
   // written.
   if (seen.empty())
-    for (const auto& name : plan.cluster->status.retain_slots) seen[name] = plan.now;
+    for (const auto& name : retained_slots(plan)) seen[name] = plan.now;
   for (const auto& member : plan.cluster->members) {
     if (member.tags.nostream) {
       seen.erase(codec::slot_name(member.name));
