@@ -400,6 +400,23 @@ TEST_CASE_FIXTURE(StoppedCopy, "a standby leader gives up its slot only if the s
   CHECK(leader.value("SHOW primary_slot_name") == slot_in_use);
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader is copied from the primary of several hosts") {
+  // The first host is a standby on the old timeline.
+  REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  Node stale(bench, "a3");
+  REQUIRE_OK(stale.perform(ha::TaskKind::clone, other.primary));
+  REQUIRE(stale.observe_until(Node::streams));
+  REQUIRE_OK(other.primary.stop());
+  ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream(), .force = true};
+  task.upstream.remote = true;
+  task.upstream.conn_url = fmt::format(
+      "host=127.0.0.1,127.0.0.1 port={},{}", stale.options.port, successor.options.port);
+  REQUIRE_OK(leader.perform(task));
+  REQUIRE(leader.observe_until(Node::streams));
+  CHECK(leader.value("SELECT count(*) FROM t") == "0");
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";

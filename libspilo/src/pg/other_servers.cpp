@@ -67,6 +67,13 @@ std::vector<ConnectParams> each_host(const ConnectParams& params) {
   return out;
 }
 
+ha::Upstream at_host(ha::Upstream upstream, const ConnectParams& host) {
+  std::vector<Assignment> address;
+  for (const char* key : {"host", "port"}) address.emplace_back(key, *host.find(key));
+  upstream.conn_url = conninfo_text(address);
+  return upstream;
+}
+
 struct FirstConnection {
   boost::asio::cancellation_type operator()(
       const std::exception_ptr& failure, const Result<std::unique_ptr<Connection>>& opened) const {
@@ -222,10 +229,7 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
   std::vector<ha::Upstream> servers;
   std::vector<Question> questions;
   for (const auto& one : hosts) {
-    std::vector<Assignment> address;
-    for (const char* key : {"host", "port"}) address.emplace_back(key, *one.find(key));
-    servers.push_back(upstream);
-    servers.back().conn_url = conninfo_text(address);
+    servers.push_back(at_host(upstream, one));
     questions.push_back(
         asio::co_spawn(executor, ask(servers.back(), deadline, false), asio::deferred));
   }
@@ -244,6 +248,18 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
   if (!best)
     co_return Error(errc::unavailable, "none of its hosts answers with our cluster's data");
   co_return servers[*best];
+}
+
+boost::asio::awaitable<ha::Upstream> OtherServers::primary_host(ha::Upstream upstream) const {
+  const auto hosts = each_host(params_for(upstream, options_.replication));
+  if (hosts.size() == 1) co_return upstream;
+  for (const auto& one : hosts) {
+    if (co_await cancelled()) break;
+    auto server = at_host(upstream, one);
+    const auto state = co_await ask(server, answer_due(clock_, options_, 5s), false);
+    if (state.has_value() && !state->in_recovery) co_return server;
+  }
+  co_return upstream;
 }
 
 // The server may refuse a replication connection, because it has no free walsender, or because its

@@ -51,6 +51,9 @@ class OtherServers {
   Async<ha::Upstream> furthest_host(ha::Upstream upstream,
                                     SystemId cluster,
                                     TimePoint deadline) const;
+  // Returns `upstream` with only the first of its hosts that is a primary. A standby leader streams
+  // from that host. If no host answers as a primary, returns `upstream` unchanged.
+  boost::asio::awaitable<ha::Upstream> primary_host(ha::Upstream upstream) const;
   // See Postgres::member_leads(). `other.name` is the member; empty: any server counts. If `cluster`
   // is an invalid id, a primary of any cluster counts. `cluster` is read after the server has
   // answered, so it must outlive the call.
