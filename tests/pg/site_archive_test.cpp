@@ -393,6 +393,7 @@ TEST_CASE_FIXTURE(StoppedCopy, "a standby leader gives up its slot only if the s
     }
     REQUIRE_OK(neighbour.perform(ha::TaskKind::clone, other.primary));
     REQUIRE(neighbour.observe_until(Node::streams));
+    REQUIRE_OK(neighbour.sql("SELECT pg_create_physical_replication_slot('a2')"));
     REQUIRE_OK(leader.perform(task));
     CHECK(rejoins_with("streaming without the slot"));
   }
@@ -412,9 +413,11 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader is copied from the primary of
   task.upstream.remote = true;
   task.upstream.conn_url = fmt::format(
       "host=127.0.0.1,127.0.0.1 port={},{}", stale.options.port, successor.options.port);
+  task.upstream.slot = "site";
   REQUIRE_OK(leader.perform(task));
   REQUIRE(leader.observe_until(Node::streams));
   CHECK(leader.value("SELECT count(*) FROM t") == "0");
+  CHECK(stale.value("SELECT count(*) FROM pg_replication_slots") == "0");
 }
 
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {

@@ -30,6 +30,9 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
   if (answers && upstream.remote && host != nullptr && host->find(',') != std::string::npos) {
     const auto state = co_await others.ask(upstream, answer_due(), false);
     if (state.has_value() && state->in_recovery) params.set("target_session_attrs", "any");
+    // Create the slot on the host from which this server will stream.
+    if (state.has_value() && !state->in_recovery && !upstream.slot.empty())
+      upstream = co_await others.primary_host(upstream);
   }
   out.conninfo = primary_conninfo(options, params, places.passfile(), programs.major());
   if (!configuration.settings().use_slots) co_return out;
