@@ -183,6 +183,7 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
   if (!keeps_slot) {
     // The other site's agent drops a slot that its configuration does not list, and will do so again.
     if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
+    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
     if (has_streaming_receiver(postmaster.pid())) co_return false;
   }
   if (keeps_slot) {
