@@ -368,6 +368,7 @@ bool race_paused(Plan& plan) {
         last.str(),
         plan.id.node.str());
   const auto& instead = plan.f.last_primary_instead;
+  plan.interim = awaits_next_denial(plan);
   return plan.say(
       "not racing: {} does not answer{}{}. It was paused when it was lost, so its PostgreSQL may "
       "still "
