@@ -348,7 +348,9 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
         continue;
       }
       const auto* own = status.find("spilo");
-      const auto task = own ? own->get_string("task") : std::string();
+      auto task = own ? own->get_string("task") : std::string();
+      if (status.is_null() && now.has_value() && now->view.member(it->member.name) == nullptr)
+        task = "its agent has left the cluster. Read its log, and start it again";
       if (!task.empty() && told[name] != task) app.say(name + ": " + (told[name] = task));
       ++it;
     }

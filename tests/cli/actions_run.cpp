@@ -293,6 +293,18 @@ TEST_CASE("restart, reload and reinit print the answer of each member") {
       has(world.ctl({"reinit", "demo", "n1", "--force"}).err, "No replica among provided members"));
 }
 
+TEST_CASE("reinit says that the member's agent has left") {
+  CliWorld world;
+  StubApi api([&](const StubApi::Request& request) -> std::pair<int, std::string> {
+    if (request.path != "/reinitialize") return {502, "Bad Gateway"};
+    world.erase("members/n2");
+    return {200, "reinitialize started"};
+  });
+  world.put_cluster("http://127.0.0.1:1", api.url());
+  const auto result = world.ctl({"reinit", "demo", "n2", "--force", "--timeout", "2"});
+  CHECK(has(result.out, "n2: its agent has left the cluster"));
+}
+
 TEST_CASE("restart stops before the next member if a replica does not come back") {
   CliWorld world;
   std::string answer = "restart failed: it does not start";
