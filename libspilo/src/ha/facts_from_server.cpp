@@ -216,6 +216,9 @@ void AddEvent::operator()(PostgresObserved& event) {
   note_late_data(view);
   f_.node = std::move(event.view);
   compare_with_last_run(f_.node->remembered);
+  if (m_.remembered.newest_grant == 0)  // this run has made no notes yet
+    for (const auto& [name, conn_url] : f_.node->remembered.servers_of_pause)
+      m_.servers_of_pause.try_emplace(name, ServerOfPause{.conn_url = conn_url});
 }
 
 void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {

@@ -9,8 +9,8 @@ namespace {
 
 // Whether these rules ask the server of `member`. The rule race-outlived asks the last leader.
 bool is_checked(const Plan& plan, const NodeName& member) {
-  return plan.unlocked && !plan.paused && plan.standby == nullptr && member != plan.id.node &&
-         member != last_leader(*plan.cluster, plan.mem);
+  return (plan.unlocked || plan.lock_is_old()) && !plan.paused && plan.standby == nullptr &&
+         member != plan.id.node && member != last_leader(*plan.cluster, plan.mem);
 }
 
 void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {

@@ -63,6 +63,7 @@ bool lock_of_before(Plan& plan) {
   // can't prove that its data are older.
   if (plan.node->role == NodeView::Role::primary || plan.node->has_started())
     if (const auto old = older_than_led(plan); !old.empty()) return give_lock_up(plan, old);
+  if (race_after_pause(plan) || race_promoted_by_hand(plan)) return true;
   // This server was a primary before. Ask the other members whether another node has led since.
   const auto others = other_members(plan);
   const auto probes = probe(plan, others, since);

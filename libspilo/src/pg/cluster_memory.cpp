@@ -48,6 +48,9 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.led_server = document->get_string("led_server");
   if (const auto* members = document->find("failsafe"))
     out.failsafe = codec::parse_failsafe(json::dump(*members)).value_or(out.failsafe);
+  if (const auto* servers = document->find("servers_of_pause"))  // in the format of `failsafe`
+    out.servers_of_pause =
+        codec::parse_failsafe(json::dump(*servers)).value_or(out.servers_of_pause);
   return out;
 }
 
@@ -89,6 +92,8 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   document.set("led_server", memory.led_server);
   if (const auto failsafe = json::parse(codec::dump_failsafe(memory.failsafe)))
     document.set("failsafe", *failsafe);
+  if (const auto servers = json::parse(codec::dump_failsafe(memory.servers_of_pause)))
+    document.set("servers_of_pause", *servers);
   return {file_in(options.data_dir), json::dump(document), 0600};
 }
 

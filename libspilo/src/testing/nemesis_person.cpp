@@ -93,6 +93,12 @@ void Nemesis::switch_by_hand() {
       cluster_.stop_agent(leader);
       world_.run_for(milliseconds(100));
     }
+    if (rng_.chance(400)) {
+      say(fmt::format("stops agent {} in order", server.name()));
+      cluster_.restart_after = rng_.between(seconds(1), ttl() * 3);
+      cluster_.stop_agent(*host);
+      world_.run_for(milliseconds(100));
+    }
     say(fmt::format("stops the server of {} by hand", old.name()));
     old.stop(ha::StopMode::fast,
              std::make_shared<SimAnswer<Result<void>>>(world_, cluster_.node(leader)));
@@ -112,11 +118,12 @@ void Nemesis::expect_to_lead(std::size_t host) {
   const auto timeline = server.data().history.back();
   const auto leads = [this] { return cluster_.leader().has_value(); };
   if (!world_.run_until(leads, ttl() * 3 + seconds(30))) {
-    // A member that was no synchronous standby, or has the tag `nofailover`, leads only if it is named.
+    // A member that was no synchronous standby, was absent, or has the tag `nofailover`, leads only if it is named.
     const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
     const auto* member = view.member(NodeName(server.name()));
     const bool may_wait =
         (!view.sync.leader.empty() && !view.sync.names(NodeName(server.name()))) ||
+        (view.failsafe && !view.failsafe->contains(NodeName(server.name()))) ||
         (member != nullptr && member->tags.nofailover);
     if (!may_wait)
       return world_.violation(fmt::format("by hand: {} does not take the lock", server.name()));

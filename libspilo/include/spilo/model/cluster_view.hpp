@@ -257,6 +257,8 @@ struct ClusterMemory {
   std::string elected;                       // Term::Election::session under `newest_grant`
   TimelineId by_hand{};  // the timeline that a person has begun here, see Member::by_hand; 0: none
   bool from_outside = false;  // the last upstream of this node's server was an external server
+  // The conn_url of each member during the last pause. Empty once a node leads after that pause.
+  std::map<NodeName, std::string> servers_of_pause = {};
   bool operator==(const ClusterMemory&) const = default;
 };
 
