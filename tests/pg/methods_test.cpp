@@ -166,6 +166,7 @@ TEST_CASE("the old data are not started after a failed method has changed their 
     return std::filesystem::exists(data + ".rewinding");
   };
   CHECK_FALSE(is_marked_after("exit 1"));
+  CHECK_FALSE(is_marked_after("chmod u+w " + data + files + "; exit 1"));
   CHECK(is_marked_after("truncate -s 0 " + data + files + "; exit 1"));
 }
 

@@ -12,6 +12,7 @@
 #include <memory>
 #include <optional>
 #include <set>
+#include <tuple>
 #include <utility>
 
 #include "cluster_memory.hpp"
@@ -51,7 +52,9 @@ bool written_since(const std::string& directory, WallTime since) {
   return false;
 }
 
-using ChangeTimes = std::multiset<std::chrono::nanoseconds>;
+// For each file: the hash of its path, its size, and the time of its last write. st_ctim is not used,
+// because chown, chmod and a new hard link change it for intact files.
+using ChangeTimes = std::multiset<std::tuple<std::size_t, off_t, std::chrono::nanoseconds>>;
 
 // Returns the change times of all files in `directories`, or nothing after an error.
 // The latest time alone would hide a change after the clock was set back.
@@ -72,8 +75,9 @@ std::optional<ChangeTimes> read_change_times(const std::vector<std::string>& dir
       }
       struct stat info {};
       if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
-      times.insert(std::chrono::seconds(info.st_ctim.tv_sec) +
-                   std::chrono::nanoseconds(info.st_ctim.tv_nsec));
+      times.emplace(fs::hash_value(entry->path()),
+                    info.st_size,
+                    info.st_mtim.tv_sec * 1s + info.st_mtim.tv_nsec * 1ns);
     }
     if (ec) return std::nullopt;
   }
