@@ -264,7 +264,9 @@ Async<void> Copier::copy_beside(DirectoryMethod method, ha::Upstream upstream) {
   auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.new_dir());
   if (made.has_error()) co_return made;
   const auto control = read_control_file(places_.new_dir());
-  if (control.has_error()) co_return control.error().in("the copy is not usable");
+  if (control.has_error())
+    co_return control.error().in(
+        "the copy is not usable (if its program ignores --datadir, set no_params for it)");
   co_return made;
 }
 
