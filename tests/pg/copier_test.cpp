@@ -15,7 +15,8 @@ namespace fs = std::filesystem;
 
 struct Target : Parts {
   using Parts::Parts;
-  pg::Copier copier{options, places, data, copy, programs, others, configuration, clock, log, say};
+  pg::Copier copier{
+      options, places, data, copy, postmaster, programs, others, configuration, clock, log, say};
 };
 
 DirectoryMethod copy_method(const std::string& name, const std::string& command = {}) {

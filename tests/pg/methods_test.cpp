@@ -167,6 +167,9 @@ TEST_CASE("the old data are not started after a failed method has changed their 
   };
   CHECK_FALSE(is_marked_after("exit 1"));
   CHECK_FALSE(is_marked_after("chmod u+w " + data + files + "; exit 1"));
+  // Without the program's environment, the server counts as started by hand.
+  CHECK_FALSE(is_marked_after("env -i " + programs_directory() + "/pg_ctl start -w -D " + data +
+                              " -l /dev/null >/dev/null 2>&1; exit 1"));
   CHECK(is_marked_after("truncate -s 0 " + data + files + "; exit 1"));
 }
 

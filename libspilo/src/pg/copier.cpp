@@ -221,7 +221,9 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     const bool replaced =
         problem.is(errc::conflict) ||
         (problem.is(errc::not_found) && exists(places_.data_dir() + "/backup_label"));
-    const bool damaged = changed && (risks_tablespaces || !replaced);
+    // A server that was started by hand changes its own files.
+    const bool has_other_cause = replaced || postmaster_.live().has_value();
+    const bool damaged = changed && (risks_tablespaces || !has_other_cause);
     if (damaged)
       log_.warning("{} may have changed the old data: this node needs a new copy{}",
                    method.name,

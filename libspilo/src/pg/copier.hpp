@@ -8,6 +8,7 @@
 #include "configuration.hpp"
 #include "new_copy.hpp"
 #include "other_servers.hpp"
+#include "postmaster.hpp"
 #include "spilo/ha/task.hpp"
 
 namespace spilo::pg {
@@ -30,6 +31,7 @@ class Copier {
          const Places& places,
          DataDirectory& data,
          NewCopy& copy,
+         Postmaster& postmaster,
          const Programs& programs,
          const OtherServers& others,
          const Configuration& configuration,
@@ -40,6 +42,7 @@ class Copier {
         places_(places),
         data_(data),
         copy_(copy),
+        postmaster_(postmaster),
         programs_(programs),
         others_(others),
         configuration_(configuration),
@@ -79,6 +82,7 @@ class Copier {
   const Places& places_;
   DataDirectory& data_;
   NewCopy& copy_;
+  Postmaster& postmaster_;
   const Programs& programs_;
   const OtherServers& others_;
   const Configuration& configuration_;

@@ -328,7 +328,8 @@ struct PgController::Impl {
   OtherServers others{options, places, programs, clock, log};
   UpstreamLog upstream_log{options, places, others, clock, log};
   KeptFiles kept_files{places, data, clock, log, tell};
-  Copier copier{options, places, data, copy, programs, others, configuration, clock, log, tell};
+  Copier copier{
+      options, places, data, copy, postmaster, programs, others, configuration, clock, log, tell};
   SlotFiles slot_files{options, places, configuration.settings(), others, clock, log};
   OwnLog own_log{places, programs, postmaster, session, clock, log};
   GivingWay giving_way{options, places, own_log, others, upstream_log, clock};
