@@ -89,6 +89,27 @@ TEST_CASE("parts: a failure of pg_waldump is logged") {
   CHECK(parts.has_logged("000000010000000000000000"));
 }
 
+TEST_CASE("parts: WAL is compared with the primary of several hosts") {
+  Bench bench;
+  Node primary(bench, "n1");
+  Node stale(bench, "n2");
+  REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(stale.perform(ha::TaskKind::clone, primary));
+  REQUIRE(stale.observe_until(Node::streams));
+  REQUIRE_OK(stale.perform(ha::TaskKind::follow));  // disconnects from the primary
+  REQUIRE(stale.observe_until([](const NodeView& v) { return v.running() && !v.streaming; }));
+  REQUIRE_OK(primary.sql("CHECKPOINT"));
+  const auto control = pg::read_control_file(primary.options.data_dir);
+  REQUIRE_OK(control);
+  Parts parts(bench, primary.options);
+  auto both = primary.as_upstream();
+  both.conn_url =
+      fmt::format("host=127.0.0.1,127.0.0.1 port={},{}", stale.options.port, primary.options.port);
+  const auto same = run(parts.io, parts.upstream_log.has_our_checkpoint(both, *control));
+  REQUIRE_OK(same);
+  CHECK(*same);
+}
+
 TEST_CASE("parts: questions to another server") {
   Bench bench;
   Node node(bench, "n1");
