@@ -12,6 +12,18 @@ TEST_CASE("rejoin: an upstream that may lack our data") {
          f.removable = 0x1000;
        },
        RejoinStep::recover_first},
+      {"an external standby that has missed the last failover of its site",
+       [](RejoinFacts& f) {
+         as_standby(f, 0x3000, 2);
+         f.local.timeline = TimelineId{2};
+         f.local_history = f.upstream_history;
+         f.upstream_history.clear();
+         f.upstream_timeline = TimelineId{1};
+         f.upstream_flush = Lsn{0x4000};
+         f.upstream_in_recovery = f.standby_cluster = true;
+         f.removable = 0x10000;
+       },
+       RejoinStep::follow},
       {"an external server that went back to a snapshot from before its last failover",
        [](RejoinFacts& f) {
          as_standby(f, 0x9050, 2);

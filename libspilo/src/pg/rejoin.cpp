@@ -388,6 +388,10 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
             fmt::format("the upstream is a standby that has WAL only up to {}: {}",
                         to_text(facts.upstream_flush),
                         where)};
+  // An external standby may have missed the last failover of its site. The agent asks such a host
+  // while the primary of that site is down.
+  if (stayed && own_timeline && facts.removable && !end.as_primary)
+    return {RejoinStep::follow, "the upstream is a standby on an older timeline: " + where};
   // If both servers have the same timeline number, pg_rewind changes nothing and reports success. This
   // server would then confirm commits that it can't replay. So only a full copy helps.
   const bool same_number = own_timeline && end.timeline == facts.upstream_timeline;
