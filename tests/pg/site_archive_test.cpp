@@ -420,6 +420,18 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader is copied from the primary of
   CHECK(stale.value("SELECT count(*) FROM pg_replication_slots") == "0");
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader is compared with the first of two primaries") {
+  REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
+  REQUIRE_OK(other.primary.sql("ALTER SYSTEM SET pre_auth_delay = 1"));
+  REQUIRE_OK(other.primary.sql("SELECT pg_reload_conf()"));
+  ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream()};
+  task.upstream.remote = true;
+  task.upstream.conn_url = fmt::format(
+      "host=127.0.0.1,127.0.0.1 port={},{}", other.primary.options.port, successor.options.port);
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.logged.find("same timeline 1 as the upstream") != std::string::npos);
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {
   REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
   const auto link = bench.directory / "link";
