@@ -200,3 +200,15 @@ TEST_CASE("decide: a replica leaves the lock to a last leader that has kept its 
     CHECK((effect_of<ha::AcquireLock>(decision) == nullptr) == kept);
   }
 }
+
+TEST_CASE("decide: a timeline number is skipped if a member has left during a pause") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.memory.servers_of_pause[NodeName("n4")].answered_at = t0;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(effect_of<ha::AcquireLock>(decision) != nullptr);
+  CHECK(to_int(effect_of<ha::AcquireLock>(decision)->next.reserved) ==
+        to_int(c.node().timeline) + 2);
+}

@@ -94,6 +94,14 @@ TimelineId Plan::timeline_to_reserve() const {
   const bool outside_counts =
       standby != nullptr || cluster->term.follows_outside || lost_standby_term();
   if (outside_counts) next = std::max(next, to_int(node->timeline) + 2);
+  // The same can happen if a person has promoted a member during a pause, and that member is away now.
+  for (const auto& [name, server] : mem.servers_of_pause) {
+    const auto peer = f.peers.find(name);
+    const bool away =
+        cluster->member(name) == nullptr || (peer != f.peers.end() && !peer->second.reachable);
+    if (away && name != id.node && name != last_leader(*cluster, mem))
+      next = std::max(next, to_int(node->timeline) + 2);
+  }
   // If no store knew this cluster before, no store can have forgotten one of its promotions.
   const bool nothing_given = mem.bootstrapped_here || (id.new_to_stores && mem.newest_grant == 0);
   auto seen = highest;
