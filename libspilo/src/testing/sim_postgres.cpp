@@ -396,6 +396,10 @@ Async<void> SimPostgres::rejoin(ha::Task task) {
     co_return Error(errc::unavailable,
                     "simulated PostgreSQL: " + source->name() + " does not answer, or is behind");
   }
+  // See rejoin_facts(): a former primary needs the answer of its upstream.
+  if (whole && !source->running())
+    co_return Error(errc::unavailable,
+                    "simulated PostgreSQL: " + source->name() + " does not answer");
   if (whole && server_.may_be_newer_than(*source, task.losses)) {
     ha::Task alone;
     alone.timeout = task.timeout;
