@@ -62,3 +62,18 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(3s, down) != waits);
   }
 }
+
+TEST_CASE("machine: the servers of a pause are remembered while a replica has the lock") {
+  for (const std::string role : {"replica", "primary", "standby_leader"}) {
+    CAPTURE(role);
+    auto c = healthy();
+    c.config().pause = true;
+    ha::Machine machine(c.id);
+    look(machine, c, t0);
+    c.config().pause = false;
+    for (auto& member : c.cluster().members)
+      if (member.name == c.cluster().leader->holder) member.role = role;
+    look(machine, c, t0 + 1s);
+    CHECK(machine.memory().servers_of_pause.empty() == (role != "replica"));
+  }
+}

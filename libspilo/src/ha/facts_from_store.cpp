@@ -297,11 +297,11 @@ void AddEvent::operator()(ClusterRead& event) {
 // Keeps the members' addresses for race_promoted_by_hand(). The key of a stopped agent expires.
 void AddEvent::note_servers_of_pause(bool paused) {
   auto& servers = m_.servers_of_pause;
-  // A leader may be about to lose its lock if its key still shows the pause, or its server is down.
+  // A leader may be about to lose its lock if its key shows the pause, a stopped server or a replica.
   const auto& view = *f_.cluster;
   const auto* leader = view.leader ? view.member(view.leader->holder) : nullptr;
-  if (!paused && leader != nullptr && !leader->pause && leader->state == "running")
-    return servers.clear();
+  const bool leads = leader != nullptr && leader->state == "running" && leader->role != "replica";
+  if (!paused && leads && !leader->pause) return servers.clear();
   if (paused)
     for (auto& [name, server] : servers) server = ServerOfPause{.conn_url = server.conn_url};
   for (const auto& member : view.members)
