@@ -196,6 +196,10 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
   if (read_only.has_error())
     co_return read_only.error().in("ask the upstream " + upstream.name.str());
   out.in_recovery = read_only->text(0, 0) == "on";
+  if (each_host(params).size() > 1) {
+    without_primary_ = out.in_recovery ? upstream.conn_url : std::string();
+    without_primary_until_ = clock_.now() + 5s;
+  }
   if (out.in_recovery) {
     const auto slot = co_await connection->query("SHOW primary_slot_name", deadline);
     if (slot.has_value()) out.slot = slot->text(0, 0);
@@ -253,6 +257,8 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
 boost::asio::awaitable<ha::Upstream> OtherServers::primary_host(ha::Upstream upstream) const {
   const auto hosts = each_host(params_for(upstream, options_.replication));
   if (hosts.size() == 1) co_return upstream;
+  if (upstream.conn_url == without_primary_ && clock_.now() < without_primary_until_)
+    co_return upstream;
   for (const auto& one : hosts) {
     if (co_await cancelled()) break;
     auto server = at_host(upstream, one);

@@ -85,6 +85,10 @@ class OtherServers {
   const Programs& programs_;
   Clock& clock_;
   Logger log_;
+  // The conn_url at which ask() has last found only a standby, and until when this counts.
+  // primary_host() would otherwise wait for each silent host again, while a demotion blocks writes.
+  mutable std::string without_primary_;
+  mutable TimePoint without_primary_until_{};
 };
 
 }  // namespace spilo::pg
