@@ -84,6 +84,10 @@ void Nemesis::switch_by_hand() {
   const auto leader = *cluster_.leader();
   auto& old = cluster_.server(leader);
   auto& server = cluster_.server(*host);
+  // After the pause, a member with the tag `nofailover` does not lead even if it is named.
+  const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
+  const auto* member = view.member(NodeName(server.name()));
+  if (member != nullptr && member->tags.nofailover) return;
   bool promoted = false;
   if (pause_and_wait()) {
     // Without its agent, the old leader keeps the lock until its session ends.
@@ -118,13 +122,11 @@ void Nemesis::expect_to_lead(std::size_t host) {
   const auto timeline = server.data().history.back();
   const auto leads = [this] { return cluster_.leader().has_value(); };
   if (!world_.run_until(leads, ttl() * 3 + seconds(30))) {
-    // A member that was no synchronous standby, was absent, or has the tag `nofailover`, leads only if it is named.
+    // A member that was no synchronous standby, or was absent, leads only if it is named.
     const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
-    const auto* member = view.member(NodeName(server.name()));
     const bool may_wait =
         (!view.sync.leader.empty() && !view.sync.names(NodeName(server.name()))) ||
-        (view.failsafe && !view.failsafe->contains(NodeName(server.name()))) ||
-        (member != nullptr && member->tags.nofailover);
+        (view.failsafe && !view.failsafe->contains(NodeName(server.name())));
     if (!may_wait)
       return world_.violation(fmt::format("by hand: {} does not take the lock", server.name()));
     say(fmt::format("names {} to lead", server.name()));
