@@ -85,6 +85,9 @@ scenario_store_gone() {
   }
   need "a checkpoint on the leader's timeline" soon checkpointed
   store_stop
+  # The rest of a ZooKeeper lease can be too short for the restart of an agent. New promises last for a ttl.
+  says_why() { [ "$(value_of "$OLD" failsafe_mode_is_active)" = true ]; }
+  need "the members have promised" soon says_why
   kill_node "$STANDBY"
   node_start "$STANDBY"
   need "commits go on before the store is back" soon acks_grow "$(acks)"
@@ -93,7 +96,6 @@ scenario_store_gone() {
   uninterrupted
   since
   keeps_writing "${STORE_DOWN_SECONDS:-$((TTL * 3 + 2))}"
-  says_why() { [ "$(value_of "$OLD" failsafe_mode_is_active)" = true ]; }
   check "the primary says why it may" soon says_why
   store_start
   need "it still leads when the store is back" soon leader_is "$OLD"
