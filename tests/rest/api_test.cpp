@@ -29,6 +29,7 @@ struct ApiFixture : test::SimFixture {
     };
     out.refresh = [this](Duration, TimePoint) -> asio::awaitable<void> {
       ++refreshed;
+      if (observe) publish(observe);
       co_return;
     };
     return out;
@@ -98,6 +99,7 @@ struct ApiFixture : test::SimFixture {
   std::string heard;
   Duration heard_ttl{};
   int refreshed = 0;
+  std::function<void(PublicStatus&)> observe;  // what the next refresh finds
   int resolved = 0;
   int answer_status = 200;
   bool publishes = false;  // publish a new status just before the answer to a request
@@ -466,6 +468,16 @@ TEST_CASE("rest api: a leader gets its promise without the name service and the 
       s.store_restored = true;
       s.node->remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
     });
+  }
+  SUBCASE("the agent has not observed its data directory yet") {
+    f.publish([](PublicStatus& s) {
+      s.cluster.reset();
+      s.node.reset();
+    });
+    f.observe = [](PublicStatus& s) {
+      s.cluster.reset();
+      s.node.emplace().remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
+    };
   }
   SUBCASE("the agent has restarted since") {
     f.publish([](PublicStatus& s) {
