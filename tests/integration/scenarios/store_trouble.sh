@@ -86,8 +86,8 @@ scenario_store_gone() {
   need "a checkpoint on the leader's timeline" soon checkpointed
   store_stop
   # The rest of a ZooKeeper lease can be too short for the restart of an agent. New promises last for a ttl.
-  says_why() { [ "$(value_of "$OLD" failsafe_mode_is_active)" = true ]; }
-  need "the members have promised" soon says_why
+  in_failsafe() { [ "$(value_of "$1" failsafe_mode_is_active)" = true ]; }
+  need "the standby has promised" soon in_failsafe "$STANDBY"
   kill_node "$STANDBY"
   node_start "$STANDBY"
   need "commits go on before the store is back" soon acks_grow "$(acks)"
@@ -96,7 +96,7 @@ scenario_store_gone() {
   uninterrupted
   since
   keeps_writing "${STORE_DOWN_SECONDS:-$((TTL * 3 + 2))}"
-  check "the primary says why it may" soon says_why
+  check "the primary says why it may" soon in_failsafe "$OLD"
   store_start
   need "it still leads when the store is back" soon leader_is "$OLD"
   keeps_writing
