@@ -35,8 +35,27 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
   };
   REQUIRE(look(machine, c, now).rule == "race-after-pause");
   const ha::LastPrimaryAnswered down{.leads = false, .instead = "refused"};
-  SUBCASE("a lost machine does not delay the election") {
-    CHECK(rule_after(2s, {}) == "acquire-lock");
+  SUBCASE("a machine counts as lost after three questions") {
+    CHECK(rule_after(3s, {}) == "race-after-pause");
+    CHECK(rule_after(4s, {}) == "acquire-lock");
+  }
+  SUBCASE("a stopped server does not delay the election but is asked again") {
+    CHECK(rule_after(2s, down) == "acquire-lock");
+    CHECK(rule_after(3s, {.leads = true}) == waits);
+  }
+  SUBCASE("an old answer does not count") {
+    CHECK(rule_after(2s, down) == "acquire-lock");
+    CHECK(look(machine, c, now + 6s).rule == "race-after-pause");
+  }
+  SUBCASE("a server that refuses the question counts until a candidate is named") {
+    CHECK(rule_after(5min, {.refusal = "too many clients"}) == waits);
+    c.cluster().failover.candidate = c.id.node;
+    CHECK(look(machine, c, now).rule == "race-by-request");
+  }
+  SUBCASE("a server that refuses the question counts until its agent reports") {
+    CHECK(rule_after(2s, {.refusal = "starting up"}) == waits);
+    c.cluster().members.push_back(key);
+    CHECK(look(machine, c, now).rule == "acquire-lock");
   }
   SUBCASE("a primary counts until it answers as a standby") {
     CHECK(rule_after(2s, {.leads = true}) == waits);

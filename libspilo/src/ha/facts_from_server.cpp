@@ -228,8 +228,9 @@ void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
   auto& server = found->second;
   server.asked = false;
   server.answered_at = f_.now;
-  // A refusal counts only from a known primary. Otherwise a standby that starts or hangs would block
-  // the election.
+  const bool silent = !event.leads && event.refusal.empty() && event.instead.empty();
+  server.silences = silent ? server.silences + 1 : 0;
+  server.refusal = event.refusal;
   if (event.leads == true || (!event.refusal.empty() && server.led_at != TimePoint{}))
     server.led_at = f_.now;
   if (event.leads == false && event.instead.empty()) server.led_at = TimePoint{};

@@ -13,10 +13,30 @@ bool is_checked(const Plan& plan, const NodeName& member) {
          member != plan.id.node && member != last_leader(*plan.cluster, plan.mem);
 }
 
+// Asks once a second, because no event reports the start or the end of a server without an agent.
 void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
+  const auto again = server.answered_at + 1s;
+  if (server.answered_at != TimePoint{} && plan.now < again) return plan.wake_at(again);
   if (std::exchange(server.asked, true)) return;
   plan.emit(AskLastPrimary{
       .conn_url = server.conn_url, .patience = 300ms, .member = member, .after_pause = true});
+}
+
+// Whether this node must learn the role of `member` from its server, because its agent has not reported
+// since the pause. A primary does not wait for that: it accepts writes already, and needs its lock.
+bool needs_answer(const Plan& plan, const NodeName& member) {
+  const auto* key = plan.cluster->member(member);
+  return (key == nullptr || key->pause) && !plan.node->accepts_writes();
+}
+
+// Whether the election must wait for the result of another question. One lost packet, or a freeze of this
+// agent, must not hide a primary.
+bool is_unsettled(const Plan& plan, const NodeName& member, const ServerOfPause& server) {
+  constexpr int silences_of_lost_machine = 3;
+  if (server.answered_at == TimePoint{}) return true;
+  if (!needs_answer(plan, member)) return false;
+  return plan.now >= server.answered_at + 5s ||
+         (server.silences > 0 && server.silences < silences_of_lost_machine);
 }
 
 // Whether a former primary may be restarting. Its agent restarts it as a standby, and only then
@@ -33,9 +53,10 @@ bool may_be_restarting(const Plan& plan, const NodeName& member, const ServerOfP
 bool race_after_pause(Plan& plan) {
   const NodeName* awaited = nullptr;
   for (auto& [member, server] : plan.mem.servers_of_pause) {
-    if (!is_checked(plan, member) || server.answered_at != TimePoint{}) continue;
-    ask_for_role(plan, member, server);
-    awaited = &member;
+    if (!is_checked(plan, member)) continue;
+    if (is_unsettled(plan, member, server)) awaited = &member;
+    if (awaited == &member || needs_answer(plan, member) || server.led_at != TimePoint{})
+      ask_for_role(plan, member, server);
   }
   return awaited != nullptr &&
          plan.ask("no node leads; asking the PostgreSQL of {} whether it accepts writes",
@@ -43,20 +64,25 @@ bool race_after_pause(Plan& plan) {
 }
 
 bool race_promoted_by_hand(Plan& plan) {
-  for (auto& [member, server] : plan.mem.servers_of_pause) {
+  for (const auto& [member, server] : plan.mem.servers_of_pause) {
     if (!is_checked(plan, member)) continue;
-    if (!server.leads() && (!may_be_restarting(plan, member, server) || plan.named_in_failover()))
-      continue;
-    if (const auto again = server.answered_at + 1s; plan.now < again)
-      plan.wake_at(again);
-    else
-      ask_for_role(plan, member, server);
     if (server.leads())
       return plan.say(
           "not racing: the PostgreSQL of {0} runs as a primary after the pause. To keep its "
           "commits, start the agent of {0}. If {0} does not take the lock then, run `spiloctl "
           "failover --candidate {0}`. To give up these commits, stop that server",
           member.str());
+    if (plan.named_in_failover()) continue;
+    if (!server.refusal.empty() && needs_answer(plan, member))
+      return plan.say(
+          "not racing: the PostgreSQL of {0} may have been promoted during the pause, and does not "
+          "tell its role ({1}). Start the agent of {0}. If that server is certainly no primary, "
+          "you can "
+          "run `spiloctl failover --candidate {2}`",
+          member.str(),
+          server.refusal,
+          plan.id.node.str());
+    if (!may_be_restarting(plan, member, server)) continue;
     return plan.say(
         "not racing: the PostgreSQL of {} ran as a primary after the pause, and may be restarting. "
         "This node waits for up to a minute. If that server is certainly stopped, you can give up "

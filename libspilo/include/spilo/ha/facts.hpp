@@ -343,6 +343,8 @@ struct ServerOfPause {
   bool asked = false;       // a question for its role has not ended yet
   TimePoint answered_at{};  // the end of the last question; zero: none has ended since the pause
   TimePoint led_at{};  // when it last counted as a primary; zero: never, or it is a standby now
+  int silences = 0;    // how many questions in a row have got no answer
+  std::string refusal = {};  // see LastPrimaryAnswered::refusal, from the last question
   bool leads() const noexcept { return led_at != TimePoint{} && led_at == answered_at; }
   bool operator==(const ServerOfPause&) const = default;
 };
