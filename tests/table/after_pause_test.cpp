@@ -75,6 +75,13 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(60s, down) == waits);
     CHECK(rule_after(64s, down) != waits);
   }
+  SUBCASE("a stopped primary also counts after a restart of this agent") {
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    c.node().remembered = machine.memory().remembered;
+    ha::Machine restarted(c.id);
+    look(restarted, c, now);
+    CHECK(restarted.memory().servers_of_pause.at(promoted).led_at == now);
+  }
   SUBCASE("a named candidate waits only while the primary runs") {
     c.cluster().failover.candidate = c.id.node;
     CHECK(rule_after(2s, {.leads = true}) == waits);

@@ -82,6 +82,7 @@ class AddEvent {
   void may_reclaim();
   void forget_expired_lease();
   void note_servers_of_pause(bool paused);
+  void recall_servers_of_pause(const ClusterMemory& notes);
   void note_role_after_pause(const LastPrimaryAnswered& event);
   void take_over_positions(bool restored);
   void note_standby_order(const ClusterView& view);

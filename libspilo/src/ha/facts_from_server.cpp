@@ -217,8 +217,16 @@ void AddEvent::operator()(PostgresObserved& event) {
   f_.node = std::move(event.view);
   compare_with_last_run(f_.node->remembered);
   if (m_.remembered.newest_grant == 0)  // this run has made no notes yet
-    for (const auto& [name, conn_url] : f_.node->remembered.servers_of_pause)
-      m_.servers_of_pause.try_emplace(name, ServerOfPause{.conn_url = conn_url});
+    recall_servers_of_pause(f_.node->remembered);
+}
+
+void AddEvent::recall_servers_of_pause(const ClusterMemory& notes) {
+  for (const auto& [name, conn_url] : notes.servers_of_pause) {
+    auto& server = m_.servers_of_pause[name];
+    if (server.conn_url.empty()) server.conn_url = conn_url;
+    if (name == notes.promoted_in_pause && server.answered_at == TimePoint{})
+      server.led_at = m_.started_at;
+  }
 }
 
 void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {

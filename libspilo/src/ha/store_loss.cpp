@@ -249,8 +249,10 @@ void remember_cluster(Plan& plan) {
     plan.mem.remembered.failsafe.insert(last.failsafe.begin(), last.failsafe.end());
   for (const auto& [name, at] : seen)
     if (plan.now < at + forgotten_after) plan.mem.remembered.members.insert(name);
-  for (const auto& [name, one] : plan.mem.servers_of_pause)
+  for (const auto& [name, one] : plan.mem.servers_of_pause) {
     plan.mem.remembered.servers_of_pause[name] = one.conn_url;
+    if (one.led_at != TimePoint{}) plan.mem.remembered.promoted_in_pause = name;
+  }
   note_status(plan, last, forgotten);
   std::erase_if(seen, [&](const auto& one) {
     return !plan.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);

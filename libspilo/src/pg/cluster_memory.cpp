@@ -51,6 +51,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   if (const auto* servers = document->find("servers_of_pause"))  // in the format of `failsafe`
     out.servers_of_pause =
         codec::parse_failsafe(json::dump(*servers)).value_or(out.servers_of_pause);
+  out.promoted_in_pause = NodeName(document->get_string("promoted_in_pause"));
   return out;
 }
 
@@ -94,6 +95,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
     document.set("failsafe", *failsafe);
   if (const auto servers = json::parse(codec::dump_failsafe(memory.servers_of_pause)))
     document.set("servers_of_pause", *servers);
+  document.set("promoted_in_pause", memory.promoted_in_pause.str());
   return {file_in(options.data_dir), json::dump(document), 0600};
 }
 

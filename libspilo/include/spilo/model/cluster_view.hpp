@@ -259,6 +259,7 @@ struct ClusterMemory {
   bool from_outside = false;  // the last upstream of this node's server was an external server
   // The conn_url of each member during the last pause. Empty once a node leads after that pause.
   std::map<NodeName, std::string> servers_of_pause = {};
+  NodeName promoted_in_pause = {};  // one of these members whose server has answered as a primary
   bool operator==(const ClusterMemory&) const = default;
 };
 
