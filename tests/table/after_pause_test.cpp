@@ -82,6 +82,11 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     look(restarted, c, now);
     CHECK(restarted.memory().servers_of_pause.at(promoted).led_at == now);
   }
+  SUBCASE("a server that has refused the question counts for a minute after its end") {
+    CHECK(rule_after(2s, {.refusal = "no pg_hba.conf entry"}) == waits);
+    CHECK(rule_after(60s, down) == waits);
+    CHECK(rule_after(64s, down) != waits);
+  }
   SUBCASE("a named candidate waits only while the primary runs") {
     c.cluster().failover.candidate = c.id.node;
     CHECK(rule_after(2s, {.leads = true}) == waits);

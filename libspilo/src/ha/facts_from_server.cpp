@@ -241,7 +241,8 @@ void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
   server.refusal = event.refusal;
   if (event.leads == true || (!event.refusal.empty() && server.led_at != TimePoint{}))
     server.led_at = f_.now;
-  if (event.leads == false && event.instead.empty()) server.led_at = TimePoint{};
+  if (event.leads == false && event.instead.empty())
+    server.led_at = server.refused_at = TimePoint{};
 }
 
 void AddEvent::operator()(LastPrimaryAnswered& event) {

@@ -1,5 +1,6 @@
 // The race rules for a replica that a person has promoted during a pause. Its agent may be down, so
 // that only its PostgreSQL can tell.
+#include <algorithm>
 #include <utility>
 
 #include "race.hpp"
@@ -23,7 +24,7 @@ void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
 }
 
 // Whether this node must learn the role of `member` from its server, because its agent has not reported
-// since the pause. A primary does not wait for that: it accepts writes already, and needs its lock.
+// since the pause. If this node is a primary, it does not wait, because it needs its lock.
 bool needs_answer(const Plan& plan, const NodeName& member) {
   const auto* key = plan.cluster->member(member);
   return (key == nullptr || key->pause) && !plan.node->accepts_writes();
@@ -45,7 +46,8 @@ bool may_be_restarting(const Plan& plan, const NodeName& member, const ServerOfP
   const auto* key = plan.cluster->member(member);
   const bool back =
       key != nullptr && !key->pause && key->role == "replica" && key->state == "running";
-  return server.led_at != TimePoint{} && plan.now < server.led_at + times::silent_primary && !back;
+  const auto seen_at = std::max(server.led_at, server.refused_at);
+  return seen_at != TimePoint{} && plan.now < seen_at + times::silent_primary && !back;
 }
 
 }  // namespace
@@ -54,6 +56,8 @@ bool race_after_pause(Plan& plan) {
   const NodeName* awaited = nullptr;
   for (auto& [member, server] : plan.mem.servers_of_pause) {
     if (!is_checked(plan, member)) continue;
+    if (!server.refusal.empty() && needs_answer(plan, member))
+      server.refused_at = server.answered_at;
     if (is_unsettled(plan, member, server)) awaited = &member;
     if (awaited == &member || needs_answer(plan, member) || server.led_at != TimePoint{})
       ask_for_role(plan, member, server);
@@ -84,7 +88,8 @@ bool race_promoted_by_hand(Plan& plan) {
           plan.id.node.str());
     if (!may_be_restarting(plan, member, server)) continue;
     return plan.say(
-        "not racing: the PostgreSQL of {} ran as a primary after the pause, and may be restarting. "
+        "not racing: the PostgreSQL of {} may have accepted writes after the pause, and may be "
+        "restarting. "
         "This node waits for up to a minute. If that server is certainly stopped, you can give up "
         "its commits now: `spiloctl failover --candidate {}`",
         member.str(),

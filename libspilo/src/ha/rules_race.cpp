@@ -206,7 +206,7 @@ constexpr std::array race_table = {
               race_after_pause},
     RuleEntry{"race-promoted-by-hand",
               "After a pause, no replica is promoted while another member's PostgreSQL runs as a "
-              "primary.",
+              "primary, or does not tell its role.",
               while_it_may_write<race_promoted_by_hand>,
               Outcome::needs_operator},
     RuleEntry{"race-restored",

@@ -345,6 +345,7 @@ struct ServerOfPause {
   TimePoint led_at{};  // when it last counted as a primary; zero: never, or it is a standby now
   int silences = 0;    // how many questions in a row have got no answer
   std::string refusal = {};  // see LastPrimaryAnswered::refusal, from the last question
+  TimePoint refused_at{};  // its last refusal without an agent; zero: none, or it is a standby now
   bool leads() const noexcept { return led_at != TimePoint{} && led_at == answered_at; }
   bool operator==(const ServerOfPause&) const = default;
 };
