@@ -30,8 +30,8 @@ bool needs_answer(const Plan& plan, const NodeName& member) {
   return (key == nullptr || key->pause) && !plan.node->accepts_writes();
 }
 
-// Whether the election must wait for the result of another question. One lost packet, or a freeze of this
-// agent, must not hide a primary.
+// Whether the election must wait for the result of another question. One lost packet must not hide a
+// primary, and an answer counts only for 5 s after its arrival.
 bool is_unsettled(const Plan& plan, const NodeName& member, const ServerOfPause& server) {
   constexpr int silences_of_lost_machine = 3;
   if (server.answered_at == TimePoint{}) return true;
@@ -81,17 +81,15 @@ bool race_promoted_by_hand(Plan& plan) {
       return plan.say(
           "not racing: the PostgreSQL of {0} may have been promoted during the pause, and does not "
           "tell its role ({1}). Start the agent of {0}. If that server is certainly no primary, "
-          "you can "
-          "run `spiloctl failover --candidate {2}`",
+          "you can run `spiloctl failover --candidate {2}`",
           member.str(),
           server.refusal,
           plan.id.node.str());
     if (!may_be_restarting(plan, member, server)) continue;
     return plan.say(
         "not racing: the PostgreSQL of {} may have accepted writes after the pause, and may be "
-        "restarting. "
-        "This node waits for up to a minute. If that server is certainly stopped, you can give up "
-        "its commits now: `spiloctl failover --candidate {}`",
+        "restarting. This node waits for up to a minute. If that server is certainly stopped, you "
+        "can give up its commits now: `spiloctl failover --candidate {}`",
         member.str(),
         plan.id.node.str());
   }
