@@ -47,6 +47,16 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(2s, down) == "acquire-lock");
     CHECK(look(machine, c, now + 6s).rule == "race-after-pause");
   }
+  SUBCASE("a late answer counts only after another late answer") {
+    now += 1s;
+    CHECK(rule_after(3s, down) == "race-after-pause");
+    now += 1s;
+    CHECK(rule_after(5s, down) == "acquire-lock");
+  }
+  SUBCASE("a late answer of a primary counts at once") {
+    now += 1s;
+    CHECK(rule_after(3s, {.leads = true}) == waits);
+  }
   SUBCASE("a server that refuses the question counts until a candidate is named") {
     CHECK(rule_after(5min, {.refusal = "too many clients"}) == waits);
     c.cluster().failover.candidate = c.id.node;

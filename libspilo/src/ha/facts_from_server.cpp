@@ -17,6 +17,13 @@ void note_crash(ServerMemory& memory, TimePoint now) {
   memory.crashed_at = now;
 }
 
+// A late result of a question for a server's role may be outdated, because this agent may have been
+// frozen. So it counts only if the result before it was late, too: each question is late while the
+// name service is silent.
+bool is_late(TimePoint asked_at, TimePoint now) {
+  return now >= asked_at + std::chrono::milliseconds(1500);
+}
+
 // Sets `since` to the time at which a state was first seen, or to zero while it does not last.
 void note_since(TimePoint& since, bool lasts, TimePoint now) {
   if (!lasts) {
@@ -232,9 +239,12 @@ void AddEvent::recall_servers_of_pause(const ClusterMemory& notes) {
 void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
   const auto found = m_.servers_of_pause.find(event.after_pause);
   // Ignore the answer if another pause has begun since the question.
-  if (found == m_.servers_of_pause.end() || !found->second.asked) return;
+  if (found == m_.servers_of_pause.end() || found->second.asked_at == TimePoint{}) return;
   auto& server = found->second;
-  server.asked = false;
+  const bool was_late = std::exchange(server.late, is_late(server.asked_at, f_.now));
+  server.asked_at = TimePoint{};
+  const bool may_lead = event.leads == true || !event.refusal.empty();
+  if (server.late && !was_late && !may_lead) return;
   server.answered_at = f_.now;
   const bool silent = !event.leads && event.refusal.empty() && event.instead.empty();
   server.silences = silent ? server.silences + 1 : 0;
@@ -257,9 +267,7 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
     return;
   }
   f_.in_flight.erase(InFlight::ask_last_primary);
-  // A late result may come from a freeze of this agent, and be outdated. So it counts only if the result
-  // before it was late, too: each question is late while the name service is silent.
-  const bool late = f_.now >= f_.last_primary_asked_at + std::chrono::milliseconds(1500);
+  const bool late = is_late(f_.last_primary_asked_at, f_.now);
   const bool was_late =
       f_.last_primary_late_at != TimePoint{} && f_.last_primary_late_at >= m_.unlocked_since;
   if (!event.refusal.empty() || was_late) f_.last_primary_answered_at = f_.now;

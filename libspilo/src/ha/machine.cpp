@@ -28,7 +28,7 @@ void Machine::mark_started(const std::vector<Effect>& effects) {
     } else if (std::holds_alternative<ObservePostgres>(effect)) {
       facts_.in_flight.insert(InFlight::observe);
     } else if (const auto* question = std::get_if<AskLastPrimary>(&effect)) {
-      if (question->after_pause) continue;  // see ServerOfPause::asked
+      if (question->after_pause) continue;  // see ServerOfPause::asked_at
       const bool outside = question->outside;
       facts_.in_flight.insert(outside ? InFlight::ask_outside : InFlight::ask_last_primary);
       (outside ? facts_.outside_asked_at : facts_.last_primary_asked_at) = facts_.now;

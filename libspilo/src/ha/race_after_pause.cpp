@@ -1,7 +1,6 @@
 // The race rules for a replica that a person has promoted during a pause. Its agent may be down, so
 // that only its PostgreSQL can tell.
 #include <algorithm>
-#include <utility>
 
 #include "race.hpp"
 
@@ -18,7 +17,8 @@ bool is_checked(const Plan& plan, const NodeName& member) {
 void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
   const auto again = server.answered_at + 1s;
   if (server.answered_at != TimePoint{} && plan.now < again) return plan.wake_at(again);
-  if (std::exchange(server.asked, true)) return;
+  if (server.asked_at != TimePoint{}) return;
+  server.asked_at = plan.now;
   plan.emit(AskLastPrimary{
       .conn_url = server.conn_url, .patience = 300ms, .member = member, .after_pause = true});
 }

@@ -340,7 +340,8 @@ struct OwnHistory {
 // The server of a member that this node has seen during a pause. A person may have promoted it.
 struct ServerOfPause {
   std::string conn_url;
-  bool asked = false;       // a question for its role has not ended yet
+  TimePoint asked_at{};     // the start of a question for its role; zero: no question is open
+  bool late = false;        // the result of the last question came late
   TimePoint answered_at{};  // the end of the last question; zero: none has ended since the pause
   TimePoint led_at{};  // when it last counted as a primary; zero: never, or it is a standby now
   int silences = 0;    // how many questions in a row have got no answer
