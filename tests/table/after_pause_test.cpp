@@ -85,12 +85,19 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(60s, down) == waits);
     CHECK(rule_after(64s, down) != waits);
   }
-  SUBCASE("a stopped primary also counts after a restart of this agent") {
-    CHECK(rule_after(2s, {.leads = true}) == waits);
+  const auto after_restart = [&] {
     c.node().remembered = machine.memory().remembered;
     ha::Machine restarted(c.id);
     look(restarted, c, now);
-    CHECK(restarted.memory().servers_of_pause.at(promoted).led_at == now);
+    return restarted.memory().servers_of_pause.at(promoted);
+  };
+  SUBCASE("a stopped primary also counts after a restart of this agent") {
+    CHECK(rule_after(2s, {.leads = true}) == waits);
+    CHECK(after_restart().led_at == now);
+  }
+  SUBCASE("a refusal also counts after a restart of this agent") {
+    CHECK(rule_after(2s, {.refusal = "no pg_hba.conf entry"}) == waits);
+    CHECK(after_restart().refused_at == now);
   }
   SUBCASE("a server that has refused the question counts for a minute after its end") {
     CHECK(rule_after(2s, {.refusal = "no pg_hba.conf entry"}) == waits);

@@ -231,8 +231,9 @@ void AddEvent::recall_servers_of_pause(const ClusterMemory& notes) {
   for (const auto& [name, conn_url] : notes.servers_of_pause) {
     auto& server = m_.servers_of_pause[name];
     if (server.conn_url.empty()) server.conn_url = conn_url;
-    if (name == notes.promoted_in_pause && server.answered_at == TimePoint{})
-      server.led_at = m_.started_at;
+    if (server.answered_at != TimePoint{}) continue;
+    if (name == notes.promoted_in_pause) server.led_at = m_.started_at;
+    if (notes.refused_after_pause.contains(name)) server.refused_at = m_.started_at;
   }
 }
 
@@ -249,6 +250,8 @@ void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
   const bool silent = !event.leads && event.refusal.empty() && event.instead.empty();
   server.silences = silent ? server.silences + 1 : 0;
   server.refusal = event.refusal;
+  if (!event.refusal.empty() && !(f_.cluster && has_resumed(*f_.cluster, event.after_pause)))
+    server.refused_at = f_.now;
   if (event.leads == true || (!event.refusal.empty() && server.led_at != TimePoint{}))
     server.led_at = f_.now;
   if (event.leads == false && event.instead.empty())

@@ -348,6 +348,8 @@ struct Plan {
 
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen none.
 const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
+// Whether the agent of `member` has a key that shows no pause.
+bool has_resumed(const ClusterView& cluster, const NodeName& member);
 
 // Whether `position` is after the point at which `history` has left the timeline of that position.
 bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosition& position);

@@ -26,8 +26,7 @@ void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
 // Whether this node must learn the role of `member` from its server, because its agent has not reported
 // since the pause. If this node is a primary, it does not wait, because it needs its lock.
 bool needs_answer(const Plan& plan, const NodeName& member) {
-  const auto* key = plan.cluster->member(member);
-  return (key == nullptr || key->pause) && !plan.node->accepts_writes();
+  return !has_resumed(*plan.cluster, member) && !plan.node->accepts_writes();
 }
 
 // Whether the election must wait for the result of another question. One lost packet must not hide a
@@ -45,19 +44,23 @@ bool is_unsettled(const Plan& plan, const NodeName& member, const ServerOfPause&
 bool may_be_restarting(const Plan& plan, const NodeName& member, const ServerOfPause& server) {
   const auto* key = plan.cluster->member(member);
   const bool back =
-      key != nullptr && !key->pause && key->role == "replica" && key->state == "running";
-  const auto seen_at = std::max(server.led_at, server.refused_at);
+      has_resumed(*plan.cluster, member) && key->role == "replica" && key->state == "running";
+  const auto seen_at =
+      plan.node->accepts_writes() ? server.led_at : std::max(server.led_at, server.refused_at);
   return seen_at != TimePoint{} && plan.now < seen_at + times::silent_primary && !back;
 }
 
 }  // namespace
 
+bool has_resumed(const ClusterView& cluster, const NodeName& member) {
+  const auto* key = cluster.member(member);
+  return key != nullptr && !key->pause;
+}
+
 bool race_after_pause(Plan& plan) {
   const NodeName* awaited = nullptr;
   for (auto& [member, server] : plan.mem.servers_of_pause) {
     if (!is_checked(plan, member)) continue;
-    if (!server.refusal.empty() && needs_answer(plan, member))
-      server.refused_at = server.answered_at;
     if (is_unsettled(plan, member, server)) awaited = &member;
     if (awaited == &member || needs_answer(plan, member) || server.led_at != TimePoint{})
       ask_for_role(plan, member, server);

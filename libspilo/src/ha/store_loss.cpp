@@ -252,6 +252,7 @@ void remember_cluster(Plan& plan) {
   for (const auto& [name, one] : plan.mem.servers_of_pause) {
     plan.mem.remembered.servers_of_pause[name] = one.conn_url;
     if (one.led_at != TimePoint{}) plan.mem.remembered.promoted_in_pause = name;
+    if (one.refused_at != TimePoint{}) plan.mem.remembered.refused_after_pause.insert(name);
   }
   note_status(plan, last, forgotten);
   std::erase_if(seen, [&](const auto& one) {

@@ -12,6 +12,21 @@ std::string file_in(const std::string& data_dir) {
   return data_dir + "/spilo.cluster.json";
 }
 
+std::set<NodeName> read_node_names(const json::Value* list) {
+  std::set<NodeName> names;
+  if (list == nullptr || !list->is_array()) return names;
+  for (const auto& item : *list->as_array())
+    if (const auto* name = item.as_string(); name != nullptr && !name->empty())
+      names.emplace(*name);
+  return names;
+}
+
+json::Value list_node_names(const std::set<NodeName>& names) {
+  auto list = json::Value::array();
+  for (const auto& name : names) list.push(name.str());
+  return list;
+}
+
 }  // namespace
 
 ClusterMemory read_cluster_memory(const PgOptions& options) {
@@ -22,11 +37,8 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   const auto document = text.has_value() ? json::parse(*text) : Result<json::Value>(text.error());
   if (document.has_error() || document->get_string("directory") != identity_of(options.data_dir))
     return out;
-  if (const auto* members = document->find("members"); members != nullptr && members->is_array())
-    for (const auto& member : *members->as_array())
-      if (const auto* name = member.as_string();
-          name != nullptr && !name->empty() && *name != options.name.str())
-        out.members.emplace(*name);
+  out.members = read_node_names(document->find("members"));
+  out.members.erase(options.name);
   if (document->get_string("scope") != options.scope.str() ||
       document->get_string("name") != options.name.str())
     return out;
@@ -52,6 +64,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
     out.servers_of_pause =
         codec::parse_failsafe(json::dump(*servers)).value_or(out.servers_of_pause);
   out.promoted_in_pause = NodeName(document->get_string("promoted_in_pause"));
+  out.refused_after_pause = read_node_names(document->find("refused_after_pause"));
   return out;
 }
 
@@ -67,13 +80,11 @@ void forget_cluster_memory(const std::string& data_dir) {
 }
 
 NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memory) {
-  auto members = json::Value::array();
-  for (const auto& name : memory.members) members.push(name.str());
   auto document = json::Value::object();
   document.set("scope", options.scope.str());
   document.set("name", options.name.str());
   document.set("directory", identity_of(options.data_dir));
-  document.set("members", std::move(members));
+  document.set("members", list_node_names(memory.members));
   if (const auto losses = json::parse(codec::dump_losses(memory.losses));
       losses.has_value() && !memory.losses.empty())
     document.set("losses", *losses);
@@ -96,6 +107,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   if (const auto servers = json::parse(codec::dump_failsafe(memory.servers_of_pause)))
     document.set("servers_of_pause", *servers);
   document.set("promoted_in_pause", memory.promoted_in_pause.str());
+  document.set("refused_after_pause", list_node_names(memory.refused_after_pause));
   return {file_in(options.data_dir), json::dump(document), 0600};
 }
 

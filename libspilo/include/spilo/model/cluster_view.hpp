@@ -260,6 +260,7 @@ struct ClusterMemory {
   // The conn_url of each member during the last pause. Empty once a node leads after that pause.
   std::map<NodeName, std::string> servers_of_pause = {};
   NodeName promoted_in_pause = {};  // one of these members whose server has answered as a primary
+  std::set<NodeName> refused_after_pause = {};  // those whose servers have not told their roles
   bool operator==(const ClusterMemory&) const = default;
 };
 
