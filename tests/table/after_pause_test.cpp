@@ -53,6 +53,12 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     now += 1s;
     CHECK(rule_after(5s, down) == "acquire-lock");
   }
+  SUBCASE("a server is also asked while another rule delays the election") {
+    now += 10s;  // this agent has not read the store for a lease
+    CHECK(rule_after(14s, down) == "race-elsewhere");
+    CHECK(rule_after(15s, {.leads = true}) == "race-elsewhere");
+    CHECK(rule_after(60s, down) == waits);
+  }
   SUBCASE("a late answer of a primary counts at once") {
     now += 1s;
     CHECK(rule_after(3s, {.leads = true}) == waits);

@@ -39,6 +39,7 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   serve_requests(plan);
   ask_failsafe(plan);
   watch_standbys(plan);
+  ask_servers_of_pause(plan);
   tell_reached(plan);
 
   bool decided = false;

@@ -429,6 +429,9 @@ bool opens_for_writes(const Task& task) noexcept;
 // Called on the leader (standby_trust.cpp): finds synchronous standbys that do not confirm commits,
 // and members whose names other servers use, too.
 void watch_standbys(Plan& plan);
+// Asks whether a person has promoted a member during the last pause. It also asks while another rule
+// delays the election, because a server that stops in that time may have accepted writes.
+void ask_servers_of_pause(Plan& plan);
 // Called on the leader, also while the store does not answer: keeps commits waiting for the standbys
 // themselves while `sync` names a standby whose name another server uses.
 void outvote_strangers(Plan& plan);

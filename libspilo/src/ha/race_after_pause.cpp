@@ -57,17 +57,22 @@ bool has_resumed(const ClusterView& cluster, const NodeName& member) {
   return key != nullptr && !key->pause;
 }
 
-bool race_after_pause(Plan& plan) {
-  const NodeName* awaited = nullptr;
+void ask_servers_of_pause(Plan& plan) {
+  if (plan.cluster == nullptr || plan.node == nullptr) return;
   for (auto& [member, server] : plan.mem.servers_of_pause) {
     if (!is_checked(plan, member)) continue;
-    if (is_unsettled(plan, member, server)) awaited = &member;
-    if (awaited == &member || needs_answer(plan, member) || server.led_at != TimePoint{})
+    if (server.answered_at == TimePoint{} || needs_answer(plan, member) ||
+        server.led_at != TimePoint{})
       ask_for_role(plan, member, server);
   }
-  return awaited != nullptr &&
-         plan.ask("no node leads; asking the PostgreSQL of {} whether it accepts writes",
-                  awaited->str());
+}
+
+bool race_after_pause(Plan& plan) {
+  for (const auto& [member, server] : plan.mem.servers_of_pause)
+    if (is_checked(plan, member) && is_unsettled(plan, member, server))
+      return plan.ask("no node leads; asking the PostgreSQL of {} whether it accepts writes",
+                      member.str());
+  return false;
 }
 
 bool race_promoted_by_hand(Plan& plan) {
