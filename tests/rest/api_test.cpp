@@ -479,6 +479,16 @@ TEST_CASE("rest api: a leader gets its promise without the name service and the 
       s.node.emplace().remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
     };
   }
+  SUBCASE("the agent has read an emptied store before its first observation") {
+    f.publish([](PublicStatus& s) {
+      s.cluster = ClusterView{};
+      s.node.reset();
+    });
+    f.observe = [](PublicStatus& s) {
+      s.cluster = ClusterView{};
+      s.node.emplace().remembered.failsafe[NodeName("n1")] = "http://192.0.2.7:8008/patroni";
+    };
+  }
   SUBCASE("the agent has restarted since") {
     f.publish([](PublicStatus& s) {
       s.cluster.reset();

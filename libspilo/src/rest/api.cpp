@@ -173,9 +173,8 @@ RestApi::Reply RestApi::admit(Request head) {
                                      self.scope.str(),
                                      named));
   if (route->caller == Caller::anybody) co_return net::HttpResponse();
-  // An agent that starts without the store learns the members' hosts from its first observation.
-  if (route->caller == Caller::member && !status->cluster && !status->node)
-    co_await refresh(Duration{});
+  // If the store is away, emptied or restored, only the first observation tells the members' hosts.
+  if (route->caller == Caller::member && !status->node) co_await refresh(Duration{});
   co_return co_await access_.check(head, member_hosts(), route->caller == Caller::member);
 }
 
