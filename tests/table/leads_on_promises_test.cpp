@@ -231,6 +231,58 @@ TEST_CASE("machine: replicas learn the position of a leader that can't write `st
   }
 }
 
+TEST_CASE("decide: a leader without the store tells the highest position of each standby") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().synchronous_mode = true;
+  const NodeName n2("n2");
+  c.cluster().sync = {.leader = c.id.node, .voters = {n2}, .version = {9, 9}};
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 + 3s;
+  auto& sender = c.node().wal_senders.emplace_back();
+  sender.application_name = "n2";
+  const auto told_at = [&](Lsn position) {
+    sender.flush_lsn = sender.replay_lsn = position;
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    REQUIRE(effect_of<ha::AskFailsafe>(decision) != nullptr);
+    c.memory.unrecorded = decision.memory.unrecorded;
+    return c.memory.unrecorded.replayed[n2];
+  };
+  CHECK(told_at(Lsn{900}) == Lsn{900});
+  CHECK(told_at(Lsn{500}) == Lsn{900});
+}
+
+TEST_CASE("machine: a standby that went back while its leader had no store does not race") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {c.id.node}, .version = {9, 9}};
+  c.cluster().status.replayed[c.id.node] = Lsn{900};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  const auto stays_out = [&] {
+    look(machine, c, t0 + 1s);
+    c.memory.unrecorded = machine.memory().unrecorded;
+    return ha::decide(c.id, c.facts, c.memory).rule == "race-synchronous";
+  };
+  REQUIRE_FALSE(stays_out());
+  auto body = json::Value::object();
+  codec::add_unrecorded(body, {c.cluster().term.number, {{c.id.node, Lsn{1001}}}});
+  SUBCASE("the leader tells the position") {
+    machine.step(t0 + 1s, {}, ha::FailsafeHeard{codec::parse_failsafe_question(body), true});
+  }
+  SUBCASE("another member tells the position") {
+    const auto answer = R"({"spilo":)" + json::dump(body) + "}";
+    machine.step(t0 + 1s, {}, ha::PeerAnswered{codec::parse_peer_status(NodeName("n3"), answer)});
+  }
+  CHECK(stays_out());
+  ++c.cluster().term.number;  // an operator may have given these commits up
+  CHECK_FALSE(stays_out());
+  c.cluster().status.replayed[c.id.node] = Lsn{1001};
+  look(machine, c, t0 + 2s);
+  CHECK(machine.memory().unrecorded == UnrecordedPositions{});
+}
+
 TEST_CASE("decide: the lag of a replica counts from the leader's last request for a promise") {
   check({
       {"a replica that fell behind while the leader led on promises does not take the lock",

@@ -7,6 +7,7 @@
 namespace spilo::ha {
 
 void AddEvent::operator()(FailsafeHeard& event) {
+  m_.unrecorded.add(event.question.unrecorded);
   const auto note_position = [&] {
     // A leader whose server hangs knows only the position of its last checkpoint.
     m_.optime_heard = std::max(m_.optime_heard, event.question.optime);
@@ -45,6 +46,7 @@ void AddEvent::operator()(FailsafeAnswered& event) {
 }
 
 void AddEvent::operator()(PeerAnswered& event) {
+  m_.unrecorded.add(event.status.unrecorded);
   f_.asked.erase(event.status.node);
   f_.peers[event.status.node] = std::move(event.status);
 }

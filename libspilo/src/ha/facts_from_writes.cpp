@@ -69,6 +69,7 @@ void AddEvent::take_over_positions(bool restored) {
   replayed = status.replayed;
   // The last leader may be a standby from now on. Its log had reached the position in `status`.
   if (!restored && sync.leader != id_.node) replayed[sync.leader] = status.optime;
+  m_.unrecorded.raise(replayed, f_.cluster->term.number);
   // The end of the last leader's log, which this node never got, had no acknowledged commits. The
   // standbys drop it, and then their logs end earlier than before.
   if (f_.node->role != NodeView::Role::replica) return;

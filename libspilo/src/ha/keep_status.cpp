@@ -25,7 +25,9 @@ std::map<NodeName, Lsn> replayed_by_standbys(const Plan& plan) {
   // part of a record, which its promotion removed. So no position is beyond the end of its log.
   // This node's own position stays when its last standby leaves `sync`: that standby still has the
   // commits, and older data of this node must not replace them.
-  for (const auto& [name, position] : plan.mem.status_written.replayed)
+  auto known = plan.mem.status_written.replayed;
+  plan.mem.unrecorded.raise(known, plan.cluster->term.number);
+  for (const auto& [name, position] : known)
     if (sync.names(name) || name == plan.id.node)
       out[name] = std::min(position, plan.node->last_lsn());
   for (const auto& voter : sync.voters)
@@ -52,6 +54,12 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
 }
 
 }  // namespace
+
+void note_unrecorded(Plan& plan) {
+  // A promotion or a recovery can still shorten the log.
+  if (plan.node == nullptr || !plan.node->accepts_writes()) return;
+  plan.mem.unrecorded.add({plan.cluster->term.number, replayed_by_standbys(plan)});
+}
 
 void keep_status(Plan& plan) {
   // Write `status` at most once per heartbeat, and only if a position has changed. But write the

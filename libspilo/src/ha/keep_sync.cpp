@@ -445,7 +445,8 @@ bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
 
 bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& home, Lsn end) {
   if (plan.id.plant.no_data_check) return true;
-  const auto& replayed = plan.cluster->status.replayed;
+  auto replayed = plan.cluster->status.replayed;
+  plan.mem.unrecorded.raise(replayed, plan.cluster->term.number);
   const auto before = entry_of(replayed, node);
   return plan.cluster->sync.means(node, home) &&
          (before == replayed.end() || end >= before->second);

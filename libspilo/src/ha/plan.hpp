@@ -630,5 +630,7 @@ bool is_transient(const Plan& plan);
 // The parts of keep_books() that write the key `status`.
 void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
+// Notes the standbys' positions for the next request for a failsafe promise.
+void note_unrecorded(Plan& plan);
 
 }  // namespace spilo::ha

@@ -126,6 +126,7 @@ void ask_failsafe(Plan& plan) {
     return;
   }
   plan.wake_at(plan.now + times::promise_retry(ttl));
+  note_unrecorded(plan);
   plan.emit(AskFailsafe{.members = std::move(members),
                         .asked_at = plan.now,
                         .ttl = ttl,

@@ -356,6 +356,39 @@ std::string dump_history(const std::vector<HistoryLine>& lines) {
   return json::dump(out);
 }
 
+namespace {
+
+std::map<NodeName, Lsn> replayed_in(const json::Value& object) {
+  std::map<NodeName, Lsn> out;
+  if (const auto* replayed = object.find("replayed"); replayed != nullptr && replayed->is_object())
+    for (const auto& [name, position] : *replayed->as_object())
+      if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out[NodeName(name)] = lsn;
+  return out;
+}
+
+json::Value dump_positions(const std::map<NodeName, Lsn>& positions) {
+  auto out = json::Value::object();
+  for (const auto& [name, lsn] : positions) out.set(name.str(), number(lsn));
+  return out;
+}
+
+UnrecordedPositions unrecorded_in(const json::Value& object) {
+  const auto* field = object.find("unrecorded");
+  const auto term = field != nullptr ? field->get_int("term").value_or(0) : 0;
+  if (term <= 0) return {};
+  return {.term = static_cast<std::uint64_t>(term), .replayed = replayed_in(*field)};
+}
+
+}  // namespace
+
+void add_unrecorded(json::Value& object, const UnrecordedPositions& positions) {
+  if (positions.replayed.empty()) return;
+  auto field = json::Value::object();
+  field.set("term", json::Value(static_cast<std::int64_t>(positions.term)));
+  field.set("replayed", dump_positions(positions.replayed));
+  object.set("unrecorded", std::move(field));
+}
+
 ClusterStatus parse_status(std::string_view text) {
   ClusterStatus out;
   const auto data = tolerant(text);
@@ -375,9 +408,7 @@ ClusterStatus parse_status(std::string_view text) {
       if (const auto* name = item.as_string(); name && !name->empty())
         out.retain_slots.push_back(*name);
   }
-  if (const auto* replayed = data.find("replayed"); replayed != nullptr && replayed->is_object())
-    for (const auto& [name, position] : *replayed->as_object())
-      if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out.replayed[NodeName(name)] = lsn;
+  out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
     for (const auto& [name, timeline] : *lost->as_object())
@@ -400,11 +431,7 @@ std::string dump_status(const ClusterStatus& status) {
     for (auto& name : names) list.push(std::move(name));
     out.set("retain_slots", std::move(list));
   }
-  if (!status.replayed.empty()) {
-    auto positions = json::Value::object();
-    for (const auto& [name, lsn] : status.replayed) positions.set(name.str(), number(lsn));
-    out.set("replayed", std::move(positions));
-  }
+  if (!status.replayed.empty()) out.set("replayed", dump_positions(status.replayed));
   if (!status.paused.empty()) out.set("paused", status.paused.str());
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();
@@ -454,6 +481,7 @@ FailsafeQuestion parse_failsafe_question(const json::Value& body) {
   out.conn_url = body.get_string("conn_url");
   out.ttl = parse_promise_ttl(body);
   out.optime = lsn_of(body.find("optime"));
+  out.unrecorded = unrecorded_in(body);
   out.term =
       static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));
   const auto* slots = body.find("slots");
@@ -612,6 +640,7 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     };
     out.sync_read = {number("sync_era"), number("sync_count")};
     out.standby_read = {number("standby_era"), number("standby_count")};
+    out.unrecorded = unrecorded_in(*own);
   }
   const auto* wal = parsed->find("wal");
   if (wal == nullptr || empty_object(*wal)) wal = parsed->find("xlog");

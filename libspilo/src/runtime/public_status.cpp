@@ -49,6 +49,7 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
                             std::ranges::any_of(memory.promises, [&](const auto& given) {
                               return given.second.until > facts.now;
                             });
+  status->unrecorded = memory.unrecorded;
   status->watchdog_failed = !facts.guard_ready && facts.guard_lost_at != TimePoint{};
   status->hands_over = memory.handover.has_value();
   if (facts.task) {

@@ -36,6 +36,8 @@ json::Value dump_promise_ttl(Duration ttl);
 // Reads the body of POST /failsafe. A ttl of more than a day counts as absent, because no store
 // grants one.
 FailsafeQuestion parse_failsafe_question(const json::Value& body);
+// Adds the field `unrecorded` to a JSON object, unless there are no positions.
+void add_unrecorded(json::Value& object, const UnrecordedPositions& positions);
 
 Term parse_term(std::string_view text);
 std::string dump_term(const Term& term);

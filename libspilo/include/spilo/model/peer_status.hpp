@@ -1,6 +1,7 @@
 // What an election needs to know about another node, from that node's REST interface.
 #pragma once
 
+#include <algorithm>
 #include <map>
 #include <string>
 
@@ -9,6 +10,25 @@
 #include "spilo/core/version.hpp"
 
 namespace spilo {
+
+// The positions that a leader in failsafe mode can't write to ClusterStatus::replayed. The leader sends
+// them with its requests for a promise, and each member passes them on in an election.
+struct UnrecordedPositions {
+  std::uint64_t term = 0;  // the leader's grant; the log of another grant can have another history
+  std::map<NodeName, Lsn> replayed;
+
+  // Raises each entry of `positions` to the one in `replayed`, if that is from the grant `grant`.
+  void raise(std::map<NodeName, Lsn>& positions, std::uint64_t grant) const {
+    if (grant != term) return;
+    for (const auto& [name, at] : replayed) positions[name] = std::max(positions[name], at);
+  }
+  // Keeps the highest positions of the latest grant.
+  void add(const UnrecordedPositions& other) {
+    if (other.term > term) *this = other;
+    other.raise(replayed, term);
+  }
+  bool operator==(const UnrecordedPositions&) const = default;
+};
 
 struct PeerStatus {
   NodeName node;
@@ -51,6 +71,7 @@ struct PeerStatus {
   // version of that configuration.
   dcs::Version standby_read{};
   bool no_data = false;  // its agent has found an empty data directory, and misses no volume
+  UnrecordedPositions unrecorded{};
   bool operator==(const PeerStatus&) const = default;
 };
 
@@ -64,6 +85,7 @@ struct FailsafeQuestion {
   std::uint64_t request = 0;  // number of the request within this node; ha::Reply refers to it
   std::string conn_url;       // address of the leader's server; empty: not given
   Lsn optime{};               // end of the leader's log; zero: not given
+  UnrecordedPositions unrecorded{};
   bool operator==(const FailsafeQuestion&) const = default;
 };
 
