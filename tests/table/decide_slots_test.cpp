@@ -493,6 +493,24 @@ TEST_CASE("decide: the slot of an absent member expires if `slots` names all oth
   CHECK_FALSE(ha::decide(c.id, c.facts, decision.memory).memory.slots_seen.contains("gone"));
 }
 
+TEST_CASE("decide: the slot of an absent member expires on a leader with the tag nostream") {
+  auto c = healthy();
+  c.i_lead();
+  c.id.tags.nostream = true;
+  tag(c, "n1", R"({"nostream":true})");
+  without(c, "n2");
+  without(c, "n3");
+  c.cluster().status.retain_slots = {"n2"};
+  c.memory.slots_at = t0 - 1h;
+  c.memory.slots_seen = {{"n2", t0 - 31min}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.memory.slots_planned.wanted.empty());
+  const auto* write = effect_of<ha::WriteKey>(decision);
+  REQUIRE(write != nullptr);
+  CHECK(write->value.find("retain_slots") == std::string::npos);
+  CHECK_FALSE(ha::decide(c.id, c.facts, decision.memory).memory.slots_seen.contains("n2"));
+}
+
 TEST_CASE("decide: a leader keeps the slot of an absent member in an emptied store") {
   auto c = healthy();
   c.i_lead();

@@ -339,9 +339,9 @@ void remember_slots(Plan& plan) {
       seen[codec::slot_name(member.name)] = plan.now;
     }
   }
+  for (const auto& name : plan.config.permanent_slots) seen.erase(name);
   // Keep the leader's own entry. An empty map would get the expired slots from the store again.
-  for (const auto& name : plan.config.permanent_slots)
-    if (name != codec::slot_name(plan.id.node)) seen.erase(name);
+  seen[codec::slot_name(plan.id.node)] = plan.now;
   std::erase_if(seen, [&](const auto& entry) {
     const auto& [name, at] = entry;
     const bool crowds = at < plan.now && !plan.paused && crowds_disk(plan, name);

@@ -79,6 +79,7 @@ void keep_status(Plan& plan) {
   for (const auto& [name, seen] : plan.mem.slots_seen)
     if (std::ranges::count(plan.config.permanent_slots, name) == 0)
       status.retain_slots.push_back(name);
+  if (plan.id.tags.nostream) std::erase(status.retain_slots, codec::slot_name(plan.id.node));
   const bool vanished =
       plan.cluster->status.optime == Lsn{} && plan.cluster->read_started > plan.mem.status_at;
   // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
