@@ -233,6 +233,51 @@ TEST_CASE("decide: the next primary does not replace an invalidated logical slot
   CHECK(recorded().empty());
 }
 
+TEST_CASE("decide: a logical slot outlives a failover while its setting is misspelt") {
+  const LogicalSlot feed{
+      .name = "feed", .database = "app", .plugin = "pgoutput", .confirmed = Lsn{900}};
+  LogicalSlot misspelt{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  SUBCASE("the plugin") {
+    misspelt.plugin = "pgoutptu";
+  }
+  SUBCASE("the database") {
+    misspelt.database = "pap";
+  }
+  const auto decide = [](const Case& c) { return ha::decide(c.id, c.facts, c.memory); };
+  auto replica = healthy();
+  replica.config().logical_slots = {misspelt};
+  replica.memory.slots_at = replica.memory.copies_missing_since = t0 - 1min;
+  auto leader = healthy();
+  leader.i_lead();
+  leader.config().logical_slots = {misspelt};
+  leader.memory.slots_at = leader.memory.status_at = t0 - 1min;
+  leader.node().flushed = Lsn{1100};
+  leader.node().logical_slots = {feed};
+  const auto decision = decide(leader);
+  const auto* write = effect_of<ha::WriteKey>(decision);
+  REQUIRE(write != nullptr);
+  leader.cluster().status = replica.cluster().status = codec::parse_status(write->value);
+
+  // A replica copies the slot once, and then advances its copy.
+  CHECK(decide(replica).rule == "copy-slots");
+  replica.node().logical_slots = {feed};
+  replica.node().logical_slots[0].confirmed = Lsn{800};
+  CHECK(decide(replica).rule == "secondary");
+  CHECK(decide(replica).memory.slots_planned.logical == std::vector{feed});
+
+  // The primary still tries to replace the slot. If it succeeds, the replica copies the new slot.
+  CHECK(decide(leader).memory.slots_planned.logical == std::vector{misspelt});
+  replica.cluster().status.lost_slots.clear();
+  CHECK(decide(replica).rule == "copy-slots");
+
+  // A later primary without a copy does not create the slot after the setting was corrected.
+  leader.node().logical_slots.clear();
+  leader.config().logical_slots = {feed};
+  auto& timeline = leader.cluster().status.lost_slots.at("feed");
+  timeline = TimelineId{to_int(timeline) - 1};
+  CHECK(decide(leader).memory.slots_planned.logical.empty());
+}
+
 TEST_CASE("decide: the next primary keeps its logical slots, whichever node it followed") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();

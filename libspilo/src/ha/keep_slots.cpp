@@ -144,6 +144,14 @@ bool fits(const LogicalSlot& matcher, const LogicalSlot& slot) {
          same(matcher.plugin, slot.plugin);
 }
 
+// Returns this server's logical slot with this name, whatever its plugin and database are. Null:
+// there is none.
+const LogicalSlot* named(const Plan& plan, const std::string& name) {
+  const auto& slots = plan.node->logical_slots;
+  const auto found = std::ranges::find(slots, name, &LogicalSlot::name);
+  return found == slots.end() ? nullptr : &*found;
+}
+
 // Returns the permanent logical slots, without those that have the name of a member's physical
 // slot. The store lists positions by slot name, so the position of one slot would be used for the
 // other.
@@ -155,6 +163,15 @@ std::vector<LogicalSlot> permanent_logical(const Plan& plan) {
     });
   });
   if (plan.standby != nullptr || !plan.config.use_slots) out.clear();
+  if (plan.node->accepts_writes()) return out;
+  // The primary keeps its old slot if the configured plugin or database is misspelt. So a replica
+  // keeps its old copy until the primary has replaced the slot.
+  for (auto& slot : out) {
+    const auto* copy = named(plan, slot.name);
+    if (copy == nullptr || !plan.cluster->status.lost_slots.contains(slot.name)) continue;
+    slot.database = copy->database;
+    slot.plugin = copy->plugin;
+  }
   return out;
 }
 
@@ -167,22 +184,20 @@ bool keeps_copies(const Plan& plan) {
 // as missing, so it is copied again. An invalidated slot on the primary counts as present, and
 // refuses to be read. If it were created again, its reader would skip changes without an error.
 const LogicalSlot* present(const Plan& plan, const LogicalSlot& slot) {
-  for (const auto& one : plan.node->logical_slots)
-    if (one.name == slot.name && one.database == slot.database && one.plugin == slot.plugin &&
-        (!one.lost || plan.node->accepts_writes()))
-      return &one;
-  return nullptr;
+  const auto* here = named(plan, slot.name);
+  if (here == nullptr || !fits(slot, *here)) return nullptr;
+  return !here->lost || plan.node->accepts_writes() ? here : nullptr;
 }
 
-// Whether `slot` is missing here, and was invalidated on another primary. A new slot would let its
-// reader skip changes without an error. If the slot vanishes from a primary that has kept its timeline,
-// an operator has dropped the slot to get a new one.
+// Whether `slot` is missing here, and another primary has listed it in `lost_slots`. A new slot would
+// let its reader skip changes without an error. If the slot vanishes from a primary that has kept
+// its timeline, an operator has dropped the slot to get a new one.
 bool is_withheld(const Plan& plan, const LogicalSlot& slot) {
   const auto& node = *plan.node;
   const auto& lost = plan.cluster->status.lost_slots;
   const auto entry = lost.find(slot.name);
   return entry != lost.end() && (!node.accepts_writes() || entry->second != node.timeline) &&
-         std::ranges::count(node.logical_slots, slot.name, &LogicalSlot::name) == 0;
+         named(plan, slot.name) == nullptr;
 }
 
 void warn_of_withheld(Plan& plan) {
@@ -193,8 +208,9 @@ void warn_of_withheld(Plan& plan) {
     names.push_back(slot.name);
     if (std::ranges::count(plan.mem.slots_withheld, slot.name) > 0) continue;
     plan.emit(Warn{fmt::format(
-        "not creating logical slot {0}: PostgreSQL has invalidated it on an earlier primary, so "
-        "its reader has lost changes. Run pg_create_logical_replication_slot('{0}', '{1}') in "
+        "not creating logical slot {0}: on an earlier primary it was invalidated, or did not have "
+        "the configured plugin and database. This server has no copy, so the slot's "
+        "reader has lost changes. Run pg_create_logical_replication_slot('{0}', '{1}') in "
         "database {2}, and copy the reader's data anew",
         slot.name,
         slot.plugin,
@@ -288,7 +304,7 @@ std::map<std::string, Lsn> slot_positions(const Plan& plan) {
   for (const auto& [name, position] : plan.node->slots)
     if (position != Lsn{}) out[name] = position;
   for (const auto& slot : permanent_logical(plan))
-    if (const auto* here = present(plan, slot);
+    if (const auto* here = named(plan, slot.name);
         here != nullptr && !here->lost && here->confirmed != Lsn{})
       out[slot.name] = here->confirmed;
   // Other members keep WAL for this node from its last checkpoint on. If this node comes back by
@@ -303,7 +319,8 @@ std::map<std::string, TimelineId> lost_slots(const Plan& plan) {
   if (!plan.config.use_slots) return plan.cluster->status.lost_slots;
   std::map<std::string, TimelineId> out;
   for (const auto& slot : permanent_logical(plan)) {
-    if (const auto* here = present(plan, slot); here != nullptr && here->lost)
+    if (const auto* here = named(plan, slot.name);
+        here != nullptr && (here->lost || !fits(slot, *here)))
       out[slot.name] = plan.node->timeline;
     else if (is_withheld(plan, slot))
       out[slot.name] = plan.cluster->status.lost_slots.at(slot.name);

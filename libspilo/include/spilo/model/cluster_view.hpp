@@ -148,8 +148,8 @@ struct ClusterStatus {  // key `status`
   // The leader, if the cluster was paused and its server was a primary when it wrote this key.
   // libspilo only.
   NodeName paused;
-  // The configured logical slots that PostgreSQL has invalidated, each with the timeline of the last
-  // primary that had the slot. libspilo only.
+  // The configured logical slots that PostgreSQL has invalidated, or whose plugin or database is not
+  // the configured one, each with the timeline of the last primary that had the slot. libspilo only.
   std::map<std::string, TimelineId> lost_slots;
   bool operator==(const ClusterStatus&) const = default;
 };
