@@ -36,6 +36,17 @@ TEST_CASE("decide: logical slots outlive a failover") {
        },
        "copy-slots",
        {"start-task restart upstream=n2 slots=feed"}},
+      {"a replica lets the primary replace a logical slot whose plugin has just changed",
+       [&](Case& c) {
+         wanted(c);
+         c.node().logical_slots = {feed};
+         c.node().logical_slots[0].plugin = "wal2json";
+         c.cluster().status.slots["feed"] = Lsn{900};
+         c.memory.copies_missing_since = t0 - 1s;
+         c.memory.slots_at = t0;
+       },
+       "secondary",
+       {}},
       {"a replica copies a second logical slot soon after the first",
        [&](Case& c) {
          auto second = feed;

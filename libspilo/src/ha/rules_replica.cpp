@@ -459,7 +459,13 @@ bool copy_slots(Plan& plan) {
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
                          ? plan.mem.copied_slots_at + wait
                          : TimePoint{};
-  const auto at = std::max(since + turn_of(plan) * turn, again);
+  // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot or
+  // to list it in `lost_slots`. An earlier restart would only copy the old slot again.
+  const bool changed = std::ranges::any_of(plan.node->logical_slots, [&](const LogicalSlot& copy) {
+    return !copy.lost && std::ranges::count(missing, copy.name) > 0;
+  });
+  const auto first = changed ? since + 2 * plan.t.loop_wait : since;
+  const auto at = std::max(first + turn_of(plan) * turn, again);
   // Do not restart while another member restarts. But wait for this only a limited time, because
   // the other member's recovery may take hours.
   const bool one_restarts =
