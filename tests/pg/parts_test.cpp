@@ -105,6 +105,9 @@ TEST_CASE("parts: WAL is compared with the primary of several hosts") {
   auto both = primary.as_upstream();
   both.conn_url =
       fmt::format("host=127.0.0.1,127.0.0.1 port={},{}", stale.options.port, primary.options.port);
+  const auto chosen = run(parts.io, parts.others.ask(both, parts.soon()));
+  REQUIRE_OK(chosen);
+  both.conn_url = chosen->conn_url;
   const auto same = run(parts.io, parts.upstream_log.has_our_checkpoint(both, *control));
   REQUIRE_OK(same);
   CHECK(*same);

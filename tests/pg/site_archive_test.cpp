@@ -1,4 +1,5 @@
 // Tests members of a standby cluster that restore WAL from the other site's archive.
+#include <boost/asio/ip/tcp.hpp>
 #include <csignal>
 #include <fstream>
 
@@ -423,13 +424,38 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader is copied from the primary of
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader is compared with the first of two primaries") {
   REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
   REQUIRE_OK(other.primary.sql("ALTER SYSTEM SET pre_auth_delay = 1"));
+  bool fenced = false;
+  SUBCASE("both accept writes") {}
+  SUBCASE("a primary with default_transaction_read_only comes last") {
+    fenced = true;
+    REQUIRE_OK(other.primary.sql("ALTER SYSTEM RESET pre_auth_delay"));
+    REQUIRE_OK(other.primary.sql("ALTER SYSTEM SET default_transaction_read_only = on"));
+  }
   REQUIRE_OK(other.primary.sql("SELECT pg_reload_conf()"));
   ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream()};
   task.upstream.remote = true;
   task.upstream.conn_url = fmt::format(
       "host=127.0.0.1,127.0.0.1 port={},{}", other.primary.options.port, successor.options.port);
   REQUIRE_OK(leader.perform(task));
-  CHECK(leader.logged.find("same timeline 1 as the upstream") != std::string::npos);
+  CHECK((leader.logged.find("same timeline 1 as the upstream") == std::string::npos) == fenced);
+}
+
+TEST_CASE_FIXTURE(StoppedCopy, "a standby leader streams from the second of several hosts") {
+  boost::asio::ip::tcp::acceptor first(bench.io, {boost::asio::ip::address_v4::loopback(), 0});
+  const auto ports =
+      fmt::format("{},{}", first.local_endpoint().port(), other.primary.options.port);
+  SUBCASE("the first host is frozen") {}
+  SUBCASE("the primary has default_transaction_read_only") {
+    first.close();
+    REQUIRE_OK(other.primary.sql("ALTER SYSTEM SET default_transaction_read_only = on"));
+    REQUIRE_OK(other.primary.sql("SELECT pg_reload_conf()"));
+  }
+  ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = other.primary.as_upstream()};
+  task.upstream.remote = true;
+  task.upstream.conn_url = "host=127.0.0.1,127.0.0.1 port=" + ports;
+  REQUIRE_OK(leader.perform(task));
+  REQUIRE(leader.observe_until(Node::streams));
+  CHECK(leader.last.upstream == "127.0.0.1,127.0.0.1:" + ports);
 }
 
 TEST_CASE_FIXTURE(AfterFailover, "a standby leader notices the end of a slow archive") {

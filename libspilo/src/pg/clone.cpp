@@ -72,6 +72,8 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   }
   auto free = check_port();
   if (free.has_error()) co_return free.error();
+  task.upstream = co_await others.choose_host(task.upstream);
+  if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
   // following() creates our replication slot on the upstream server before the copy begins. So the
   // upstream server keeps the WAL that this server needs after the copy.
   Following wanted;
@@ -80,7 +82,6 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
-  const auto source = co_await others.primary_host(task.upstream);
   if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
   auto methods = copy_methods(task, local, options, dynamic);
   // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
@@ -105,11 +106,11 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (methods.empty()) methods.push_back(DirectoryMethod{.name = "basebackup"});
   }
   if (checks_room) {
-    const auto room = co_await has_room_for_copy(source);
+    const auto room = co_await has_room_for_copy(task.upstream);
     if (room.has_error()) co_return room.error();
   }
   const bool was_empty = has_no_data();
-  auto copied = co_await copier.copy(source, std::move(methods));
+  auto copied = co_await copier.copy(task.upstream, std::move(methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
   if (copied.has_error()) co_return copied.error().in("copy from " + task.upstream.name.str());

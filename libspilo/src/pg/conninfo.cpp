@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <libpq-fe.h>
 
+#include <algorithm>
 #include <set>
 
 #include "settings.hpp"
@@ -45,8 +46,54 @@ std::optional<ConnectParams> parse_conninfo(const std::string& text) {
   return out;
 }
 
+std::vector<ConnectParams> each_host(const ConnectParams& params) {
+  const auto* host = params.find("host");
+  const auto* port = params.find("port");
+  if (host == nullptr) return {params};
+  std::string hosts = *host;
+  std::string ports = port != nullptr ? *port : std::string();
+  std::vector<ConnectParams> out;
+  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
+    out.push_back(params);
+    out.back().set("host", hosts.substr(0, hosts.find(',')));
+    if (port != nullptr) out.back().set("port", ports.substr(0, ports.find(',')));
+    hosts.erase(0, hosts.find(',') + 1);
+    // One port can apply to all hosts.
+    if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
+  }
+  return out;
+}
+
+std::optional<ConnectParams> host_list_in(const std::string& conninfo) {
+  ConnectParams out;
+  for (const auto& [key, value] : conninfo_pairs(conninfo))
+    if ((key == "host" || key == "port") && out.find(key) == nullptr) out.set(key, value);
+  if (out.find("port") == nullptr || each_host(out).size() == 1) return std::nullopt;
+  return out;
+}
+
+std::string host_first(const ConnectParams& list, const ConnectParams& chosen) {
+  auto hosts = each_host(list);
+  const auto found = std::ranges::find_if(hosts, [&](const ConnectParams& one) {
+    return std::ranges::all_of(one.all(), [&](const auto& pair) {
+      const auto* value = chosen.find(pair.first);
+      return value != nullptr && *value == pair.second;
+    });
+  });
+  if (found == hosts.begin() || found == hosts.end()) return {};
+  std::rotate(hosts.begin(), found, found + 1);
+  std::vector<Assignment> address;
+  for (const char* key : {"host", "port"}) {
+    std::string values;
+    for (const auto& one : hosts) values += "," + *one.find(key);
+    address.emplace_back(key, values.substr(1));
+  }
+  return " " + conninfo_text(address);
+}
+
 std::string host_and_port(const std::string& conninfo) {
-  const auto params = parse_conninfo(conninfo);
+  auto params = host_list_in(conninfo);
+  if (!params) params = parse_conninfo(conninfo);
   if (!params) return {};
   const auto* host = params->find("host");
   const auto* port = params->find("port");

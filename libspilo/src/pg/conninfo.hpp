@@ -6,6 +6,7 @@
 #include <optional>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/options.hpp"
@@ -13,7 +14,16 @@
 namespace spilo::pg {
 
 std::optional<ConnectParams> parse_conninfo(const std::string& text);
-std::string host_and_port(const std::string& conninfo);  // "host:5432"; empty without a host
+// Returns `params` once for each host of its list.
+std::vector<ConnectParams> each_host(const ConnectParams& params);
+// Returns the first `host` and `port` of a connection string, if `host` is a list. The agent appends its choice
+// from this list with the same keys, because libpq uses the last value of a key. So the string still names the
+// list in `standby_cluster`.
+std::optional<ConnectParams> host_list_in(const std::string& conninfo);
+// Returns the text to append, so that libpq tries `chosen` before the other hosts in `list`.
+std::string host_first(const ConnectParams& list, const ConnectParams& chosen);
+// "host:5432"; empty without a host. Ignores the agent's choice from a list.
+std::string host_and_port(const std::string& conninfo);
 // Whether the connection string names several hosts, and also accepts a standby among them.
 bool accepts_standby(const std::string& conninfo);
 std::string application_name_in(const std::string& conninfo);  // empty without one

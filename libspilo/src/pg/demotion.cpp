@@ -53,6 +53,13 @@ Async<void> PgController::Impl::stop(ha::Task task) {
                     "WAL, so the other site lacks commits. Repair archive_command, then repeat "
                     "`spiloctl demote-cluster`");
   }
+  // Choose the host of a list before the stop. Afterwards a silent host would block writes for longer.
+  if (task.upstream.conn_url.find(',') != std::string::npos) {
+    const auto chosen = co_await others.ask(task.upstream, answer_due(5s), false);
+    if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+    if (chosen.has_error()) co_return chosen.error().in("PostgreSQL was not stopped");
+    task.upstream.conn_url = chosen->conn_url;
+  }
   const auto before = co_await giving_way.ask(task.upstream);
   if (before.has_error()) co_return before.error().in("PostgreSQL was not stopped");
   if (*before != GiveWay::stands_by) task.upstream.may_take_over = false;

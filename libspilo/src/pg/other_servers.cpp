@@ -19,6 +19,7 @@
 #include "files.hpp"
 #include "settings.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -48,31 +49,69 @@ Result<bool> judge(const UpstreamState& state, const NodeName& member, const Sys
                fmt::format("its address leads to the standby with the slot {}", state.slot));
 }
 
-// Returns `params` once for each host of its list.
-std::vector<ConnectParams> each_host(const ConnectParams& params) {
-  const auto* host = params.find("host");
-  const auto* port = params.find("port");
-  if (host == nullptr) return {params};
-  std::string hosts = *host;
-  std::string ports = port != nullptr ? *port : std::string();
-  std::vector<ConnectParams> out;
-  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
-    out.push_back(params);
-    out.back().set("host", hosts.substr(0, hosts.find(',')));
-    if (port != nullptr) out.back().set("port", ports.substr(0, ports.find(',')));
-    hosts.erase(0, hosts.find(',') + 1);
-    // One port can apply to all hosts.
-    if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
-  }
-  return out;
+std::string address_of(const ConnectParams& params) {
+  std::vector<Assignment> address;
+  for (const char* key : {"host", "port"}) address.emplace_back(key, *params.find(key));
+  return conninfo_text(address);
 }
 
-ha::Upstream at_host(ha::Upstream upstream, const ConnectParams& host) {
-  std::vector<Assignment> address;
-  for (const char* key : {"host", "port"}) address.emplace_back(key, *host.find(key));
-  upstream.conn_url = conninfo_text(address);
+// Connections to the result use only `host`, but host_list_in() still finds the list.
+ha::Upstream at_host(ha::Upstream upstream, const ConnectParams& list, const ConnectParams& host) {
+  upstream.conn_url = address_of(list) + " " + address_of(host);
   return upstream;
 }
+
+// Collects the answers of the hosts in a list.
+struct HostAnswers {
+  using Answer = std::optional<Result<UpstreamState>>;
+
+  bool is_ours(const Answer& answer) const {
+    return answer && answer->has_value() && (!is_valid(cluster) || (*answer)->system_id == cluster);
+  }
+  bool is_primary(const Answer& answer) const { return is_ours(answer) && !(*answer)->in_recovery; }
+  bool is_writable(const Answer& answer) const {
+    return is_primary(answer) && !(*answer)->read_only;
+  }
+
+  // Returns true when the other hosts get no more time.
+  boost::asio::awaitable<bool> collect(std::size_t host, Async<UpstreamState> question) {
+    const auto state = co_await std::move(question);
+    answers[host] = state;
+    const auto first =
+        std::ranges::find_if(answers, [&](const Answer& one) { return !one || is_writable(one); });
+    if (first == answers.end() || first->has_value()) co_return true;
+    if (state.has_error()) co_return false;
+    const auto until = is_writable(answers[host]) ? earlier_primary_due : any_primary_due;
+    co_await sleep_until(clock, until);
+    co_return true;
+  }
+
+  Result<UpstreamState> best() const {
+    const auto rank = [&](const Answer& answer) {
+      if (is_primary(answer)) return std::tuple(is_writable(answer) ? 5 : 4, TimelineId{}, Lsn{});
+      if (is_ours(answer)) return std::tuple(3, (*answer)->timeline, (*answer)->flush);
+      if (answer && answer->has_value()) return std::tuple(2, TimelineId{}, Lsn{});
+      // A server that refuses the login has answered. A host that is down must not hide this.
+      const bool refuses = answer && !sqlstate_in(answer->error().detail()).empty();
+      return std::tuple(refuses ? 1 : 0, TimelineId{}, Lsn{});
+    };
+    const auto& found = *std::ranges::max_element(answers, {}, rank);
+    if (!found) return Error(errc::cancelled, "ask the upstream");
+    return *found;
+  }
+
+  Clock& clock;
+  SystemId cluster;
+  TimePoint earlier_primary_due;
+  TimePoint any_primary_due;
+  std::vector<Answer> answers;
+};
+
+struct FirstTrue {
+  boost::asio::cancellation_type operator()(const std::exception_ptr&, bool done) const {
+    return done ? boost::asio::cancellation_type::terminal : boost::asio::cancellation_type::none;
+  }
+};
 
 struct FirstConnection {
   boost::asio::cancellation_type operator()(
@@ -183,12 +222,54 @@ Async<std::unique_ptr<Connection>> OtherServers::open_to_primary(ConnectParams p
 Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
                                        TimePoint deadline,
                                        bool with_history) const {
+  namespace asio = boost::asio;
+  const auto list = params_for(upstream, options_.replication);
+  const auto hosts = each_host(list);
+  if (hosts.size() == 1) co_return co_await ask_host(std::move(upstream), deadline, with_history);
+  const auto half = clock_.now() + (deadline - clock_.now()) / 2;
+  const auto control = read_control_file(places_.data_dir());
+  HostAnswers all{.clock = clock_,
+                  .cluster = control.has_value() ? control->system_id : SystemId(),
+                  .earlier_primary_due = std::min<TimePoint>(half, clock_.now() + 2s),
+                  .any_primary_due = half,
+                  .answers = std::vector<HostAnswers::Answer>(hosts.size())};
+  const auto executor = co_await asio::this_coro::executor;
+  std::vector<decltype(asio::co_spawn(executor, asio::awaitable<bool>(), asio::deferred))>
+      questions;
+  for (std::size_t i = 0; i < hosts.size(); ++i) {
+    auto question = ask_host(at_host(upstream, list, hosts[i]), deadline, with_history);
+    questions.push_back(
+        asio::co_spawn(executor, all.collect(i, std::move(question)), asio::deferred));
+  }
+  auto group = asio::experimental::make_parallel_group(std::move(questions));
+  co_await group.async_wait(FirstTrue(), asio::use_awaitable);
+  co_return all.best();
+}
+
+Async<UpstreamState> OtherServers::ask_host(ha::Upstream upstream,
+                                            TimePoint deadline,
+                                            bool with_history) const {
   auto params = params_for(upstream, options_.replication);
-  params.set("replication", "true").set("options", "-c default_transaction_read_only=off");
-  auto opened = co_await open_to_primary(params, deadline);
-  if (opened.has_error()) co_return opened.error().in("ask the upstream " + upstream.name.str());
-  const auto connection = std::move(*opened);
+  params.set("replication", "true");
   UpstreamState out;
+  out.conn_url = upstream.conn_url;
+  std::unique_ptr<Connection> connection;
+  // An operator may have fenced a former primary with this setting. Another host is then the better choice.
+  if (host_list_in(upstream.conn_url)) {
+    auto opened = co_await Connection::open(clock_, params, deadline);
+    if (opened.has_error()) co_return opened.error().in("ask the upstream " + upstream.name.str());
+    const auto setting = co_await (*opened)->query("SHOW default_transaction_read_only", deadline);
+    if (setting.has_error())
+      co_return setting.error().in("ask the upstream " + upstream.name.str());
+    out.read_only = setting->text(0, 0) == "on";
+    if (!out.read_only) connection = std::move(*opened);
+  }
+  if (!connection) {
+    params.set("options", "-c default_transaction_read_only=off");
+    auto opened = co_await Connection::open(clock_, params, deadline);
+    if (opened.has_error()) co_return opened.error().in("ask the upstream " + upstream.name.str());
+    connection = std::move(*opened);
+  }
   // Ask for the role with SHOW: a replication connection does not understand SQL, and PostgreSQL 13
   // does not report in_hot_standby. Read the role before the timeline, because a promotion might
   // change the timeline between the two questions.
@@ -196,10 +277,6 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
   if (read_only.has_error())
     co_return read_only.error().in("ask the upstream " + upstream.name.str());
   out.in_recovery = read_only->text(0, 0) == "on";
-  if (each_host(params).size() > 1) {
-    without_primary_ = out.in_recovery ? upstream.conn_url : std::string();
-    without_primary_until_ = clock_.now() + 5s;
-  }
   if (out.in_recovery) {
     const auto slot = co_await connection->query("SHOW primary_slot_name", deadline);
     if (slot.has_value()) out.slot = slot->text(0, 0);
@@ -233,7 +310,7 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
   std::vector<ha::Upstream> servers;
   std::vector<Question> questions;
   for (const auto& one : hosts) {
-    servers.push_back(at_host(upstream, one));
+    servers.emplace_back(upstream).conn_url = address_of(one);
     questions.push_back(
         asio::co_spawn(executor, ask(servers.back(), deadline, false), asio::deferred));
   }
@@ -254,17 +331,13 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
   co_return servers[*best];
 }
 
-boost::asio::awaitable<ha::Upstream> OtherServers::primary_host(ha::Upstream upstream) const {
-  const auto hosts = each_host(params_for(upstream, options_.replication));
+boost::asio::awaitable<ha::Upstream> OtherServers::choose_host(ha::Upstream upstream) const {
+  const auto list = params_for(upstream, options_.replication);
+  const auto hosts = each_host(list);
   if (hosts.size() == 1) co_return upstream;
-  if (upstream.conn_url == without_primary_ && clock_.now() < without_primary_until_)
-    co_return upstream;
-  for (const auto& one : hosts) {
-    if (co_await cancelled()) break;
-    auto server = at_host(upstream, one);
-    const auto state = co_await ask(server, answer_due(clock_, options_, 5s), false);
-    if (state.has_value() && !state->in_recovery) co_return server;
-  }
+  const auto state = co_await ask(upstream, answer_due(clock_, options_, 5s), false);
+  if (state.has_error()) co_return at_host(upstream, list, hosts.front());
+  upstream.conn_url = state->conn_url;
   co_return upstream;
 }
 
@@ -346,7 +419,7 @@ Async<bool> OtherServers::ensure_slot(ha::Upstream upstream,
 boost::asio::awaitable<bool> OtherServers::has_free_slot(ha::Upstream upstream,
                                                          std::string slot) const {
   const auto deadline = clock_.now() + 5s;
-  auto opened = co_await open_to_primary(params_for(upstream, rewind_account()), deadline);
+  auto opened = co_await Connection::open(clock_, params_for(upstream, rewind_account()), deadline);
   if (opened.has_error()) co_return false;
   const auto connection = std::move(*opened);
   const auto question = fmt::format(

@@ -19,8 +19,10 @@ struct UpstreamState {
   TimelineId timeline{};
   Lsn flush{};
   bool in_recovery = false;
-  std::string slot;  // of a standby: the replication slot that it uses at its own upstream
+  bool read_only = false;  // only for a host of a list: it has default_transaction_read_only
+  std::string slot;        // of a standby: the replication slot that it uses at its own upstream
   std::vector<TimelineEnd> history;
+  std::string conn_url;  // leads only to the host that has answered
 };
 
 class OtherServers {
@@ -43,6 +45,8 @@ class OtherServers {
   // arguments of a program, so the passwords are in files.
   Result<std::string> conninfo_for(Command& command, const ConnectParams& params) const;
 
+  // Asks all hosts of a list at once. Returns the answer of the first writable primary, or else of the first
+  // read-only primary, or else of the standby with the most WAL. Another cluster's server comes last.
   Async<UpstreamState> ask(ha::Upstream upstream,
                            TimePoint deadline,
                            bool with_history = true) const;
@@ -51,9 +55,9 @@ class OtherServers {
   Async<ha::Upstream> furthest_host(ha::Upstream upstream,
                                     SystemId cluster,
                                     TimePoint deadline) const;
-  // Returns `upstream` with only the first of its hosts that is a primary. A standby leader streams
-  // from that host. If no host answers as a primary, returns `upstream` unchanged.
-  boost::asio::awaitable<ha::Upstream> primary_host(ha::Upstream upstream) const;
+  // Returns `upstream` with the host that ask() chooses, or with the first host if none answers. A task
+  // must choose only once, so that it compares its WAL with the server from which it then copies.
+  boost::asio::awaitable<ha::Upstream> choose_host(ha::Upstream upstream) const;
   // See Postgres::member_leads(). `other.name` is the member; empty: any server counts. If `cluster`
   // is an invalid id, a primary of any cluster counts. `cluster` is read after the server has
   // answered, so it must outlive the call.
@@ -76,6 +80,7 @@ class OtherServers {
   Async<void> has_no_sockets(ha::Upstream upstream) const;
 
  private:
+  Async<UpstreamState> ask_host(ha::Upstream upstream, TimePoint deadline, bool with_history) const;
   Async<std::unique_ptr<Connection>> open_one_of(ConnectParams params, TimePoint deadline) const;
   Async<std::unique_ptr<Connection>> open_to_primary(ConnectParams params,
                                                      TimePoint deadline) const;
@@ -85,10 +90,6 @@ class OtherServers {
   const Programs& programs_;
   Clock& clock_;
   Logger log_;
-  // The conn_url at which ask() has last found only a standby, and until when this counts.
-  // primary_host() would otherwise wait for each silent host again, while a demotion blocks writes.
-  mutable std::string without_primary_;
-  mutable TimePoint without_primary_until_{};
 };
 
 }  // namespace spilo::pg

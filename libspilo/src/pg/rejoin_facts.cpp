@@ -111,14 +111,7 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     // A running replica can wait longer for an external server, which may be far away.
     const bool waits = needs_answer || (task.upstream.remote && live != nullptr);
     const auto deadline = answer_due(waits ? Duration(5s) : Duration());
-    auto state = co_await others.ask(task.upstream, deadline);
-    // If two hosts are primaries, the faster one has answered. But pg_rewind uses the first one.
-    if (state.has_value() && !state->in_recovery && task.upstream.remote) {
-      const auto first = co_await others.primary_host(task.upstream);
-      if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
-      if (first.conn_url != task.upstream.conn_url)
-        state = co_await others.ask(first, answer_due(5s));
-    }
+    const auto state = co_await others.ask(task.upstream, deadline);
     if (state.has_error() && needs_answer) co_return state.error();
     if (state.has_error()) {
       facts.upstream_problem = state.error().text();

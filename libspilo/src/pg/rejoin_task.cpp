@@ -279,6 +279,11 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   if (task.upstream.conn_url.empty())
     co_return Error(errc::invalid_argument, "rejoin needs an upstream");
   wal_gone = needs_archive = cannot_replay = archive_hangs = false;
+  // The first question of a running standby chooses the host. So a lost site delays this task only once.
+  const bool runs_as_standby = postmaster.live() && postmaster.is_standby();
+  if (!runs_as_standby || task.force || task.unchanged)
+    task.upstream = co_await others.choose_host(task.upstream);
+  if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
   if (task.unchanged) co_return co_await rejoin_unchanged(std::move(task));
   if (task.force && task.upstream.remote) {
     const auto allowed = co_await may_copy_outside(task);
@@ -307,6 +312,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
         }
         co_return Error(errc::unavailable, "rejoin: " + answers.error().detail());
       }
+      task.upstream.conn_url = answers->conn_url;
       seen = co_await observe_now(answer_due());
       if (seen.has_value() && seen->running()) live = &*seen;
       // A standby that waits for WAL asks for it twice a second. An observation at such a moment

@@ -74,7 +74,7 @@ std::optional<LogPosition> position_after(std::string_view output, std::string_v
 }  // namespace
 
 Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
-  const auto upstream = co_await others_.primary_host(task.upstream);
+  const auto& upstream = task.upstream;
   const auto possible = data_.may_rewind();
   if (possible.has_error()) co_return possible.error();
   const auto readable = co_await others_.has_no_sockets(upstream);

@@ -26,15 +26,18 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
   // If several hosts are configured for the external server, follow the one that is a primary. If
   // none is, follow a standby: that site may have been demoted, and have commits that only its
   // members have.
-  const auto* host = params.find("host");
-  if (answers && upstream.remote && host != nullptr && host->find(',') != std::string::npos) {
+  const auto list = host_list_in(upstream.conn_url);
+  if (list)
+    for (const auto& [key, value] : list->all()) params.set(key, value);
+  if (answers && list) {
     const auto state = co_await others.ask(upstream, answer_due(), false);
-    if (state.has_value() && state->in_recovery) params.set("target_session_attrs", "any");
-    // Create the slot on the host from which this server will stream.
-    if (state.has_value() && !state->in_recovery && !upstream.slot.empty())
-      upstream = co_await others.primary_host(upstream);
+    if (state.has_value() && (state->in_recovery || state->read_only))
+      params.set("target_session_attrs", "any");
+    if (state.has_value()) upstream.conn_url = state->conn_url;
   }
   out.conninfo = primary_conninfo(options, params, places.passfile(), programs.major());
+  // The WAL receiver would wait without a limit for an earlier host that does not answer.
+  if (list) out.conninfo += host_first(*list, others.params_for(upstream, options.replication));
   if (!configuration.settings().use_slots) co_return out;
   out.slot = !upstream.remote      ? codec::slot_name(options.name)
              : without_remote_slot ? ""

@@ -99,9 +99,7 @@ Async<std::string> UpstreamLog::read_there(ha::Upstream upstream,
                                            std::string file,
                                            std::uint64_t offset,
                                            std::uint64_t length) {
-  const auto server = co_await others_.primary_host(upstream);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "comparing logs");
-  const auto params = others_.params_for(server, others_.rewind_account());
+  const auto params = others_.params_for(upstream, others_.rewind_account());
   auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
   if (opened.has_error()) co_return opened.error().in("comparing logs");
   const auto connection = std::move(*opened);
