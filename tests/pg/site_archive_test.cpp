@@ -333,6 +333,19 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby restores a timeline that continues i
   }
 }
 
+TEST_CASE_FIXTURE(AfterFailover,
+                  "a promotion restores a timeline that was hidden before the demotion") {
+  const auto archive = successor.options.data_dir + "/pg_wal";
+  configure_site(leader, json::Value::object().set("restore_command", "cp " + archive + "/%f %p"));
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(leader.perform(ha::Task{
+      .kind = ha::TaskKind::start, .newest_timeline = TimelineId{1}, .own_wal_first = true}));
+  REQUIRE(leader.observe_until([](const NodeView& v) { return v.lacks_archive && !v.replays; }));
+  configure_site(leader, json::Value());
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE_FIXTURE(AfterFailover, "a demoted site streams although a call of the archive hangs") {
   const auto once = bench.directory / "once";
   const auto command = fmt::format("rmdir {} && sleep 600; false", once);

@@ -352,7 +352,11 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
     std::vector<NewFile> files(1);
     files[0].path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
     // Only the promotion of a standby cluster reads the content: see unhide_timelines().
-    if (dynamic.standby_cluster) files[0].content = co_await newest_archived_history(foreign);
+    // Before the store has recorded a demotion, the other site's timeline only looks foreign.
+    if (task.own_wal_first && task.newest_timeline != TimelineId{})
+      files[0].content = "hidden until the demotion\n";
+    else if (dynamic.standby_cluster)
+      files[0].content = co_await newest_archived_history(foreign);
     const auto written =
         co_await writer.write(std::move(files), clock.now() + options.pg_ctl_timeout);
     if (written.has_error()) co_return written.error();
