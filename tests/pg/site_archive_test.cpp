@@ -247,6 +247,11 @@ TEST_CASE("a crashed standby keeps commits that the archive's newer timeline lac
     start.follow = false;
   }
   SUBCASE("a reload hides that timeline from the restart after the crash of a backend") {
+    SUBCASE("a replica that streams") {}
+    SUBCASE("a replica with the tag nostream") {
+      replica.options.nostream = true;
+      replica.controller->reconfigure(replica.options);
+    }
     REQUIRE_OK(primary.stop());
     REQUIRE_OK(replica.perform(ha::Task{.kind = ha::TaskKind::reload, .own_wal_first = true}));
     const auto* question = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";

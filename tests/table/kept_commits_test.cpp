@@ -208,6 +208,21 @@ TEST_CASE("decide: a former primary that lacks commits of its site starts withou
   CHECK(start->task.own_wal_first);
 }
 
+TEST_CASE("decide: a replica with the tag nostream reloads once its demoted site has streamed") {
+  auto c = without_leader();
+  c.id.tags.nostream = true;
+  const auto reloads = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    return decision.memory.reload_due ||
+           (start != nullptr && start->task.kind == ha::TaskKind::reload);
+  };
+  c.memory.remembered.own_history = c.node().remembered.own_history = true;
+  CHECK_FALSE(reloads());
+  c.cluster().term.own_history = false;
+  CHECK(reloads());
+}
+
 TEST_CASE("decide: the leader of a demoted site keeps the lock if it restarts after its rewind") {
   auto c = without_leader();
   was_down(c);

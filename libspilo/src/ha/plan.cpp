@@ -572,6 +572,9 @@ void Plan::start(Task task) {
   const bool has_own = cluster != nullptr ? cluster->term.own_history : mem.remembered.own_history;
   task.own_wal_first =
       outside != nullptr && !outside->host.empty() && (standby == nullptr || has_own);
+  // A replica with the tag nostream would follow the other site's timeline right after `promote-cluster`.
+  if (id.tags.nostream && has_own && outside == nullptr && !mem.outside.host.empty())
+    task.own_wal_first = true;
   // After a loss of the store, a newer timeline in the archive may come from a restored backup. A
   // replica that followed it would drop the end of its own WAL before any comparison.
   // A rejoin also starts the server without a comparison, if the leader does not answer.

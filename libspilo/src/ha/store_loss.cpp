@@ -240,6 +240,9 @@ void remember_cluster(Plan& plan) {
           : unrecorded;
   plan.mem.remembered.led_itself = plan.f.led_itself;
   plan.mem.remembered.own_history = forgotten ? last.own_history : term.own_history;
+  // A replica with the tag nostream gets no other task that would apply Task::own_wal_first.
+  if (plan.id.tags.nostream && plan.mem.remembered.own_history != last.own_history)
+    plan.mem.reload_due = true;
   const auto& server = *plan.node;
   const bool leads = server.accepts_writes() && !server.start_time.empty() &&
                      plan.now < safe_until(plan.id, plan.f, plan.mem);

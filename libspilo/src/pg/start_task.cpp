@@ -280,10 +280,7 @@ Result<void> PgController::Impl::put_own_wal_first(const ha::Task& task) {
     show_archived_timelines();
     return {};
   }
-  // A replica with the tag nostream has no other source, so hide the timelines only during its start.
-  const bool only_archive = options.nostream && !task.upstream.remote;
-  return write_unsynced(own_wal_first_path(),
-                        only_archive ? "" : fmt::format("{:08X}", to_int(marks.newest())));
+  return write_unsynced(own_wal_first_path(), fmt::format("{:08X}", to_int(marks.newest())));
 }
 
 std::string PgController::Impl::own_wal_first_path() const {
