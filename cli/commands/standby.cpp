@@ -235,6 +235,20 @@ void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Memb
       cluster.name()));
 }
 
+// PostgreSQL can't change to a timeline that began before the end of its own WAL.
+void warn_of_omitted_timeline(Cluster& cluster, const ClusterView& view, const Member& leader) {
+  if (!view.term.own_history || !view.config || !view.config->standby_cluster ||
+      view.config->standby_cluster->host.empty())
+    return;
+  cluster.app().say(fmt::format(
+      "Warning: this site may have WAL that the other site never received. If the other site has "
+      "accepted writes on a newer timeline than {}, the promotion can omit all these commits, even "
+      "the archived ones. To keep them, first let this site stream from the other one, or restore "
+      "a "
+      "backup of the other site here.",
+      to_int(leader.timeline)));
+}
+
 Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::Value& section) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
   const Picture picture = load_settled(cluster, goal, options);
@@ -258,8 +272,10 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
   if (goal.standby ? follows && options.discard.empty() : !follows && !configured)
     throw Stop(Exit::error, "Cluster is already in the required state");
   if (!options.force) show_members(app, cluster, picture);
-  if (!goal.standby && (follows || picture.view.term.follows_outside))
+  if (!goal.standby && (follows || picture.view.term.follows_outside)) {
     warn_of_replica_ahead(cluster, picture.view, *holder);
+    warn_of_omitted_timeline(cluster, picture.view, *holder);
+  }
   if (!options.force) {
     const auto consequence = goal.standby ? ": it accepts no writes then" : "";
     if (!app.confirm(fmt::format(

@@ -107,6 +107,20 @@ TEST_CASE("promote-cluster warns of a replica that has more WAL than the standby
   CHECK_FALSE(has(output("100000000"), "Warning"));
 }
 
+TEST_CASE("promote-cluster warns if the site has not streamed since its demotion") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h"}})");
+  const auto warns = [&](const std::string& own_history) {
+    world.put(
+        "term",
+        R"({"number":3,"holder":"n1","follows_outside":true,"own_history":)" + own_history + "}");
+    return has(world.ctl({"promote-cluster"}, "n\n").out, "the promotion can omit");
+  };
+  CHECK(warns("true"));
+  CHECK_FALSE(warns("false"));
+}
+
 TEST_CASE("demote-cluster can be repeated while the leader carries it out") {
   CliWorld world;
   StubApi api([](const StubApi::Request& request) {
