@@ -164,6 +164,22 @@ TEST_CASE_FIXTURE(StoppedCopy,
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 
+TEST_CASE_FIXTURE(StoppedCopy,
+                  "a nostream member of a promoted site leaves the other site's archive") {
+  REQUIRE_OK(other.primary.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(other.primary.stop());
+  leader.options.nostream = true;
+  leader.agent();
+  const auto link = bench.directory / "link";
+  start_for_promotion(leader, "cp " + link + "/%f %p");
+  REQUIRE_OK(leader.perform(ha::TaskKind::reload));
+  CHECK(slurp(leader.options.data_dir + "/postgresql.conf").find(link) == std::string::npos);
+  // Its own promotion still restores the rest.
+  std::filesystem::create_directory_symlink(other.archive, link);
+  promote_site(leader, TimelineId{3});
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE("a replica that is promoted instead of the standby leader restores the archive") {
   Bench bench;
   OtherSite other(bench);
