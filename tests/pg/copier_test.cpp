@@ -121,6 +121,30 @@ TEST_CASE("copier: a program's copy counts only when all its volumes were synced
   CHECK(slurp(synced) == copy + "\n" + copy + "/pg_wal\n" + tablespace + "\n");
 }
 
+TEST_CASE("copier: the next agent finds out whether a program has changed the old data") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  const auto& data = node.options.data_dir;
+  // The program saves what a killed agent would leave.
+  const auto saved = bench.directory / "saved";
+  auto restore = copy_method(
+      "restore", stand_in(bench, "restore", "cp " + data + ".at-risk " + saved + "; exit 1\n"));
+  restore.no_leader = true;
+  node.options.replica_methods = {restore};
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::clone).has_error());
+  fs::copy_file(saved, data + ".at-risk");
+  node.agent();
+  CHECK(node.observe().problem.empty());
+  fs::copy_file(saved, data + ".at-risk");
+  fs::resize_file(data + "/base/1/1259", 0);
+  node.agent();
+  CHECK(node.perform(ha::TaskKind::start).has_error());
+  CHECK(fs::exists(data + ".rewinding"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

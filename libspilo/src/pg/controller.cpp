@@ -224,6 +224,8 @@ Async<void> PgController::Impl::perform(ha::Task task) {
     if (made.has_error() && builds) ready = made;
     if (made.has_error() && !builds) log.warning("{}", made.error().text());
   }
+  if (ready.has_value() && task.kind != ha::TaskKind::stop)
+    ready = co_await copier.check_old_data(clock.now() + 1h);
   Result<void> done = ready;
   if (ready.has_value()) {
     copy.finish_swap();

@@ -10,9 +10,6 @@
 #include <filesystem>
 #include <future>
 #include <memory>
-#include <optional>
-#include <set>
-#include <tuple>
 #include <utility>
 
 #include "cluster_memory.hpp"
@@ -50,56 +47,6 @@ bool written_since(const std::string& directory, WallTime since) {
   for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec))
     if (is_new(entry->path())) return true;
   return false;
-}
-
-// For each file: the hash of its path, its size, and the time of its last write. st_ctim is not used,
-// because chown, chmod and a new hard link change it for intact files.
-using ChangeTimes = std::multiset<std::tuple<std::size_t, off_t, std::chrono::nanoseconds>>;
-
-// Returns the change times of all files in `directories`, or nothing after an error.
-// The latest time alone would hide a change after the clock was set back.
-std::optional<ChangeTimes> read_change_times(const std::vector<std::string>& directories) {
-  namespace fs = std::filesystem;
-  ChangeTimes times;
-  for (const auto& directory : directories) {
-    std::error_code ec;
-    fs::recursive_directory_iterator entry(directory,
-                                           fs::directory_options::follow_directory_symlink |
-                                               fs::directory_options::skip_permission_denied,
-                                           ec);
-    for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
-      // The agent itself can change these files.
-      if (entry->path().filename() == "archive_status") {
-        entry.disable_recursion_pending();
-        continue;
-      }
-      struct stat info {};
-      if (::stat(entry->path().c_str(), &info) != 0) return std::nullopt;
-      times.emplace(fs::hash_value(entry->path()),
-                    info.st_size,
-                    info.st_mtim.tv_sec * 1s + info.st_mtim.tv_nsec * 1ns);
-    }
-    if (ec) return std::nullopt;
-  }
-  return times;
-}
-
-// Reads the times on another thread, because there can be millions of files. A cancellation does
-// not end the wait: the result decides whether the old data can be started.
-boost::asio::awaitable<std::optional<ChangeTimes>> change_times(
-    std::vector<std::string> directories) {
-  if (directories.empty()) co_return std::nullopt;
-  const auto outcome = std::make_shared<std::promise<std::optional<ChangeTimes>>>();
-  auto times = outcome->get_future();
-  const auto work = [outcome, directories] { outcome->set_value(read_change_times(directories)); };
-  const auto executor = co_await boost::asio::this_coro::executor;
-  const auto reading = start_disk_work(executor, work);
-  if (!reading) work();
-  while (times.wait_for(0s) != std::future_status::ready) {
-    const auto ended = co_await wait_for(reading);
-    if (ended.has_value()) break;
-  }
-  co_return times.get();
 }
 
 }  // namespace
@@ -173,16 +120,6 @@ std::vector<DirectoryMethod> copy_methods(const ha::Task& task,
   return methods;
 }
 
-// Returns the directories of the old data that `method` can damage. A program can ignore --datadir,
-// or write to the target of a symbolic link.
-std::vector<std::string> Copier::directories_at_risk(const DirectoryMethod& method) const {
-  std::vector<std::string> out;
-  if (method.command.empty() || method.keep_data || data_.mixed_files()) return out;
-  for (const char* name : {"/base", "/global", "/pg_xact", "/pg_wal", "/pg_tblspc"})
-    if (exists(places_.data_dir() + name)) out.push_back(places_.data_dir() + name);
-  return out;
-}
-
 Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> methods) {
   const bool alone = upstream.conn_url.empty();
   Error problem(errc::invalid_argument, "a copy needs a member to copy from");
@@ -194,44 +131,29 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
     const bool in_place = works_in_place(method) && !method.command.empty();
-    const auto at_risk = directories_at_risk(method);
-    const auto times_before = co_await change_times(at_risk);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
-    // A program usually restores a tablespace at its original place, over the files of the old data.
-    // So the old data must not be started unless they turn out to be unchanged.
-    const bool risks_tablespaces =
-        !at_risk.empty() && !names_in(places_.data_dir() + "/pg_tblspc").empty();
-    if (risks_tablespaces) {
-      const auto marked = data_.mark_rewinding(true);
-      if (marked.has_error()) co_return marked.error();
+    if (!method.command.empty() && !method.keep_data) {
+      const auto recorded = co_await old_data_.record(method.name);
+      if (recorded.has_error()) co_return recorded.error();
     }
+    if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
     Async<void> work = method.command.empty() ? basebackup(upstream)
                        : in_place             ? copy_in_place(method, upstream)
                                               : copy_beside(method, upstream);
     auto copied = co_await std::move(work);
-    if (copied.has_value()) co_return in_place;
-    problem = copied.error();
+    if (copied.has_error()) problem = copied.error();
+    // The data directory has complete data if a program that ignores --datadir has succeeded, or if a
+    // volume with other data was mounted.
+    const bool restored = problem.is(errc::not_found) && !data_.mixed_files() &&
+                          exists(places_.data_dir() + "/backup_label");
+    const bool replaced = (restored || problem.is(errc::conflict)) && !risks_tablespaces();
+    if (copied.has_value() ? in_place : replaced) old_data_.forget();
+    const auto checked = co_await old_data_.check(clock_.now() + 1h);
+    if (copied.has_value() && checked.has_value()) co_return in_place;
     // Remove the incomplete copy even after a cancellation: it fills the disk, and there might be
     // no other copy for a long time.
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
-    const auto times_after = co_await change_times(at_risk);
-    const bool changed = times_before ? times_before != times_after : risks_tablespaces;
-    // A program that ignores --datadir has succeeded, or a volume with other data was mounted.
-    const bool replaced =
-        problem.is(errc::conflict) ||
-        (problem.is(errc::not_found) && exists(places_.data_dir() + "/backup_label"));
-    // A server that was started by hand changes its own files.
-    const bool has_other_cause = replaced || postmaster_.live().has_value();
-    const bool damaged = changed && (risks_tablespaces || !has_other_cause);
-    if (damaged)
-      log_.warning("{} may have changed the old data: this node needs a new copy{}",
-                   method.name,
-                   in_place ? "" : ". If this program ignores --datadir, set no_params for it");
-    if (damaged != risks_tablespaces && !copy_.program_unfinished()) {
-      const auto marked = data_.mark_rewinding(damaged);
-      if (marked.has_error()) log_.error("{}", marked.error().text());
-    }
+    if (checked.has_error()) co_return checked.error();
     if (co_await cancelled()) break;
     // The next method would replace data that have come back.
     if (problem.is(errc::conflict) || (!had_data && has_data())) break;

@@ -7,6 +7,7 @@
 
 #include "configuration.hpp"
 #include "new_copy.hpp"
+#include "old_data.hpp"
 #include "other_servers.hpp"
 #include "postmaster.hpp"
 #include "spilo/ha/task.hpp"
@@ -60,9 +61,14 @@ class Copier {
                   CommandOptions arguments,
                   std::string directory,
                   Duration first);
+  // Call this before the data directory is used: see OldData::check().
+  Async<void> check_old_data(TimePoint deadline) { return old_data_.check(deadline); }
+  // True while a program runs that will probably write over the tablespaces of the old data.
+  bool risks_tablespaces() const {
+    return old_data_.recorded() && old_data_.recorded()->has_tablespaces;
+  }
 
  private:
-  std::vector<std::string> directories_at_risk(const DirectoryMethod& method) const;
   Async<void> run_for_copy(DirectoryMethod method, ha::Upstream upstream, std::string directory);
   CommandOptions arguments(const DirectoryMethod& method,
                            const ha::Upstream& upstream,
@@ -89,6 +95,7 @@ class Copier {
   Clock& clock_;
   Logger log_;
   std::function<void(std::string)> say_;
+  OldData old_data_{places_, data_, copy_, postmaster_, clock_, log_};
 };
 
 }  // namespace spilo::pg

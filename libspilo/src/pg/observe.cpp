@@ -361,6 +361,8 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
   if (answers.has_value()) {
     auto view = co_await observe_now(deadline);
     if (view.has_value()) {
+      if (copier.risks_tablespaces() && view->problem.empty())
+        view->problem = "a program may be writing over the tablespaces";
       // A server that does not answer does not tell the end of its WAL. The control file shows only
       // its last checkpoint, and with that position the data would seem to come from a backup.
       const auto told = seen && view->alive() && !view->problem.empty() ? seen->flushed : Lsn{};
@@ -397,6 +399,10 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   if (!task_running) postmaster.end_moved();
   if (!task_running) {
     places.choose();
+    const auto checked = co_await copier.check_old_data(deadline);
+    if (checked.has_error()) ready = checked;
+  }
+  if (!task_running) {
     copy.finish_swap();
     const auto ended = co_await marks.end_unseen_promotion();
     if (ended.has_error()) log.error("{}", ended.error().text());

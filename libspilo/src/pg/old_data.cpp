@@ -1,0 +1,177 @@
+#include "old_data.hpp"
+
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <boost/asio/this_coro.hpp>
+#include <cstring>
+#include <filesystem>
+#include <sstream>
+
+#include "files.hpp"
+#include "writers.hpp"
+
+namespace spilo::pg {
+
+namespace {
+
+// All members are 0 after an error.
+struct stat status_of(const std::string& path) {
+  struct stat info {};
+  if (::stat(path.c_str(), &info) != 0) return {};
+  return info;
+}
+
+// Returns the second in which PostgreSQL last wrote the control file (ControlFileData.time), or 0.
+std::int64_t control_time(const std::string& data_dir) {
+  constexpr std::size_t offset = 24;
+  std::int64_t time = 0;
+  const auto bytes = read_file(data_dir + "/global/pg_control");
+  if (bytes.has_value() && bytes->size() >= offset + sizeof time)
+    std::memcpy(&time, bytes->data() + offset, sizeof time);
+  return time;
+}
+
+// st_ctim is not used, because chown, chmod and a new hard link change it for intact files. The latest
+// time alone would hide a change after the clock was set back.
+std::uint64_t hash_of_files(const std::string& data_dir, const char* part) {
+  namespace fs = std::filesystem;
+  std::uint64_t sum = 0;
+  std::error_code ec;
+  fs::recursive_directory_iterator entry(data_dir + part,
+                                         fs::directory_options::follow_directory_symlink |
+                                             fs::directory_options::skip_permission_denied,
+                                         ec);
+  for (; !ec && entry != fs::recursive_directory_iterator(); entry.increment(ec)) {
+    // The agent itself can change these files.
+    if (entry->path().filename() == "archive_status") {
+      entry.disable_recursion_pending();
+      continue;
+    }
+    const auto info = status_of(entry->path());
+    sum += std::hash<std::string>()(fmt::format("{} {} {} {}",
+                                                entry->path().string().substr(data_dir.size()),
+                                                info.st_size,
+                                                info.st_mtim.tv_sec,
+                                                info.st_mtim.tv_nsec));
+  }
+  return sum;
+}
+
+}  // namespace
+
+Fingerprint fingerprint_of(const std::string& data_dir) {
+  Fingerprint out;
+  for (const char* part : {"/base", "/global", "/pg_xact"})
+    out.own += hash_of_files(data_dir, part);
+  for (const char* part : {"/pg_wal", "/pg_tblspc"}) out.linked += hash_of_files(data_dir, part);
+  return out;
+}
+
+Async<Fingerprint> OldData::scan(TimePoint deadline) {
+  if (!scanning_) {
+    const auto outcome = std::make_shared<std::promise<Fingerprint>>();
+    scanned_ = outcome->get_future();
+    const auto work = [outcome, directory = places_.data_dir()] {
+      outcome->set_value(fingerprint_of(directory));
+    };
+    const auto executor = co_await boost::asio::this_coro::executor;
+    scanning_ = start_disk_work(executor, work);
+  }
+  const auto work = scanning_;
+  if (!work) co_return Error(errc::unavailable, "no thread or file descriptor is left");
+  const auto ended = co_await with_deadline(clock_, deadline, wait_for(work));
+  if (ended.has_error()) co_return ended.error();
+  if (scanning_ != work) co_return Error(errc::unavailable, "another call has used the result");
+  scanning_.reset();
+  co_return scanned_.get();
+}
+
+Async<void> OldData::record(std::string program) {
+  const auto files = co_await scan(clock_.now() + std::chrono::hours(1));
+  scanning_.reset();
+  if (files.has_error()) co_return files.error().in("list the files of the old data");
+  const Record now{
+      *files,
+      status_of(places_.data_dir() + "/global").st_ino,
+      std::chrono::floor<std::chrono::seconds>(clock_.wall_now()).time_since_epoch().count(),
+      !names_in(places_.data_dir() + "/pg_tblspc").empty(),
+      std::move(program)};
+  const auto text = fmt::format("{} {} {} {} {:d} {}\n",
+                                now.files.own,
+                                now.files.linked,
+                                now.inode,
+                                now.began,
+                                now.has_tablespaces,
+                                now.program);
+  auto written = write_file(path(), text, 0600);
+  if (written.has_value()) record_ = now;
+  co_return written;
+}
+
+Result<void> OldData::load() {
+  if (record_ || !exists(path())) return {};
+  const auto text = read_file(path());
+  if (text.has_error()) return text.error();
+  std::istringstream line(*text);
+  Record read;
+  line >> read.files.own >> read.files.linked >> read.inode >> read.began >> read.has_tablespaces;
+  if (!std::getline(line >> std::ws, read.program))
+    return Error(errc::invalid_argument,
+                 path() + " is damaged: remove this file, and run `spiloctl reinit`");
+  record_ = std::move(read);
+  return {};
+}
+
+void OldData::forget() {
+  record_.reset();
+  if (::unlink(path().c_str()) == 0) sync_directory(parent_of(path()));
+}
+
+// Whether a person may have changed the data directory. A copy must not replace that person's data.
+bool OldData::has_other_cause(const Record& before) const {
+  const auto& directory = places_.data_dir();
+  // A volume was mounted, or other data were moved here.
+  if (status_of(directory + "/global").st_ino != before.inode &&
+      copy_.has_older_cluster(WallTime(std::chrono::seconds(before.began))))
+    return true;
+  // A server that was started by hand changes its own files.
+  if (postmaster_.live()) return true;
+  // A backup that has not been started has no commits of its own.
+  if (exists(directory + "/backup_label")) return false;
+  // `mv` from another file system creates new files in a directory that was empty.
+  if (before.inode == 0) return true;
+  // A server has run here since. A program that copies a stopped server also writes postmaster.opts,
+  // but the time in its control file is older.
+  return status_of(directory + "/postmaster.opts").st_mtim.tv_sec > before.began &&
+         control_time(directory) > before.began;
+}
+
+Result<void> OldData::judge(const Record& before, const Fingerprint& now) {
+  if (now == before.files) return {};
+  // Without files there is nothing to mark. A marker would also apply to data that come later.
+  if (now == Fingerprint{} && !exists(places_.data_dir() + "/PG_VERSION")) return {};
+  // A program usually restores a tablespace at its original place, over the files of the old data.
+  if (!before.has_tablespaces && has_other_cause(before)) return {};
+  log_.warning("{} may have changed the old data: they will not be started again", before.program);
+  if (now.own != before.files.own && places_.inside().empty())
+    return copy_.mark_writing(before.program);
+  return data_.mixed_files() ? Result<void>{} : data_.mark_rewinding(true);
+}
+
+Async<void> OldData::check(TimePoint deadline) {
+  auto done = load();
+  if (done.has_error() || !record_) co_return done;
+  const auto before = *record_;
+  end_writers_of(places_.new_dir());
+  end_writers_of(places_.data_dir());
+  const auto now = co_await scan(deadline);
+  done = now.has_value() ? judge(before, *now) : Result<void>(now.error());
+  if (done.has_error())
+    co_return done.error().in(fmt::format("check whether {} has changed the data", before.program));
+  forget();
+  co_return done;
+}
+
+}  // namespace spilo::pg
