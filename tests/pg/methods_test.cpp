@@ -210,6 +210,22 @@ TEST_CASE(
   CHECK(view.problem.empty());
 }
 
+TEST_CASE("a method that ignores --datadir can succeed after it has damaged the old data") {
+  Bench bench;
+  Source source(bench);
+  Node b(bench, "n2");
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
+  const auto restore = [&](const std::string& commands) {
+    b.options.replica_methods = {method(
+        "restore", script(bench, "restore.sh", "cd " + b.options.data_dir + "\n" + commands))};
+    b.agent();
+    return b.perform(ha::TaskKind::clone, source.a);
+  };
+  REQUIRE(restore("rm base/1/1259; exit 1").has_error());
+  REQUIRE_OK(restore("pg_basebackup -D . -d \"$connstring\" -c fast"));
+  CHECK(b.observe_until(Node::streams));
+}
+
 TEST_CASE("a copy that was not started yet is a replica, also with recovery.signal") {
   Bench bench;
   Source source(bench);

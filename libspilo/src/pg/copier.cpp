@@ -128,9 +128,12 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
            copy_.has_cluster_below(clock_.wall_now());
   };
   const bool had_data = has_data();
+  // A program that has written into the data directory will do so again, whatever --datadir says.
+  const auto last_writer = places_.inside().empty() ? copy_.last_writer() : "";
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
-    const bool in_place = works_in_place(method) && !method.command.empty();
+    const bool in_place =
+        (works_in_place(method) || method.name == last_writer) && !method.command.empty();
     if (!method.command.empty() && !method.keep_data) {
       const auto recorded = co_await old_data_.record(method.name);
       if (recorded.has_error()) co_return recorded.error();
@@ -231,6 +234,8 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
   }
   auto marked = copy_.mark_writing(method.name);
   if (marked.has_error()) co_return marked.error();
+  // A program that ignores --datadir has found the directory in its earlier runs.
+  if (!works_in_place(method)) ::mkdir(places_.data_dir().c_str(), 0700);
   const bool keeps = method.keep_data;
   const auto began = clock_.wall_now();
   const bool was_mounted = is_mount_point(places_.data_dir());

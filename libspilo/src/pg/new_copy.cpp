@@ -289,9 +289,14 @@ bool NewCopy::finds_cluster_to_keep(WallTime began, bool only_below) {
                              [&](const auto& name) { return is_to_keep(top + "/" + name); });
 }
 
-bool NewCopy::program_unfinished() const {
+std::string NewCopy::last_writer() const {
   const auto mark = read_file(places_.rewinding_marker());
-  if (mark.has_error() || !mark->ends_with(writing)) return false;
+  if (mark.has_error() || !mark->ends_with(writing)) return {};
+  return mark->substr(0, mark->size() - writing.size());
+}
+
+bool NewCopy::program_unfinished() const {
+  if (last_writer().empty()) return false;
   // The marker was written before the program began. A person may have moved a cluster here since.
   struct stat info {};
   return ::stat(places_.rewinding_marker().c_str(), &info) == 0 &&

@@ -61,6 +61,8 @@ class NewCopy {
   bool finds_cluster_to_keep(WallTime began, bool only_below);
   // True if a configured program has begun to write into the data directory, and has not succeeded.
   bool program_unfinished() const;
+  // Returns the name of that program. Empty: there is none.
+  std::string last_writer() const;
   // True if a configured program has written only a part of the data directory. The directory can
   // then be replaced. This is never true for files that pg_rewind has left.
   bool half_written() const;
