@@ -308,6 +308,27 @@ TEST_CASE("decide: a member that is being copied does not count as another copy 
   CHECK(is_only_copy());
 }
 
+TEST_CASE("decide: a copy is cancelled if it hangs while no node leads") {
+  auto c = healthy();
+  auto& running = c.facts.task.emplace();
+  running.task.kind = ha::TaskKind::rejoin;
+  running.leader = c.cluster().leader->holder;
+  running.started = c.facts.now - std::chrono::minutes(1);
+  c.facts.node->process = NodeView::Process::crashed;
+  const auto cancels = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    return effect_of<ha::CancelTask>(decision) != nullptr;
+  };
+  CHECK_FALSE(cancels());
+  c.cluster().leader.reset();
+  c.memory.unlocked_since = c.facts.now;
+  CHECK_FALSE(cancels());
+  c.memory.unlocked_since = running.started;
+  CHECK(cancels());
+  c.facts.node->makes_progress = true;
+  CHECK_FALSE(cancels());
+}
+
 TEST_CASE("decide: a copy counts as failed if it is refused while the standby leaves `sync`") {
   auto c = healthy();
   c.nobody_leads();

@@ -196,6 +196,18 @@ std::string_view copy_blocks_cluster(const Plan& plan) {
   return fails_over ? "an operator has requested a failover" : "";
 }
 
+// Whether a copy hangs while the cluster may need this node's old data. A copy that makes progress
+// goes on, because it can bring newer data. The other members have `retry_timeout` for their election.
+bool copy_hangs_without_leader(const Plan& plan) {
+  const auto& running = *plan.f.task;
+  if (running.task.kind != TaskKind::rejoin || running.leader.empty() || !plan.unlocked ||
+      plan.paused || plan.id.tags.nofailover || plan.promised_leader() != nullptr)
+    return false;
+  return plan.node->down() && !plan.node->makes_progress && plan.node->problem.empty() &&
+         plan.node->observed_at >=
+             std::max(running.started, plan.mem.unlocked_since) + plan.t.retry_timeout;
+}
+
 bool task_running(Plan& plan) {
   if (!plan.f.task) return false;
   const auto& running = *plan.f.task;
@@ -209,6 +221,10 @@ bool task_running(Plan& plan) {
   if (const auto why = copy_blocks_cluster(plan); !why.empty()) {
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling the copy from {}: {}", running.task.upstream.name.str(), why);
+  }
+  if (copy_hangs_without_leader(plan)) {
+    plan.emit(CancelTask{running.id});
+    return plan.say("cancelling the copy: it makes no progress, and no node leads");
   }
   if (source_was_replaced(plan)) {
     plan.emit(CancelTask{running.id});

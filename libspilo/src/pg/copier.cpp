@@ -23,6 +23,8 @@ using namespace std::chrono_literals;
 namespace {
 
 constexpr Duration restore_limit = std::chrono::hours(24 * 7);
+// After this time without progress, a program can be cancelled so that this node can lead.
+constexpr auto quiet_limit = 15s;
 
 // True if the program writes to the data directory itself, because it has a fixed path or needs the
 // files that are there. Such a program can't create its copy in another directory.
@@ -51,6 +53,27 @@ bool written_since(const std::string& directory, WallTime since) {
 
 }  // namespace
 
+// Examines the files on another thread. `directory`: where the program should write.
+void Copier::look_for_hang(const boost::asio::any_io_executor& executor,
+                           const std::string& directory) {
+  const bool looks = hang_.valid() && hang_.wait_for(0s) != std::future_status::ready;
+  if (looks || !old_data_.recorded() || usable_data_.empty()) return;
+  const auto outcome = std::make_shared<std::promise<bool>>();
+  auto answer = outcome->get_future();
+  const auto work = [outcome,
+                     directory,
+                     since = clock_.wall_now() - quiet_limit,
+                     old = usable_data_,
+                     before = old_data_.recorded()->files] {
+    outcome->set_value(!written_since(directory, since) && fingerprint_of(old) == before);
+  };
+  if (start_disk_work(executor, work)) hang_ = std::move(answer);
+}
+
+bool Copier::hangs_beside_intact_data() const {
+  return hang_.valid() && hang_.wait_for(0s) == std::future_status::ready && hang_.get();
+}
+
 Async<void> Copier::run(DirectoryMethod method,
                         CommandOptions arguments,
                         std::string directory,
@@ -68,19 +91,31 @@ Async<void> Copier::run(DirectoryMethod method,
   command.env("PGPASSFILE", places_.passfile()).env(writes_to, directory);
   say_("running " + method.name);
   Patience patience(clock_, first, stall_limit, restore_limit);
-  const auto hear = [&patience](std::string_view piece) { patience.heard(piece); };
+  Patience quiet(clock_, quiet_limit, quiet_limit, 2 * restore_limit);
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto hear = [&](std::string_view piece) {
+    patience.heard(piece);
+    quiet.heard(piece);
+  };
   const std::function<void(std::string_view)> on_output = hear;
   auto looked_at = clock_.wall_now();
   const auto ask = [&](pid_t program) {
-    if (patience.more_time(program) <= clock_.now()) {
+    if (quiet.more_time(program) <= clock_.now()) {
+      look_for_hang(executor, directory);
+      quiet.progressed();
+    } else {
+      hang_ = {};
+    }
+    if (patience.deadline() <= clock_.now() && patience.more_time(program) <= clock_.now()) {
       const auto since = std::exchange(looked_at, clock_.wall_now());
       if (written_since(directory, since)) patience.progressed();
     }
-    return patience.deadline();
+    return std::min(patience.deadline(), quiet.deadline());
   };
   const std::function<TimePoint(pid_t)> more_time = ask;
-  const auto limit = patience.deadline();
+  const auto limit = std::min(patience.deadline(), quiet.deadline());
   const auto outcome = co_await run_program(clock_, command, limit, on_output, more_time);
+  hang_ = {};
   if (outcome.has_error()) co_return outcome.error().in(method.name);
   if (!outcome->ok())
     co_return Error(
@@ -139,6 +174,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
       if (recorded.has_error()) co_return recorded.error();
     }
     if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
+    usable_data_ = has_data() ? places_.data_dir() : "";
     Async<void> work = method.command.empty() ? basebackup(upstream)
                        : in_place             ? copy_in_place(method, upstream)
                                               : copy_beside(method, upstream);
@@ -230,6 +266,7 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
     auto moved = data_.move_aside(places_.data_dir(), replaced_kind);
     if (moved.has_error()) co_return moved.error();
     before = *moved;
+    if (!usable_data_.empty()) usable_data_ = before;
     copy_.note_replaced();
   }
   auto marked = copy_.mark_writing(method.name);

@@ -92,6 +92,7 @@ struct NodeView {
   bool lacks_archive = false;
   // Replica: it does not wait for more WAL, and its replay has moved within the last 30 s. Unlike
   // `replays`, this stays true during several slow calls of restore_command.
+  // While a task runs and the server is down: false only if a copy hangs beside intact old data.
   bool makes_progress = false;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
