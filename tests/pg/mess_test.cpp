@@ -228,6 +228,13 @@ TEST_CASE("files that an earlier pg_rewind has changed are put back only where t
     REQUIRE_OK(b.start_as_primary());
     CHECK(b.value("SELECT i FROM u") == "2");
   }
+  SUBCASE("not after a restore program has written over the data") {
+    REQUIRE_OK(b.stop());
+    std::ofstream(dir + ".rewinding") << "delta is writing the data directory\n";
+    CHECK(b.perform(ha::TaskKind::start).has_error());
+    CHECK(fs::exists(dir + ".rewinding"));
+    CHECK(b.logged.find("undo pg_rewind") == std::string::npos);
+  }
   SUBCASE("not in a directory that has replaced the old one") {
     REQUIRE_OK(b.stop());
     fs::rename(dir, dir + ".bad");
