@@ -114,11 +114,14 @@ TEST_CASE("copier: a program's copy counts only when all its volumes were synced
   const std::string path = std::getenv("PATH");
   ::setenv("PATH", (fs::path(sync).parent_path().string() + ":" + path).c_str(), 1);
   const auto copied = run(bench.io, target.copier.copy({}, {unpack}));
+  unpack.command = stand_in(bench, "fixed", "mkdir " + unused.options.data_dir + "\n");
+  CHECK(run(bench.io, target.copier.copy({}, {unpack})).has_error());
   ::setenv("PATH", path.c_str(), 1);
   REQUIRE(copied.has_error());
   CHECK(copied.error().text().find("the volume is lost") != std::string::npos);
   const auto copy = unused.options.data_dir + ".new";
-  CHECK(slurp(synced) == copy + "\n" + copy + "/pg_wal\n" + tablespace + "\n");
+  CHECK(slurp(synced) ==
+        copy + "\n" + copy + "/pg_wal\n" + tablespace + "\n" + unused.options.data_dir + "\n");
 }
 
 TEST_CASE("copier: the next agent finds out whether a program has changed the old data") {

@@ -129,10 +129,12 @@ Async<void> Copier::run(DirectoryMethod method,
   // but only after its own sync of the files. `read` removes the backslashes that this file uses.
   flush.arg("-c").arg(
       "flush() { test ! -e \"$1\" || sync -f -- \"$1\" || exit; }; "
+      "test -e \"$1\" || shift; "
       "for place in \"$1\" \"$1\"/pg_wal \"$1\"/pg_tblspc/*; do flush \"$place\"; done; "
       "test ! -e \"$1\"/tablespace_map || "
       "while read oid place; do flush \"$place\"; done < \"$1\"/tablespace_map");
-  flush.arg("sh").arg(directory);
+  // A program that ignores --datadir has written into the data directory.
+  flush.arg("sh").arg(directory).arg(places_.data_dir());
   const auto flushed = co_await run_program(clock_, flush, clock_.now() + 6h);
   if (flushed.has_error()) co_return flushed.error().in("sync " + directory);
   if (!flushed->ok())
