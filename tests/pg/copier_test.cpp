@@ -142,6 +142,14 @@ TEST_CASE("copier: the next agent finds out whether a program has changed the ol
   node.agent();
   CHECK(node.observe().problem.empty());
   fs::copy_file(saved, data + ".at-risk");
+  // A program with no_params gets the place of the old data.
+  fs::rename(data, data + ".old-spilo-1700000000");
+  fs::create_directory(data);
+  write_text(data + ".rewinding", "restore is writing the data directory\n");
+  node.agent();
+  REQUIRE(node.observe().data_dir == NodeView::DataDir::initialized);
+  CHECK(node.last.problem.empty());
+  fs::copy_file(saved, data + ".at-risk");
   fs::resize_file(data + "/base/1/1259", 0);
   node.agent();
   CHECK(node.perform(ha::TaskKind::start).has_error());

@@ -97,17 +97,36 @@ Async<void> OldData::record(std::string program) {
       status_of(places_.data_dir() + "/global").st_ino,
       std::chrono::floor<std::chrono::seconds>(clock_.wall_now()).time_since_epoch().count(),
       !names_in(places_.data_dir() + "/pg_tblspc").empty(),
+      data_.mixed_files(),
       std::move(program)};
-  const auto text = fmt::format("{} {} {} {} {:d} {}\n",
+  const auto text = fmt::format("{} {} {} {} {:d} {:d} {}\n",
                                 now.files.own,
                                 now.files.linked,
                                 now.inode,
                                 now.began,
                                 now.has_tablespaces,
+                                now.was_mixed,
                                 now.program);
   auto written = write_file(path(), text, 0600);
   if (written.has_value()) record_ = now;
   co_return written;
+}
+
+// Puts the old data back if a killed agent had moved them aside for the program.
+void OldData::bring_back(const Record& before) {
+  if (before.inode == 0 || before.was_mixed || !places_.inside().empty() || postmaster_.live())
+    return;
+  if (exists(places_.data_dir()) && !copy_.program_unfinished()) return;
+  const auto parent = parent_of(places_.beside());
+  for (const auto& name : names_in(parent)) {
+    const auto aside = parent + "/" + name;
+    if (!aside.starts_with(places_.beside() + "." + replaced_kind) ||
+        status_of(aside + "/global").st_ino != before.inode)
+      continue;
+    if (copy_.finds_cluster_to_keep(WallTime(std::chrono::seconds(before.began)), false)) return;
+    log_.info("{} was interrupted: putting {} back", before.program, aside);
+    return copy_.put_back(aside, "");
+  }
 }
 
 Result<void> OldData::load() {
@@ -116,10 +135,12 @@ Result<void> OldData::load() {
   if (text.has_error()) return text.error();
   std::istringstream line(*text);
   Record read;
-  line >> read.files.own >> read.files.linked >> read.inode >> read.began >> read.has_tablespaces;
+  line >> read.files.own >> read.files.linked >> read.inode >> read.began >> read.has_tablespaces >>
+      read.was_mixed;
   if (!std::getline(line >> std::ws, read.program))
     return Error(errc::invalid_argument,
                  path() + " is damaged: remove this file, and run `spiloctl reinit`");
+  bring_back(read);
   record_ = std::move(read);
   return {};
 }

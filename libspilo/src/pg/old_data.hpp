@@ -31,6 +31,7 @@ class OldData {
     std::uint64_t inode = 0;  // of the directory `global`
     std::int64_t began = 0;   // seconds since 1970
     bool has_tablespaces = false;
+    bool was_mixed = false;  // see DataDirectory::mixed_files()
     std::string program;
   };
 
@@ -59,6 +60,7 @@ class OldData {
  private:
   std::string path() const { return places_.beside() + ".at-risk"; }
   Result<void> load();
+  void bring_back(const Record& before);
   Async<Fingerprint> scan(TimePoint deadline);
   bool has_other_cause(const Record& before) const;
   Result<void> judge(const Record& before, const Fingerprint& now);
