@@ -244,8 +244,7 @@ void warn_of_omitted_timeline(Cluster& cluster, const ClusterView& view, const M
       "Warning: this site may have WAL that the other site never received. If the other site has "
       "accepted writes on a newer timeline than {}, the promotion can omit all these commits, even "
       "the archived ones. To keep them, first let this site stream from the other one, or restore "
-      "a "
-      "backup of the other site here.",
+      "a backup of the other site here.",
       to_int(leader.timeline)));
 }
 
