@@ -319,13 +319,14 @@ TEST_CASE("decide: a copy is cancelled if it hangs while no node leads") {
     const auto decision = ha::decide(c.id, c.facts, c.memory);
     return effect_of<ha::CancelTask>(decision) != nullptr;
   };
+  c.facts.node->copy_hangs = true;
   CHECK_FALSE(cancels());
   c.cluster().leader.reset();
   c.memory.unlocked_since = c.facts.now;
   CHECK_FALSE(cancels());
   c.memory.unlocked_since = running.started;
   CHECK(cancels());
-  c.facts.node->makes_progress = true;
+  c.facts.node->copy_hangs = false;
   CHECK_FALSE(cancels());
 }
 

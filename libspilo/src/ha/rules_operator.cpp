@@ -203,7 +203,7 @@ bool copy_hangs_without_leader(const Plan& plan) {
   if (running.task.kind != TaskKind::rejoin || running.leader.empty() || !plan.unlocked ||
       plan.paused || plan.id.tags.nofailover || plan.promised_leader() != nullptr)
     return false;
-  return plan.node->down() && !plan.node->makes_progress && plan.node->problem.empty() &&
+  return plan.node->copy_hangs &&
          plan.node->observed_at >=
              std::max(running.started, plan.mem.unlocked_since) + plan.t.retry_timeout;
 }

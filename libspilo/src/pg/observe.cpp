@@ -363,10 +363,8 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
     if (view.has_value()) {
       if (copier.risks_tablespaces() && view->problem.empty())
         view->problem = "a program may be writing over the tablespaces";
-      if (task_running && view->down()) {
-        view->makes_progress = !copier.hangs_beside_intact_data();
-        if (!view->makes_progress) view->problem.clear();
-      }
+      view->copy_hangs = task_running && view->down() && copier.hangs_beside_intact_data();
+      if (view->copy_hangs) view->problem.clear();
       // A server that does not answer does not tell the end of its WAL. The control file shows only
       // its last checkpoint, and with that position the data would seem to come from a backup.
       const auto told = seen && view->alive() && !view->problem.empty() ? seen->flushed : Lsn{};

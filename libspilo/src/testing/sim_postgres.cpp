@@ -80,11 +80,9 @@ Async<NodeView> SimPostgres::observe(TimePoint deadline) {
   if (!busy_ && watched_ && server_.out_of_sight()) server_.kill("its directory was moved away");
   watched_ = !server_.seen_down();
   auto answer = std::make_shared<SimAnswer<NodeView>>(world_, node_);
-  const auto look = [&server = server_, answer, busy = busy_] {
-    if (!server.out_of_sight() && server.process() == NodeView::Process::hung) return;
-    auto view = server.view();
-    if (busy && view.down()) view.makes_progress = true;
-    answer->set(std::move(view));
+  const auto look = [&server = server_, answer] {
+    if (server.out_of_sight() || server.process() != NodeView::Process::hung)
+      answer->set(server.view());
   };
   const std::function<void()> erased(look);
   world_.after(server_.faults.answer_delay + rng_.between(milliseconds(1), milliseconds(15)),

@@ -92,7 +92,6 @@ struct NodeView {
   bool lacks_archive = false;
   // Replica: it does not wait for more WAL, and its replay has moved within the last 30 s. Unlike
   // `replays`, this stays true during several slow calls of restore_command.
-  // While a task runs and the server is down: false only if a copy hangs beside intact old data.
   bool makes_progress = false;
   int server_version = 0;  // as PostgreSQL numbers versions: 150004 is 15.4
   std::string start_time;  // when the postmaster started, in the form of GET /patroni
@@ -163,6 +162,7 @@ struct NodeView {
   // A configured program has not finished its copy into the data directory, and these data have never
   // been a member's.
   bool unfinished_first_copy = false;
+  bool copy_hangs = false;  // a restore program makes no progress, and the old data are intact
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
