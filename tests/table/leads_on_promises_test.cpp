@@ -283,6 +283,26 @@ TEST_CASE("machine: a standby that went back while its leader had no store does 
   CHECK(machine.memory().unrecorded == UnrecordedPositions{});
 }
 
+TEST_CASE("machine: a rebuilt cluster does not inherit positions from failsafe mode") {
+  auto c = healthy();
+  c.cluster().status.replayed[c.id.node] = Lsn{900};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  PeerStatus peer;
+  peer.node = NodeName("n3");
+  peer.unrecorded = {c.cluster().term.number, {{c.id.node, Lsn{1001}}}};
+  machine.step(t0, {}, ha::PeerAnswered{peer});
+  REQUIRE(machine.memory().unrecorded == peer.unrecorded);
+  SUBCASE("this node reads the empty store") {
+    c.cluster().term = Term{};
+  }
+  SUBCASE("this node reads only the new grant") {
+    c.cluster().term.election.session = "another";
+  }
+  look(machine, c, t0 + 1s);
+  CHECK(machine.memory().unrecorded == UnrecordedPositions{});
+}
+
 TEST_CASE("decide: the lag of a replica counts from the leader's last request for a promise") {
   check({
       {"a replica that fell behind while the leader led on promises does not take the lock",

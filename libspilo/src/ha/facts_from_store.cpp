@@ -33,13 +33,12 @@ bool replaces_position(const ClusterView& view, const ClusterView& before, const
 
 // Whether `status` has caught up with these positions. A standby that has left `sync` needs none.
 bool has_recorded(const ClusterView& view, const UnrecordedPositions& positions) {
-  return view.term.number >= positions.term &&
-         std::ranges::all_of(positions.replayed, [&](const auto& told) {
-           const auto& [name, position] = told;
-           const auto stored = view.status.replayed.find(name);
-           if (stored != view.status.replayed.end()) return stored->second >= position;
-           return !view.sync.names(name) && view.sync.leader != name;
-         });
+  return std::ranges::all_of(positions.replayed, [&](const auto& told) {
+    const auto& [name, position] = told;
+    const auto stored = view.status.replayed.find(name);
+    if (stored != view.status.replayed.end()) return stored->second >= position;
+    return !view.sync.names(name) && view.sync.leader != name;
+  });
 }
 
 // Whether the position in `status` has gone back because the store was emptied or restored. If the key
@@ -257,7 +256,11 @@ void AddEvent::operator()(ClusterRead& event) {
   if (f_.cluster && view.status_version == f_.cluster->status_version)
     view.status.slots = f_.cluster->status.slots;
   if (f_.cluster && replaces_position(view, *f_.cluster, m_)) m_.optime_heard = Lsn{};
-  if (has_recorded(view, m_.unrecorded)) m_.unrecorded = {};
+  // The positions apply to one grant only. A rebuilt cluster can repeat that grant's number.
+  const bool number_repeats = f_.cluster && view.term.number == f_.cluster->term.number &&
+                              view.term.election != f_.cluster->term.election;
+  if (view.term.number != m_.unrecorded.term || number_repeats || has_recorded(view, m_.unrecorded))
+    m_.unrecorded = {};
   // A leader whose server hangs takes the lock again, but writes no `status`. So keep the lost position
   // until a leader writes another one, under any grant.
   if (f_.cluster && has_lost_position(view, *f_.cluster, restored)) {

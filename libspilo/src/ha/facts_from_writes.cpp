@@ -40,6 +40,7 @@ void AddEvent::operator()(LockAcquired& event) {
   m_.released_at = TimePoint{};
   m_.failsafe_offered.clear();  // these writes required the previous grant
   take_over_positions(restored);
+  m_.unrecorded = {};  // they are from an earlier grant, even if that grant had the same number
   // The next read shows only the backup's `retain_slots`: see keep_configuration().
   if (restored && f_.cluster && m_.slots_seen.empty())
     for (const auto& name : f_.cluster->status.retain_slots) m_.slots_seen[name] = f_.now;
