@@ -350,6 +350,21 @@ TEST_CASE("decide: a former leader writes no WAL at its start if its data may be
   CHECK_FALSE(keeps_log_end(1000));
 }
 
+TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") {
+  auto c = healthy();
+  was_down(c);
+  c.node().flushed = Lsn{1000};
+  c.cluster().history->back().new_leader = "n1";
+  c.cluster().status.optime = Lsn{900};
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  c.memory.unrecorded = {c.cluster().term.number, {{NodeName("n2"), Lsn{1000}}}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* order = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(order != nullptr);
+  CHECK(codec::parse_status(order->status).replayed == c.memory.unrecorded.replayed);
+}
+
 TEST_CASE("decide: data that a demoted site has rewound do not count as a backup") {
   auto c = healthy();
   c.i_lead();

@@ -61,6 +61,16 @@ void note_unrecorded(Plan& plan) {
   plan.mem.unrecorded.add({plan.cluster->term.number, replayed_by_standbys(plan)});
 }
 
+void record_positions(const Plan& plan, AcquireLock& order) {
+  auto status = plan.cluster->status;
+  // A grant with our name in `paused` would count as the record of a new pause.
+  if (plan.restored || status.paused == plan.id.node) return;
+  plan.mem.unrecorded.raise(status.replayed, plan.cluster->term.number);
+  if (status.replayed == plan.cluster->status.replayed) return;
+  order.status = codec::dump_status(status);
+  order.status_version = plan.cluster->status_version;
+}
+
 void keep_status(Plan& plan) {
   // Write `status` at most once per heartbeat, and only if a position has changed. But write the
   // begin and the end of a pause immediately, because this node might be cut off soon.

@@ -476,6 +476,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   // A late grant to a standby leader must fail if a member has repeated a promotion in the meantime.
   // This node would take that grant for the result of an election: see leaves_promotion_to_election().
   if (standby != nullptr && !writable) order.config_version = cluster->config_version;
+  record_positions(*this, order);
   // Record the pause with the grant. If the store's answer is lost, this primary continues without a
   // lease, and the other members must wait for it: see race_paused().
   // A restored store may lack the name that `cluster` shows: see keep_configuration().

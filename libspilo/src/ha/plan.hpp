@@ -632,5 +632,8 @@ void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
 // Notes the standbys' positions for the next request for a failsafe promise.
 void note_unrecorded(Plan& plan);
+// Writes these positions to `status` together with a grant. The members forget them at that grant, and
+// its holder can be lost before its first heartbeat.
+void record_positions(const Plan& plan, AcquireLock& order);
 
 }  // namespace spilo::ha
