@@ -365,6 +365,23 @@ TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") 
   CHECK(codec::parse_status(order->status).replayed == c.memory.unrecorded.replayed);
 }
 
+TEST_CASE("decide: a leader that went back to a snapshot from failsafe mode releases its lock") {
+  auto c = healthy();
+  was_down(c);
+  c.node().flushed = Lsn{1000};
+  c.cluster().history->back().new_leader = "n1";
+  c.cluster().status.optime = Lsn{900};
+  c.answered("n2", 900);
+  c.answered("n3", 900);
+  const auto releases = [&](Lsn told) {
+    c.memory.unrecorded = {c.cluster().term.number, {{c.id.node, told}}};
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    return effect_of<ha::ReleaseLock>(decision) != nullptr;
+  };
+  CHECK_FALSE(releases(Lsn{1000}));
+  CHECK(releases(Lsn{1001}));
+}
+
 TEST_CASE("decide: data that a demoted site has rewound do not count as a backup") {
   auto c = healthy();
   c.i_lead();

@@ -25,6 +25,11 @@ LogPosition last_led(const Plan& plan) {
                                 ? history->back().new_leader == plan.id.node.str() || on_last
                                 : plan.node->timeline == TimelineId{1} && first;
   LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}), cluster.status.optime};
+  // In failsafe mode this node has told its position only to the members. A stopped primary is started
+  // without an election, so has_its_commits() does not check that position.
+  std::map<NodeName, Lsn> told;
+  plan.mem.unrecorded.raise(told, cluster.term.number);
+  if (plan.node->down()) stored.lsn = std::max(stored.lsn, told[plan.id.node]);
   // After a restore of the store, a new grant can name a timeline that `history` lacks. The position
   // in `status` is then from an earlier timeline, and a failover may have lost that WAL.
   if (stored.timeline > std::max(cluster.timeline(), TimelineId{1})) stored.lsn = Lsn{};
