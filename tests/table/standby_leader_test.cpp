@@ -332,3 +332,16 @@ TEST_CASE("decide: a standby leader is promoted only at the end of the other sit
   const auto done = ha::decide(c.id, c.facts, c.memory);
   CHECK_MESSAGE(done.summary.starts_with("promoted self"), done.summary);
 }
+
+TEST_CASE("machine: a standby leader notices that any host of a list has less WAL") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.node().upstream_is_standby = true;  // also set for a read-only primary
+  c.node().upstream_end = Lsn{1};
+  ha::Machine machine(c.id);
+  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
+  c.node().observed_at = t0 + 1s;
+  machine.step(t0 + 1s, WallTime{}, ha::PostgresObserved{c.node()});
+  CHECK(machine.memory().ahead_of_primary);
+}

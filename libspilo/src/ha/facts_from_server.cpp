@@ -181,7 +181,7 @@ void AddEvent::operator()(PostgresObserved& event) {
                                source_of(*f_.cluster, id_.node, id_.tags) == nullptr;
   const bool follows_external = f_.cluster && f_.cluster->leader &&
                                 f_.cluster->term.follows_outside &&
-                                f_.cluster->leader->holder == id_.node && !view.upstream_is_standby;
+                                f_.cluster->leader->holder == id_.node;
   const bool ahead = (follows_primary || follows_external) && f_.node &&
                      f_.node->replayed == view.replayed && view.upstream_end != Lsn{} &&
                      view.upstream_end < view.replayed;
