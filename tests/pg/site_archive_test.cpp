@@ -474,6 +474,26 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader is compared with the first of
   CHECK((leader.logged.find("same timeline 1 as the upstream") == std::string::npos) == fenced);
 }
 
+TEST_CASE_FIXTURE(AfterFailover, "a standby leader is not rewound to a fenced former primary") {
+  REQUIRE_OK(successor.sql("INSERT INTO t VALUES (1)"));
+  ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = successor.as_upstream()};
+  task.upstream.remote = true;
+  task.upstream.conn_url = fmt::format(
+      "host=127.0.0.1,127.0.0.1 port={},{}", other.primary.options.port, successor.options.port);
+  REQUIRE_OK(leader.perform(task));
+  REQUIRE(leader.observe_until([&](const NodeView& v) {
+    return v.streaming && leader.value("SELECT count(*) FROM t") == "1";
+  }));
+  REQUIRE_OK(successor.stop());
+  REQUIRE_OK(leader.stop());
+  REQUIRE_OK(other.primary.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
+  REQUIRE_OK(other.primary.sql("ALTER SYSTEM SET default_transaction_read_only = on"));
+  REQUIRE_OK(other.primary.sql("SELECT pg_reload_conf()"));
+  REQUIRE_OK(leader.perform(task));
+  CHECK(leader.logged.find("is read-only, and has an older timeline") != std::string::npos);
+  CHECK(leader.value("SELECT count(*) FROM t") == "1");
+}
+
 TEST_CASE_FIXTURE(StoppedCopy, "a standby leader streams from the second of several hosts") {
   boost::asio::ip::tcp::acceptor first(bench.io, {boost::asio::ip::address_v4::loopback(), 0});
   const auto ports =

@@ -117,6 +117,14 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
       facts.upstream_problem = state.error().text();
       break;
     }
+    // A fenced former primary is the best host of a list while its successor is down. A rewind to that
+    // host would remove the successor's commits.
+    if (state->read_only && !state->in_recovery && state->timeline < line && !needs_answer &&
+        !task.upstream.own_history) {
+      facts.upstream_problem =
+          "the only primary that answers is read-only, and has an older timeline";
+      break;
+    }
     facts.upstream_system_id = state->system_id;
     facts.upstream_timeline = state->timeline;
     facts.upstream_flush = state->flush;
