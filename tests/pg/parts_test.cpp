@@ -113,6 +113,39 @@ TEST_CASE("parts: WAL is compared with the primary of several hosts") {
   CHECK(*same);
 }
 
+TEST_CASE("parts: a slot stays on the first standby of a list that keeps up") {
+  Bench bench;
+  Node primary(bench, "n1");
+  Node first(bench, "n2");
+  Node second(bench, "n3");
+  REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+  for (auto* node : {&first, &second}) {
+    REQUIRE_OK(node->perform(ha::TaskKind::clone, primary));
+    REQUIRE(node->observe_until(Node::streams));
+  }
+  // The second standby answers later, and so reports more WAL.
+  REQUIRE_OK(first.sql("ALTER SYSTEM SET pre_auth_delay = 1"));
+  REQUIRE_OK(second.sql("ALTER SYSTEM SET pre_auth_delay = 2"));
+  for (auto* node : {&first, &second}) REQUIRE_OK(node->sql("SELECT pg_reload_conf()"));
+  Parts parts(bench, primary.options);
+  const auto login = parts.others.params_for(primary.as_upstream(), primary.options.superuser);
+  const auto writer = run(parts.io, pg::Connection::open(parts.clock, login, parts.soon()));
+  REQUIRE_OK(writer);
+  // The server continues this loop after the client's deadline.
+  const std::string writes =
+      "DO $$ BEGIN CREATE TABLE w(); LOOP INSERT INTO w DEFAULT VALUES; COMMIT; "
+      "PERFORM pg_sleep(0.05); END LOOP; END $$";
+  const auto due = parts.clock.now() + std::chrono::milliseconds(200);
+  REQUIRE(run(parts.io, (*writer)->query(writes, due)).has_error());
+  auto both = primary.as_upstream();
+  both.slot = "site_b";
+  both.conn_url =
+      fmt::format("host=127.0.0.1,127.0.0.1 port={},{}", first.options.port, second.options.port);
+  const auto chosen = run(parts.io, parts.others.ask(both, parts.soon()));
+  REQUIRE_OK(chosen);
+  CHECK(chosen->slot == "n2");
+}
+
 TEST_CASE("parts: questions to another server") {
   Bench bench;
   Node node(bench, "n1");

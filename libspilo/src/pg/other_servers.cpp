@@ -243,7 +243,20 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
   }
   auto group = asio::experimental::make_parallel_group(std::move(questions));
   co_await group.async_wait(FirstTrue(), asio::use_awaitable);
-  co_return all.best();
+  auto best = all.best();
+  if (best.has_error() || !best->in_recovery || upstream.slot.empty()) co_return best;
+  // While standbys receive WAL, any of them can be ahead for a moment. Each change of the host leaves a
+  // slot behind that keeps all WAL. So prefer an earlier standby that soon has the same WAL.
+  for (const auto& earlier : all.answers) {
+    if (!all.is_ours(earlier)) continue;
+    upstream.conn_url = (*earlier)->conn_url;
+    if (upstream.conn_url == best->conn_url || clock_.now() + 200ms >= deadline) break;
+    if (!co_await sleep_until(clock_, clock_.now() + 200ms)) break;
+    auto again = co_await ask_host(upstream, deadline, with_history);
+    if (again.has_value() && again->timeline == best->timeline && again->flush >= best->flush)
+      co_return again;
+  }
+  co_return best;
 }
 
 Async<UpstreamState> OtherServers::ask_host(ha::Upstream upstream,
