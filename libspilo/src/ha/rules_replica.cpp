@@ -227,8 +227,8 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
 // still have used our replication slot there. Then this server streams without the slot, and the
 // unused slot makes the external server keep all its WAL. So try from time to time to use the slot.
 //
-// If several hosts are configured and none was a primary at that time, this server follows a
-// standby, which might receive no WAL itself. So look for a primary from time to time.
+// If several hosts are configured and none accepted writes at that time, the chosen host might get
+// no new WAL. So look for a writable primary from time to time.
 bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto& last = plan.f.last_task;
   const bool rejoined = last && last->task.kind == TaskKind::rejoin && !last->failure;
@@ -245,7 +245,7 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
   }
   plan.start(Task{.kind = TaskKind::follow,
                   .upstream = upstream,
-                  .reason = to_standby ? "no host there was a primary"
+                  .reason = to_standby ? "no host there accepted writes"
                                        : "the slot there may have been in use"});
   return plan.say("following {} again", upstream.name.str());
 }

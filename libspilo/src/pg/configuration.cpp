@@ -98,8 +98,9 @@ void Configuration::apply(std::string_view role) {
   settings_ = effective_settings(options_, dynamic_, programs_.major(), role);
   if (dynamic_.standby_cluster || role == "primary") {
     last_site_command_ = role == "primary" ? "" : restore_command();
-    // Without `host`, a replica with the tag nostream has this role, too, and would never drop the command.
-    // Its promotion gets the command from regain_site_restore_command().
+    // Without `host`, a replica with the tag nostream also has the role standby_leader. That replica must
+    // leave the other site's archive after promote-cluster.
+    // Its own promotion gets the command from regain_site_restore_command().
     site_restore_command_ = role == "standby_leader" && !options_.nostream ? restore_command() : "";
   } else if (!site_restore_command_.empty()) {
     // With a delay, the replay would not reach the archive's newer timelines before the promotion.

@@ -349,7 +349,8 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
     std::vector<NewFile> files(1);
     files[0].path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
     // Only the promotion of a standby cluster reads the content: see unhide_timelines().
-    // Before the store has recorded a demotion, the other site's timeline only looks foreign.
+    // Before the store has recorded a demotion, the other site's timeline only looks foreign. So write a
+    // text that equals no history file: the promotion then restores that timeline.
     if (task.own_wal_first && task.newest_timeline != TimelineId{})
       files[0].content = "hidden until the demotion\n";
     else if (dynamic.standby_cluster)
