@@ -3,6 +3,7 @@
 #include "../../libspilo/src/pg/copier.hpp"
 
 #include <boost/asio/co_spawn.hpp>
+#include <fstream>
 #include <optional>
 
 #include "pg/parts.hpp"
@@ -154,6 +155,31 @@ TEST_CASE("copier: the next agent finds out whether a program has changed the ol
   node.agent();
   CHECK(node.perform(ha::TaskKind::start).has_error());
   CHECK(fs::exists(data + ".rewinding"));
+}
+
+TEST_CASE("copier: a program no longer counts as hanging once the old data have changed") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  fs::create_directories(data + "/pg_wal");
+  write_text(data + "/PG_VERSION", "old data");
+  Target target(bench, node.options);
+  const auto pipe = bench.directory / "pipe";
+  auto restore = copy_method(
+      "restore", stand_in(bench, "restore", "mkfifo " + pipe + "; cat " + pipe + "; exit 1\n"));
+  restore.no_leader = true;
+  bool ended = false;
+  boost::asio::co_spawn(bench.io,
+                        target.copier.copy({}, {restore}),
+                        [&](const std::exception_ptr&, const Result<bool>&) { ended = true; });
+  const auto hangs = [&] { return target.copier.hangs_beside_intact_data(); };
+  CHECK(run_until(bench.io, hangs, 50s));
+  write_text(data + "/pg_wal/segment", "restored");
+  CHECK(run_until(
+      bench.io, [&] { return !hangs(); }, 10s));
+  std::ofstream(pipe) << "end";
+  REQUIRE(run_until(
+      bench.io, [&] { return ended; }, 50s));
 }
 
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {

@@ -53,13 +53,18 @@ bool written_since(const std::string& directory, WallTime since) {
 
 }  // namespace
 
-// Examines the files on another thread. `directory`: where the program should write.
-void Copier::look_for_hang(const boost::asio::any_io_executor& executor,
+// Examines the files on another thread, again and again, because the program can wake up at any time.
+// Returns false if the program must not be cancelled. `directory`: where the program should write.
+bool Copier::look_for_hang(const boost::asio::any_io_executor& executor,
                            const std::string& directory) {
-  const bool looks = hang_.valid() && hang_.wait_for(0s) != std::future_status::ready;
-  if (looks || !old_data_.recorded() || usable_data_.empty()) return;
+  if (!old_data_.recorded() || usable_data_.empty()) return false;
+  if (hang_.valid()) {
+    if (hang_.wait_for(0s) != std::future_status::ready) return true;
+    hangs_ = hang_.get();
+    if (!hangs_) return false;
+  }
   const auto outcome = std::make_shared<std::promise<bool>>();
-  auto answer = outcome->get_future();
+  hang_ = outcome->get_future();
   const auto work = [outcome,
                      directory,
                      since = clock_.wall_now() - quiet_limit,
@@ -67,11 +72,12 @@ void Copier::look_for_hang(const boost::asio::any_io_executor& executor,
                      before = old_data_.recorded()->files] {
     outcome->set_value(!written_since(directory, since) && fingerprint_of(old) == before);
   };
-  if (start_disk_work(executor, work)) hang_ = std::move(answer);
+  return start_disk_work(executor, work) != nullptr;
 }
 
-bool Copier::hangs_beside_intact_data() const {
-  return hang_.valid() && hang_.wait_for(0s) == std::future_status::ready && hang_.get();
+void Copier::forget_hang() {
+  hang_ = {};
+  hangs_ = false;
 }
 
 Async<void> Copier::run(DirectoryMethod method,
@@ -100,22 +106,20 @@ Async<void> Copier::run(DirectoryMethod method,
   const std::function<void(std::string_view)> on_output = hear;
   auto looked_at = clock_.wall_now();
   const auto ask = [&](pid_t program) {
-    if (quiet.more_time(program) <= clock_.now()) {
-      look_for_hang(executor, directory);
+    if (quiet.more_time(program) <= clock_.now() && !look_for_hang(executor, directory))
       quiet.progressed();
-    } else {
-      hang_ = {};
-    }
+    if (quiet.deadline() > clock_.now()) forget_hang();
     if (patience.deadline() <= clock_.now() && patience.more_time(program) <= clock_.now()) {
       const auto since = std::exchange(looked_at, clock_.wall_now());
       if (written_since(directory, since)) patience.progressed();
     }
-    return std::min(patience.deadline(), quiet.deadline());
+    return std::min(patience.deadline(),
+                    std::max<TimePoint>(quiet.deadline(), clock_.now() + 500ms));
   };
   const std::function<TimePoint(pid_t)> more_time = ask;
   const auto limit = std::min(patience.deadline(), quiet.deadline());
   const auto outcome = co_await run_program(clock_, command, limit, on_output, more_time);
-  hang_ = {};
+  forget_hang();
   if (outcome.has_error()) co_return outcome.error().in(method.name);
   if (!outcome->ok())
     co_return Error(

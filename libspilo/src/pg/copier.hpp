@@ -68,10 +68,11 @@ class Copier {
     return old_data_.recorded() && old_data_.recorded()->has_tablespaces;
   }
   // True if the running program makes no progress, and the old data can be started after its end.
-  bool hangs_beside_intact_data() const;
+  bool hangs_beside_intact_data() const { return hangs_; }
 
  private:
-  void look_for_hang(const boost::asio::any_io_executor& executor, const std::string& directory);
+  void forget_hang();
+  bool look_for_hang(const boost::asio::any_io_executor& executor, const std::string& directory);
   Async<void> run_for_copy(DirectoryMethod method, ha::Upstream upstream, std::string directory);
   CommandOptions arguments(const DirectoryMethod& method,
                            const ha::Upstream& upstream,
@@ -100,7 +101,8 @@ class Copier {
   std::function<void(std::string)> say_;
   OldData old_data_{places_, data_, copy_, postmaster_, clock_, log_};
   std::string usable_data_;  // where the old data are during a copy; empty if they can't be started
-  std::shared_future<bool> hang_;
+  std::shared_future<bool> hang_;  // the running examination of the files
+  bool hangs_ = false;             // the result of the previous examination
 };
 
 }  // namespace spilo::pg
