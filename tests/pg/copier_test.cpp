@@ -147,6 +147,16 @@ TEST_CASE("copier: the next agent finds out whether a program has changed the ol
   fs::rename(data, data + ".old-spilo-1700000000");
   fs::create_directory(data);
   write_text(data + ".rewinding", "restore is writing the data directory\n");
+  // A person restores a backup there.
+  fs::create_directory(data + "/global");
+  for (const char* file : {"/PG_VERSION", "/global/pg_control"})
+    fs::copy_file(data + ".old-spilo-1700000000" + file, data + file);
+  write_text(data + "/backup_label", "");
+  node.agent();
+  node.observe();
+  REQUIRE(fs::exists(data + "/backup_label"));
+  fs::remove(data + "/global/pg_control");
+  fs::copy_file(saved, data + ".at-risk");
   node.agent();
   REQUIRE(node.observe().data_dir == NodeView::DataDir::initialized);
   CHECK(node.last.problem.empty());

@@ -123,6 +123,12 @@ void OldData::bring_back(const Record& before) {
     if (!aside.starts_with(places_.beside() + "." + replaced_kind) ||
         status_of(aside + "/global").st_ino != before.inode)
       continue;
+    // A person may have restored a backup that is newer than the old data.
+    if (exists(places_.data_dir()) && !copy_.half_written())
+      return log_.warning(
+          "{} was interrupted, and data_dir may have other data by now: the old data stay in {}",
+          before.program,
+          aside);
     if (copy_.finds_cluster_to_keep(WallTime(std::chrono::seconds(before.began)), false)) return;
     log_.info("{} was interrupted: putting {} back", before.program, aside);
     return copy_.put_back(aside, "");
