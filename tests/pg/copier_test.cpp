@@ -192,6 +192,26 @@ TEST_CASE("copier: a program no longer counts as hanging once the old data have 
       bench.io, [&] { return ended; }, 50s));
 }
 
+TEST_CASE("copier: the next method runs after PG_VERSION was removed from a fixed data_dir") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  fs::create_directories(data + "/global");
+  fs::create_directories(data + "/spilo/pgsql_tmp");
+  // With this marker, the agent keeps its files inside the data directory.
+  write_text(data + "/spilo/pgsql_tmp/data.copying", "building\n");
+  write_text(data + "/PG_VERSION", "old data");
+  Target target(bench, node.options);
+  target.places.choose();
+  auto first = copy_method(
+      "first",
+      stand_in(bench, "first", "mv " + data + "/PG_VERSION " + data + "/global; exit 1\n"));
+  auto second = copy_method("second", "false");
+  first.no_leader = second.no_leader = true;
+  CHECK(run(bench.io, target.copier.copy({}, {first, second})).has_error());
+  CHECK(target.has_logged("trying the next method"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

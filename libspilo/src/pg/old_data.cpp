@@ -177,8 +177,11 @@ bool OldData::has_other_cause(const Record& before) const {
 
 Result<void> OldData::judge(const Record& before, const Fingerprint& now) {
   if (now == before.files) return {};
-  // Without files there is nothing to mark. A marker would also apply to data that come later.
-  if (now == Fingerprint{} && !exists(places_.data_dir() + "/PG_VERSION")) return {};
+  // Without files there is nothing to mark, and a marker would also apply to data that come later.
+  // If data_dir can't be renamed, the marker is in PG_VERSION. No server starts without that file.
+  if ((now == Fingerprint{} || !places_.inside().empty()) &&
+      !exists(places_.data_dir() + "/PG_VERSION"))
+    return {};
   // A program usually restores a tablespace at its original place, over the files of the old data.
   if (!before.has_tablespaces && has_other_cause(before)) return {};
   log_.warning("{} may have changed the old data: they will not be started again", before.program);
