@@ -212,6 +212,20 @@ TEST_CASE("copier: the next method runs after PG_VERSION was removed from a fixe
   CHECK(target.has_logged("trying the next method"));
 }
 
+TEST_CASE("copier: an interrupted copy is removed even if no file can be written") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  Target target(bench, node.options);
+  REQUIRE_OK(target.copy.mark_building());
+  fs::create_directory(data + ".new");
+  fs::create_directory(data + ".at-risk");
+  auto restore = copy_method("restore", "false");
+  restore.no_leader = true;
+  CHECK(run(bench.io, target.copier.copy({}, {restore})).has_error());
+  CHECK_FALSE(fs::exists(data + ".new"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

@@ -175,6 +175,11 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     if (alone && !method.no_leader) continue;
     const bool in_place =
         (works_in_place(method) || method.name == last_writer) && !method.command.empty();
+    if (!method.command.empty()) {
+      // An interrupted copy may have filled the disk, so remove that copy before any file is written.
+      const auto removed = co_await copy_.clean_leftovers();
+      if (removed.has_error()) co_return removed.error();
+    }
     if (!method.command.empty() && !method.keep_data) {
       const auto recorded = co_await old_data_.record(method.name);
       if (recorded.has_error()) co_return recorded.error();
@@ -226,8 +231,6 @@ CommandOptions Copier::arguments(const DirectoryMethod& method,
 }
 
 Async<void> Copier::copy_beside(DirectoryMethod method, ha::Upstream upstream) {
-  auto cleaned = co_await copy_.clean_leftovers();
-  if (cleaned.has_error()) co_return cleaned.error();
   auto marked = copy_.mark_building();
   if (marked.has_error()) co_return marked.error();
   auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.new_dir());
@@ -260,8 +263,6 @@ Async<void> Copier::run_for_copy(DirectoryMethod method,
 Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream) {
   const auto possible = data_.may_work_in_place(method.name);
   if (possible.has_error()) co_return possible.error();
-  auto cleaned = co_await copy_.clean_leftovers();
-  if (cleaned.has_error()) co_return cleaned.error();
   // The old files may already be a mixture that an interrupted pg_rewind or an earlier program has
   // left. A marker file then says so. If the old files are moved back, this marker must be
   // restored, too.
