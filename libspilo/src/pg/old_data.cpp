@@ -184,6 +184,13 @@ Result<void> OldData::judge(const Record& before, const Fingerprint& now) {
     return {};
   // A program usually restores a tablespace at its original place, over the files of the old data.
   if (!before.has_tablespaces && has_other_cause(before)) return {};
+  // The files on a volume that is not mounted yet may be intact.
+  if (const auto linked = places_elsewhere(places_.data_dir());
+      linked.has_value() && now.own == before.files.own)
+    for (const auto& place : *linked)
+      if (const auto volume = missing_mount_of(place); !volume.empty())
+        return Error(errc::unavailable,
+                     volume + " is not mounted: mount it, or remove its line from /etc/fstab");
   log_.warning("{} may have changed the old data: they will not be started again", before.program);
   if (now.own != before.files.own && places_.inside().empty())
     return copy_.mark_writing(before.program);
