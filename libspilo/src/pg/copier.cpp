@@ -278,7 +278,7 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
   }
   auto marked = copy_.mark_writing(method.name);
   if (marked.has_error()) co_return marked.error();
-  // A program that ignores --datadir has found the directory in its earlier runs.
+  // A program that ignores --datadir may expect that the data directory exists.
   if (!works_in_place(method)) ::mkdir(places_.data_dir().c_str(), 0700);
   const bool keeps = method.keep_data;
   const auto began = clock_.wall_now();

@@ -51,9 +51,10 @@ Async<void> PgController::Impl::start_server(bool as_primary,
         errc::command_failed,
         fmt::format("{} says that pg_rewind or a copy was interrupted, so these files "
                     "must not be started: rejoin or reinitialize this member. If you have put "
-                    "complete data there since, delete the file whose name ends with .rewinding",
+                    "complete data there since, delete {}that file",
                     exists(places.rewinding_marker()) ? places.rewinding_marker()
-                                                      : options.data_dir + "/PG_VERSION"));
+                                                      : options.data_dir + "/PG_VERSION",
+                    exists(places.rewinding_marker()) ? "" : "the second line of "));
   const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
   if (postmaster.live()) co_return Error(errc::command_failed, "PostgreSQL is running already");
   postmaster.ended(postmaster.pid());
