@@ -226,6 +226,22 @@ TEST_CASE("copier: an interrupted copy is removed even if no file can be written
   CHECK_FALSE(fs::exists(data + ".new"));
 }
 
+TEST_CASE("a backup that a failed bootstrap.method has left in data_dir is marked as incomplete") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  node.options.bootstrap_method =
+      copy_method("restore",
+                  stand_in(bench,
+                           "restore",
+                           "mkdir -p " + data + " && cd " + data +
+                               " && touch PG_VERSION backup_label; exit 1\n"));
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+  CHECK(fs::exists(data + "/backup_label"));
+  CHECK(fs::exists(data + ".rewinding"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

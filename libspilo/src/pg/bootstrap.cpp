@@ -22,6 +22,22 @@ std::string creating_mark(const SystemId& id) {
   return "a new cluster is being created: " + id.str() + "\n";
 }
 
+constexpr std::string_view begun_mark = "a new cluster is being created\n";
+
+// Call this if bootstrap.method has not succeeded. A program that ignores --datadir may have left a part
+// of a backup in data_dir. A person may also have restored that backup, so its files are only marked.
+Result<void> mark_unfinished_backup(const Places& places,
+                                    const NewCopy& copy,
+                                    DataDirectory& data) {
+  struct stat info {};
+  if (::stat(places.creating_marker().c_str(), &info) != 0) return {};
+  end_writers_of(places.new_dir());
+  if (!exists(places.data_dir() + "/backup_label") || !exists(places.data_dir() + "/PG_VERSION") ||
+      copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
+    return {};
+  return data.mark_rewinding(true);
+}
+
 }  // namespace
 
 // If the creation of a new cluster was interrupted, moves its data directory aside, so that the
@@ -39,6 +55,10 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   const bool is_ours = control.has_value() && (*mark == creating_mark(control->system_id) ||
                                                *mark == creating_mark(control->system_id) + files);
   if (!is_ours) {
+    if (*mark == begun_mark && !options.bootstrap_method.command.empty()) {
+      const auto marked = mark_unfinished_backup(places, copy, data);
+      if (marked.has_error()) return log.error("{}", marked.error().text());
+    }
     log.warning("the creation of a cluster was interrupted ({}) before it was in place",
                 places.creating_marker());
     ::unlink(places.creating_marker().c_str());
@@ -144,12 +164,15 @@ Result<void> PgController::Impl::check_port() {
 Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   auto free = check_port();
   if (free.has_error()) co_return free.error();
-  auto marked = write_file(places.creating_marker(), "a new cluster is being created\n", 0600);
+  auto marked = write_file(places.creating_marker(), begun_mark, 0600);
   if (marked.has_error()) co_return marked.error();
   const bool restored = !options.bootstrap_method.command.empty();
   const bool in_place = restored && options.bootstrap_method.no_params;
   auto work = restored ? make_restored() : new_cluster.run_initdb();
   auto made = co_await std::move(work);
+  if (made.has_error() && restored && !in_place)
+    marked = mark_unfinished_backup(places, copy, data);
+  if (marked.has_error()) log.error("{}", marked.error().text());
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
   const auto control = read_control_file(in_place ? options.data_dir : places.new_dir());
