@@ -430,7 +430,7 @@ struct FailsafeMemory {
   // There can be several promises, because the question of an earlier leader can arrive late. This
   // node then can't know which leader is the present one, so it keeps all promises.
   std::map<NodeName, FailsafePromise> promises;
-  UnrecordedPositions unrecorded;  // sent or heard by this node; kept until `status` has caught up
+  UnrecordedPositions unrecorded;  // sent or heard; kept until `status` has them or the grant ends
 
   bool operator==(const FailsafeMemory&) const = default;
 };

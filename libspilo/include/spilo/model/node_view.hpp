@@ -78,7 +78,7 @@ struct NodeView {
   bool streaming = false;  // replica: the WAL receiver is streaming
   // Replica: "host:port" of the server that it is configured to follow. Empty: none.
   std::string upstream;
-  // Replica: several hosts are configured for the external server, and none of them was a primary
+  // Replica: several hosts are configured for the external server, and none of them accepted writes
   // when this server began to follow it.
   bool upstream_is_standby = false;
   // Replica: the application_name in its primary_conninfo. Empty: none, or unknown.
