@@ -240,6 +240,21 @@ TEST_CASE("a backup that a failed bootstrap.method has left in data_dir is marke
   REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
   CHECK(fs::exists(data + "/backup_label"));
   CHECK(fs::exists(data + ".rewinding"));
+  SUBCASE("a later success removes the marker") {
+    fs::remove_all(data);
+    node.options.bootstrap_method.command =
+        stand_in(bench,
+                 "succeed",
+                 "mkdir " + data + " && cd " + data + " && touch PG_VERSION backup_label\n");
+    node.agent();
+    REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());  // nothing is in --datadir
+    CHECK_FALSE(fs::exists(data + ".rewinding"));
+  }
+  SUBCASE("an interrupted copy still counts as empty after a failure") {
+    write_text(data + ".rewinding", "restore is writing the data directory\n");
+    REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+    CHECK(node.observe().data_dir == NodeView::DataDir::empty);
+  }
 }
 
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {

@@ -24,18 +24,22 @@ std::string creating_mark(const SystemId& id) {
 
 constexpr std::string_view begun_mark = "a new cluster is being created\n";
 
-// Call this if bootstrap.method has not succeeded. A program that ignores --datadir may have left a part
-// of a backup in data_dir. A person may also have restored that backup, so its files are only marked.
-Result<void> mark_unfinished_backup(const Places& places,
-                                    const NewCopy& copy,
-                                    DataDirectory& data) {
+// Marks a new backup in data_dir as incomplete if bootstrap.method has failed, because its program may
+// ignore --datadir. The files stay, because a person may have restored them. After a success, removes
+// the marker of an earlier attempt.
+Result<void> update_backup_marker(const Places& places,
+                                  const NewCopy& copy,
+                                  DataDirectory& data,
+                                  bool failed) {
   struct stat info {};
   if (::stat(places.creating_marker().c_str(), &info) != 0) return {};
-  end_writers_of(places.new_dir());
+  if (failed) end_writers_of(places.new_dir());
+  // The files of an interrupted copy count as an empty data_dir only while they have their own marker.
+  if (copy.half_written() || data.mixed_files() == failed) return {};
   if (!exists(places.data_dir() + "/backup_label") || !exists(places.data_dir() + "/PG_VERSION") ||
       copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
     return {};
-  return data.mark_rewinding(true);
+  return data.mark_rewinding(failed);
 }
 
 }  // namespace
@@ -56,7 +60,7 @@ void PgController::Impl::recover_interrupted_bootstrap() {
                                                *mark == creating_mark(control->system_id) + files);
   if (!is_ours) {
     if (*mark == begun_mark && !options.bootstrap_method.command.empty()) {
-      const auto marked = mark_unfinished_backup(places, copy, data);
+      const auto marked = update_backup_marker(places, copy, data, true);
       if (marked.has_error()) return log.error("{}", marked.error().text());
     }
     log.warning("the creation of a cluster was interrupted ({}) before it was in place",
@@ -170,8 +174,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   const bool in_place = restored && options.bootstrap_method.no_params;
   auto work = restored ? make_restored() : new_cluster.run_initdb();
   auto made = co_await std::move(work);
-  if (made.has_error() && restored && !in_place)
-    marked = mark_unfinished_backup(places, copy, data);
+  if (restored && !in_place) marked = update_backup_marker(places, copy, data, made.has_error());
   if (marked.has_error()) log.error("{}", marked.error().text());
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
