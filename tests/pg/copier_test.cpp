@@ -167,6 +167,25 @@ TEST_CASE("copier: the next agent finds out whether a program has changed the ol
   CHECK(fs::exists(data + ".rewinding"));
 }
 
+TEST_CASE("copier: the next agent names the directory of old data that may be incomplete") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  fs::create_directories(data + "/global");
+  write_text(data + ".rewinding", "restore is writing the data directory\n");
+  const auto saved = bench.directory / "saved";
+  auto restore = copy_method(
+      "restore", stand_in(bench, "restore", "cp " + data + ".at-risk " + saved + "; exit 1\n"));
+  restore.no_leader = true;
+  Target target(bench, node.options);
+  REQUIRE(run(bench.io, target.copier.copy({}, {restore})).has_error());
+  fs::copy_file(saved, data + ".at-risk");
+  fs::rename(data, data + ".old-spilo-1700000000");
+  REQUIRE_OK(run(bench.io, target.copier.check_old_data(target.soon())));
+  CHECK(target.has_logged("the old data stay in"));
+  CHECK_FALSE(fs::exists(data));
+}
+
 TEST_CASE("copier: a program no longer counts as hanging once the old data have changed") {
   Bench bench;
   Node node(bench, "n1");

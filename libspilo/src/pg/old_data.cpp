@@ -114,8 +114,7 @@ Async<void> OldData::record(std::string program) {
 
 // Puts the old data back if a killed agent had moved them aside for the program.
 void OldData::bring_back(const Record& before) {
-  if (before.inode == 0 || before.was_mixed || !places_.inside().empty() || postmaster_.live())
-    return;
+  if (before.inode == 0 || !places_.inside().empty() || postmaster_.live()) return;
   if (exists(places_.data_dir()) && !copy_.program_unfinished()) return;
   const auto parent = parent_of(places_.beside());
   for (const auto& name : names_in(parent)) {
@@ -123,6 +122,11 @@ void OldData::bring_back(const Record& before) {
     if (!aside.starts_with(places_.beside() + "." + replaced_kind) ||
         status_of(aside + "/global").st_ino != before.inode)
       continue;
+    if (before.was_mixed)
+      return log_.warning(
+          "{} was interrupted: the old data stay in {}, because they may be incomplete",
+          before.program,
+          aside);
     // A person may have restored a backup that is newer than the old data.
     if (exists(places_.data_dir()) && !copy_.half_written())
       return log_.warning(
@@ -191,7 +195,8 @@ Result<void> OldData::judge(const Record& before, const Fingerprint& now) {
       if (const auto volume = missing_mount_of(place); !volume.empty())
         return Error(errc::unavailable,
                      volume + " is not mounted: mount it, or remove its line from /etc/fstab");
-  log_.warning("{} may have changed the old data: they will not be started again", before.program);
+  log_.warning("{} may have changed the files in data_dir, so this node needs a new copy",
+               before.program);
   if (now.own != before.files.own && places_.inside().empty())
     return copy_.mark_writing(before.program);
   return data_.mixed_files() ? Result<void>{} : data_.mark_rewinding(true);
