@@ -113,7 +113,8 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   auto copied = co_await copier.copy(task.upstream, std::move(methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
-  if (copied.has_error()) co_return copied.error().in("copy from " + task.upstream.name.str());
+  const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
+  if (copied.has_error()) co_return copied.error().in("copy from " + source);
   if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
   if (!*copied) {
     // No rule has compared data that came into the directory during the copy. They can lack
