@@ -113,6 +113,32 @@ TEST_CASE("parts: WAL is compared with the primary of several hosts") {
   CHECK(*same);
 }
 
+TEST_CASE("parts: a standby on a newer timeline comes before a fenced former primary") {
+  Bench bench;
+  Node fenced(bench, "n1");
+  Node successor(bench, "n2");
+  Node standby(bench, "n3");
+  REQUIRE_OK(fenced.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(successor.perform(ha::TaskKind::clone, fenced));
+  REQUIRE(successor.observe_until(Node::streams));
+  REQUIRE_OK(fenced.sql("ALTER SYSTEM SET default_transaction_read_only = on"));
+  REQUIRE_OK(fenced.sql("SELECT pg_reload_conf()"));
+  REQUIRE_OK(successor.perform(ha::TaskKind::promote));
+  REQUIRE_OK(standby.perform(ha::TaskKind::clone, successor));
+  REQUIRE(standby.observe_until(Node::streams));
+  Parts parts(bench, fenced.options);
+  auto both = fenced.as_upstream();
+  both.conn_url =
+      fmt::format("host=127.0.0.1,127.0.0.1 port={},{}", fenced.options.port, standby.options.port);
+  const auto chosen = run(parts.io, parts.others.ask(both, parts.soon()));
+  REQUIRE_OK(chosen);
+  CHECK(chosen->in_recovery);
+  const auto furthest =
+      run(parts.io, parts.others.furthest_host(both, chosen->system_id, parts.soon()));
+  REQUIRE_OK(furthest);
+  CHECK(furthest->conn_url.find(std::to_string(standby.options.port)) != std::string::npos);
+}
+
 TEST_CASE("parts: a slot stays on the first standby of a list that keeps up") {
   Bench bench;
   Node primary(bench, "n1");

@@ -88,7 +88,9 @@ struct HostAnswers {
 
   Result<UpstreamState> best() const {
     const auto rank = [&](const Answer& answer) {
-      if (is_primary(answer)) return std::tuple(is_writable(answer) ? 5 : 4, TimelineId{}, Lsn{});
+      if (is_writable(answer)) return std::tuple(4, TimelineId{}, Lsn{});
+      // A read-only primary has all WAL of its timeline, but may have been fenced in a failover.
+      if (is_primary(answer)) return std::tuple(3, (*answer)->timeline, Lsn{UINT64_MAX});
       if (is_ours(answer)) return std::tuple(3, (*answer)->timeline, (*answer)->flush);
       if (answer && answer->has_value()) return std::tuple(2, TimelineId{}, Lsn{});
       // A server that refuses the login has answered. A host that is down must not hide this.
@@ -315,7 +317,8 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
                                                 SystemId cluster,
                                                 TimePoint deadline) const {
   namespace asio = boost::asio;
-  const auto hosts = each_host(params_for(upstream, options_.replication));
+  const auto list = params_for(upstream, options_.replication);
+  const auto hosts = each_host(list);
   if (hosts.size() == 1) co_return upstream;
   const auto executor = co_await asio::this_coro::executor;
   using Question =
@@ -324,15 +327,17 @@ Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
   std::vector<Question> questions;
   for (const auto& one : hosts) {
     servers.emplace_back(upstream).conn_url = address_of(one);
-    questions.push_back(
-        asio::co_spawn(executor, ask(servers.back(), deadline, false), asio::deferred));
+    questions.push_back(asio::co_spawn(
+        executor, ask(at_host(upstream, list, one), deadline, false), asio::deferred));
   }
   auto group = asio::experimental::make_parallel_group(std::move(questions));
   auto outcome = co_await group.async_wait(asio::experimental::wait_for_all(), asio::use_awaitable);
   const auto& failures = std::get<1>(outcome);
   const auto& states = std::get<2>(outcome);
   const auto position = [&](std::size_t i) {
-    return std::tuple(!states[i]->in_recovery, states[i]->timeline, states[i]->flush);
+    const bool primary = !states[i]->in_recovery;
+    return std::tuple(
+        primary && !states[i]->read_only, states[i]->timeline, primary, states[i]->flush);
   };
   std::optional<std::size_t> best;
   for (std::size_t i = 0; i < states.size(); ++i) {
