@@ -358,11 +358,13 @@ TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") 
   c.cluster().status.optime = Lsn{900};
   c.answered("n2", 900);
   c.answered("n3", 900);
-  c.memory.unrecorded = {c.cluster().term.number, {{NodeName("n2"), Lsn{1000}}}};
+  c.memory.unrecorded = {c.cluster().term.number,
+                         {{c.id.node, Lsn{1000}}, {NodeName("n2"), Lsn{1000}}}};
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   const auto* order = effect_of<ha::AcquireLock>(decision);
   REQUIRE(order != nullptr);
   CHECK(codec::parse_status(order->status).replayed == c.memory.unrecorded.replayed);
+  CHECK(codec::parse_status(order->status).optime == Lsn{1000});
 }
 
 TEST_CASE("decide: a leader that went back to a snapshot from failsafe mode releases its lock") {

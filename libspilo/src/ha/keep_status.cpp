@@ -67,6 +67,10 @@ void record_positions(const Plan& plan, AcquireLock& order) {
   if (plan.restored || status.paused == plan.id.node) return;
   plan.mem.unrecorded.raise(status.replayed, plan.cluster->term.number);
   if (status.replayed == plan.cluster->status.replayed) return;
+  // older_than_led() compares the data of a stopped leader with `optime`, not with `replayed`.
+  const auto own = status.replayed.find(plan.id.node);
+  if (plan.cluster->term.holder == plan.id.node && own != status.replayed.end())
+    status.optime = std::max(status.optime, std::min(own->second, plan.node->last_lsn()));
   order.status = codec::dump_status(status);
   order.status_version = plan.cluster->status_version;
 }
