@@ -250,6 +250,9 @@ TEST_CASE("decide: a leader without the store tells the highest position of each
   };
   CHECK(told_at(Lsn{900}) == Lsn{900});
   CHECK(told_at(Lsn{500}) == Lsn{900});
+  const Lsn read_later{to_int(c.node().last_lsn()) + 8};
+  CHECK(told_at(read_later) == read_later);
+  CHECK(c.memory.unrecorded.replayed[c.id.node] == c.node().last_lsn());
 }
 
 TEST_CASE("machine: a standby that went back while its leader had no store does not race") {

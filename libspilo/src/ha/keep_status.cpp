@@ -58,7 +58,12 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
 void note_unrecorded(Plan& plan) {
   // A promotion or a recovery can still shorten the log.
   if (plan.node == nullptr || !plan.node->accepts_writes()) return;
-  plan.mem.unrecorded.add({plan.cluster->term.number, replayed_by_standbys(plan)});
+  auto positions = replayed_by_standbys(plan);
+  // The agent reads the standbys' positions after the leader's, so they can be higher. While its disk
+  // hangs, a crashed leader knows only the position that was read last, and must not look like a snapshot.
+  if (const auto own = positions.find(plan.id.node); own != positions.end())
+    own->second = std::min(own->second, plan.node->last_lsn());
+  plan.mem.unrecorded.add({plan.cluster->term.number, std::move(positions)});
 }
 
 void record_positions(const Plan& plan, AcquireLock& order) {
