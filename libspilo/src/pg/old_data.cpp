@@ -10,6 +10,7 @@
 #include <sstream>
 
 #include "files.hpp"
+#include "spilo/runtime/with_deadline.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
