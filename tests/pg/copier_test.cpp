@@ -186,6 +186,16 @@ TEST_CASE("copier: the next agent names the directory of old data that may be in
   CHECK_FALSE(fs::exists(data));
 }
 
+TEST_CASE("copier: every build computes the same hash for DATA_DIR.at-risk") {
+  Bench bench;
+  const auto data = bench.directory / "data";
+  fs::create_directories(data + "/base");
+  write_text(data + "/base/table", "rows");
+  const std::chrono::sys_time<std::chrono::nanoseconds> written(1'700'000'000s + 5ns);
+  fs::last_write_time(data + "/base/table", std::chrono::file_clock::from_sys(written));
+  CHECK(pg::fingerprint_of(data) == pg::Fingerprint{.own = 0x39ad40aa6fc563e1U});
+}
+
 TEST_CASE("copier: a program no longer counts as hanging once the old data have changed") {
   Bench bench;
   Node node(bench, "n1");

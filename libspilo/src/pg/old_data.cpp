@@ -34,6 +34,13 @@ std::int64_t control_time(const std::string& data_dir) {
   return time;
 }
 
+// FNV-1a. The next agent may be built with another standard library, so std::hash can't be used.
+std::uint64_t stable_hash(std::string_view text) {
+  std::uint64_t hash = 0xcbf29ce484222325U;
+  for (const char c : text) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3U;
+  return hash;
+}
+
 // st_ctim is not used, because chown, chmod and a new hard link change it for intact files. The latest
 // time alone would hide a change after the clock was set back.
 std::uint64_t hash_of_files(const std::string& data_dir, const char* part) {
@@ -51,11 +58,12 @@ std::uint64_t hash_of_files(const std::string& data_dir, const char* part) {
       continue;
     }
     const auto info = status_of(entry->path());
-    sum += std::hash<std::string>()(fmt::format("{} {} {} {}",
-                                                entry->path().string().substr(data_dir.size()),
-                                                info.st_size,
-                                                info.st_mtim.tv_sec,
-                                                info.st_mtim.tv_nsec));
+    // The name comes last, so that the changes of two files do not cancel each other in the sum.
+    sum += stable_hash(fmt::format("{} {} {} {}",
+                                   info.st_size,
+                                   info.st_mtim.tv_sec,
+                                   info.st_mtim.tv_nsec,
+                                   entry->path().string().substr(data_dir.size())));
   }
   return sum;
 }
