@@ -83,6 +83,7 @@ Result<ControlData> parse_control_file(std::string_view bytes) {
   data.system_id = SystemId(std::to_string(at<std::uint64_t>(bytes, 0)));
   data.catalog_version = at<std::uint32_t>(bytes, 12);
   data.state = states.at(state);
+  data.written = at<std::int64_t>(bytes, 24);
   data.checkpoint = Lsn{at<std::uint64_t>(bytes, 32)};
   data.redo = Lsn{at<std::uint64_t>(bytes, 40)};
   data.timeline = TimelineId{at<std::uint32_t>(bytes, 48)};

@@ -5,11 +5,11 @@
 #include <unistd.h>
 
 #include <boost/asio/this_coro.hpp>
-#include <cstring>
 #include <filesystem>
 #include <sstream>
 
 #include "files.hpp"
+#include "spilo/pg/control_file.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 #include "writers.hpp"
 
@@ -22,16 +22,6 @@ struct stat status_of(const std::string& path) {
   struct stat info {};
   if (::stat(path.c_str(), &info) != 0) return {};
   return info;
-}
-
-// Returns the second in which PostgreSQL last wrote the control file (ControlFileData.time), or 0.
-std::int64_t control_time(const std::string& data_dir) {
-  constexpr std::size_t offset = 24;
-  std::int64_t time = 0;
-  const auto bytes = read_file(data_dir + "/global/pg_control");
-  if (bytes.has_value() && bytes->size() >= offset + sizeof time)
-    std::memcpy(&time, bytes->data() + offset, sizeof time);
-  return time;
 }
 
 // FNV-1a. The next agent may be built with another standard library, so std::hash can't be used.
@@ -184,8 +174,9 @@ bool OldData::has_other_cause(const Record& before) const {
   if (before.inode == 0) return true;
   // A server has run here since. A program that copies a stopped server also writes postmaster.opts,
   // but the time in its control file is older.
+  const auto control = read_control_file(directory);
   return status_of(directory + "/postmaster.opts").st_mtim.tv_sec > before.began &&
-         control_time(directory) > before.began;
+         control.has_value() && control->written > before.began;
 }
 
 Result<void> OldData::judge(const Record& before, const Fingerprint& now) {

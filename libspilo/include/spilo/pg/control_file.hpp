@@ -35,6 +35,7 @@ struct ControlData {
   std::uint32_t wal_block_size = 8192;
   std::uint32_t wal_segment_size = 16 * 1024 * 1024;
   bool minimal_wal = false;  // wal_level was `minimal`, as after pg_upgrade
+  std::int64_t written = 0;  // when PostgreSQL last wrote the file, in seconds since 1970
 
   bool shut_down() const noexcept { return state == "shut down"; }
   bool shut_down_in_recovery() const noexcept { return state == "shut down in recovery"; }
