@@ -215,7 +215,7 @@ TEST_CASE("copier: a program no longer counts as hanging once the old data have 
   CHECK(run_until(bench.io, hangs, 50s));
   write_text(data + "/pg_wal/segment", "restored");
   CHECK(run_until(
-      bench.io, [&] { return !hangs(); }, 10s));
+      bench.io, [&] { return !hangs(); }, 20s));
   std::ofstream(pipe) << "end";
   REQUIRE(run_until(
       bench.io, [&] { return ended; }, 50s));

@@ -25,6 +25,8 @@ namespace {
 constexpr Duration restore_limit = std::chrono::hours(24 * 7);
 // After this time without progress, a program can be cancelled so that this node can lead.
 constexpr auto quiet_limit = 15s;
+// The time between two examinations of the files. A program can hang for hours.
+constexpr auto examination_pause = 5s;
 
 // True if the program writes to the data directory itself, because it has a fixed path or needs the
 // files that are there. Such a program can't create its copy in another directory.
@@ -62,7 +64,10 @@ bool Copier::look_for_hang(const boost::asio::any_io_executor& executor,
     if (hang_.wait_for(0s) != std::future_status::ready) return true;
     hangs_ = hang_.get();
     if (!hangs_) return false;
+    hang_ = {};
+    examined_at_ = clock_.now();
   }
+  if (hangs_ && clock_.now() < examined_at_ + examination_pause) return true;
   const auto outcome = std::make_shared<std::promise<bool>>();
   hang_ = outcome->get_future();
   const auto work = [outcome,

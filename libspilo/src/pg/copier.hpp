@@ -103,6 +103,7 @@ class Copier {
   std::string usable_data_;  // where the old data are during a copy; empty if they can't be started
   std::shared_future<bool> hang_;  // the running examination of the files
   bool hangs_ = false;             // the result of the previous examination
+  TimePoint examined_at_{};
 };
 
 }  // namespace spilo::pg
