@@ -1,5 +1,6 @@
 #include "spilo/model/codec.hpp"
 #include "../core/comma_list.hpp"
+#include "../core/percent_encoding.hpp"
 
 #include <fmt/format.h>
 
@@ -75,28 +76,6 @@ void set_version(json::Value& object, const char* key, const dcs::Version& versi
 bool empty_object(const json::Value& value) {
   const auto* object = value.as_object();
   return object == nullptr || object->empty();
-}
-
-int hex_digit(char letter) {
-  if (letter >= '0' && letter <= '9') return letter - '0';
-  if (letter >= 'a' && letter <= 'f') return letter - 'a' + 10;
-  if (letter >= 'A' && letter <= 'F') return letter - 'A' + 10;
-  return -1;
-}
-
-std::string percent_decoded(std::string_view text) {
-  std::string out;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    const int high = text[i] == '%' && i + 2 < text.size() ? hex_digit(text[i + 1]) : -1;
-    const int low = high >= 0 ? hex_digit(text[i + 2]) : -1;
-    if (low >= 0) {
-      out += static_cast<char>(high * 16 + low);
-      i += 2;
-    } else {
-      out += text[i];
-    }
-  }
-  return out;
 }
 
 // Parses the member key of early Patroni versions: "postgres://…?application_name=<api_url>".
