@@ -1,12 +1,13 @@
+// The values of the store's keys.
 #include "spilo/model/codec.hpp"
-#include "../core/comma_list.hpp"
-#include "../core/percent_encoding.hpp"
 
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
-#include <limits>
+
+#include "../core/comma_list.hpp"
+#include "../core/percent_encoding.hpp"
+#include "codec_fields.hpp"
 
 namespace spilo::codec {
 namespace {
@@ -15,47 +16,6 @@ namespace {
 json::Value tolerant(std::string_view text) {
   auto parsed = json::parse(text);
   return parsed ? std::move(*parsed) : json::Value();
-}
-
-std::optional<std::int64_t> digits(std::string_view text) {
-  while (!text.empty() && (text.front() == ' ' || text.front() == '\n')) text.remove_prefix(1);
-  while (!text.empty() && (text.back() == ' ' || text.back() == '\n')) text.remove_suffix(1);
-  std::int64_t number = 0;
-  const auto* end = text.data() + text.size();
-  const auto [stop, failure] = std::from_chars(text.data(), end, number);
-  if (failure != std::errc{} || stop != end) return {};
-  return number;
-}
-
-// Reads a whole number, even if it was written as text. On Kubernetes all values are stored as
-// text.
-std::optional<std::int64_t> integer(const json::Value* value) {
-  if (value == nullptr) return {};
-  if (const auto number = value->as_int()) return number;
-  if (const auto* text = value->as_string()) return digits(*text);
-  return {};
-}
-
-Lsn lsn_of(const json::Value* value) {
-  const auto number = integer(value);
-  return number && *number > 0 ? Lsn{static_cast<std::uint64_t>(*number)} : Lsn{};
-}
-
-TimelineId timeline_of(const json::Value* value) {
-  const auto number = integer(value);
-  if (!number || *number <= 0 || *number > std::numeric_limits<std::uint32_t>::max()) return {};
-  return TimelineId{static_cast<std::uint32_t>(*number)};
-}
-
-bool set_to_true(const json::Value& object, std::string_view key) {
-  return object.get_bool(key);
-}
-
-json::Value number(Lsn lsn) {
-  return json::Value(to_int(lsn));
-}
-json::Value number(TimelineId timeline) {
-  return json::Value(std::int64_t{to_int(timeline)});
 }
 
 // A version is stored as "ERA/COUNT". Returns zero for any other text.
@@ -71,11 +31,6 @@ dcs::Version version_of(std::string_view text) {
 void set_version(json::Value& object, const char* key, const dcs::Version& version) {
   if (version != dcs::Version{})
     object.set(key, std::to_string(version.era) + '/' + std::to_string(version.count));
-}
-
-bool empty_object(const json::Value& value) {
-  const auto* object = value.as_object();
-  return object == nullptr || object->empty();
 }
 
 // Parses the member key of early Patroni versions: "postgres://…?application_name=<api_url>".
@@ -151,25 +106,25 @@ Member parse_member(NodeName name, std::string_view text) {
   out.timeline = timeline_of(data.find("timeline"));
   out.timeline_began = lsn_of(data.find("timeline_began"));
   out.checkpoint_after_promote = data.get_bool("checkpoint_after_promote", true);
-  out.pending_restart = set_to_true(data, "pending_restart");
+  out.pending_restart = data.get_bool("pending_restart");
   if (const auto* reason = data.find("pending_restart_reason"); reason && reason->is_object())
     out.pending_restart_reason = *reason;
   if (const auto* restart = data.find("scheduled_restart"); restart && restart->is_object())
     out.scheduled_restart = *restart;
-  out.pause = set_to_true(data, "pause");
-  out.left = set_to_true(data, "left");
+  out.pause = data.get_bool("pause");
+  out.left = data.get_bool("left");
   out.home = data.get_string("home");
   out.lease_left = std::chrono::milliseconds(integer(data.find("lease_ms")).value_or(0));
   out.configuration_problem = data.get_string("configuration_problem");
   out.own_history = data.get_string("own_history");
   out.sync_problem = data.get_string("sync_problem");
   out.disk_problem = data.get_string("disk_problem");
-  out.unconfirmed = set_to_true(data, "unconfirmed");
-  out.disk_low = set_to_true(data, "disk_low");
-  out.unguarded = set_to_true(data, "unguarded");
-  out.read_failed = set_to_true(data, "read_failed");
-  out.repeats_promotion = set_to_true(data, "repeats_promotion");
-  out.data_unusable = set_to_true(data, "data_unusable");
+  out.unconfirmed = data.get_bool("unconfirmed");
+  out.disk_low = data.get_bool("disk_low");
+  out.unguarded = data.get_bool("unguarded");
+  out.read_failed = data.get_bool("read_failed");
+  out.repeats_promotion = data.get_bool("repeats_promotion");
+  out.data_unusable = data.get_bool("data_unusable");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
     for (const auto& other : *reaches->as_array())
@@ -271,7 +226,7 @@ std::string dump_failover(const FailoverRequest& request) {
 SyncState parse_sync(std::string_view text) {
   const auto data = tolerant(text);
   SyncState out;
-  out.restored = set_to_true(data, "restored");
+  out.restored = data.get_bool("restored");
   out.leader = NodeName(data.get_string("leader"));
   if (out.leader.empty()) return out;
   if (const auto* standbys = data.find("sync_standby")) {
@@ -333,39 +288,6 @@ std::string dump_history(const std::vector<HistoryLine>& lines) {
     out.push(std::move(row));
   }
   return json::dump(out);
-}
-
-namespace {
-
-std::map<NodeName, Lsn> replayed_in(const json::Value& object) {
-  std::map<NodeName, Lsn> out;
-  if (const auto* replayed = object.find("replayed"); replayed != nullptr && replayed->is_object())
-    for (const auto& [name, position] : *replayed->as_object())
-      if (const auto lsn = lsn_of(&position); lsn != Lsn{}) out[NodeName(name)] = lsn;
-  return out;
-}
-
-json::Value dump_positions(const std::map<NodeName, Lsn>& positions) {
-  auto out = json::Value::object();
-  for (const auto& [name, lsn] : positions) out.set(name.str(), number(lsn));
-  return out;
-}
-
-UnrecordedPositions unrecorded_in(const json::Value& object) {
-  const auto* field = object.find("unrecorded");
-  const auto term = field != nullptr ? field->get_int("term").value_or(0) : 0;
-  if (term <= 0) return {};
-  return {.term = static_cast<std::uint64_t>(term), .replayed = replayed_in(*field)};
-}
-
-}  // namespace
-
-void add_unrecorded(json::Value& object, const UnrecordedPositions& positions) {
-  if (positions.replayed.empty()) return;
-  auto field = json::Value::object();
-  field.set("term", json::Value(static_cast<std::int64_t>(positions.term)));
-  field.set("replayed", dump_positions(positions.replayed));
-  object.set("unrecorded", std::move(field));
 }
 
 ClusterStatus parse_status(std::string_view text) {
@@ -438,39 +360,6 @@ std::string dump_failsafe(const std::map<NodeName, std::string>& members) {
   return json::dump(out);
 }
 
-json::Value dump_promise_ttl(Duration ttl) {
-  return json::Value(std::int64_t{std::chrono::ceil<std::chrono::seconds>(ttl).count()});
-}
-
-namespace {
-
-// Reads the ttl of a promise. Ignores a ttl of more than a day, which no store grants: with an
-// endless promise, the cluster could stay without a leader for ever.
-Duration parse_promise_ttl(const json::Value& data) {
-  constexpr std::int64_t longest = 86'400;
-  const auto ttl = data.get_int("ttl").value_or(0);
-  return std::chrono::seconds(ttl > 0 && ttl <= longest ? ttl : 0);
-}
-
-}  // namespace
-
-FailsafeQuestion parse_failsafe_question(const json::Value& body) {
-  FailsafeQuestion out;
-  out.leader = NodeName(body.get_string("name"));
-  out.conn_url = body.get_string("conn_url");
-  out.ttl = parse_promise_ttl(body);
-  out.optime = lsn_of(body.find("optime"));
-  out.unrecorded = unrecorded_in(body);
-  out.term =
-      static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));
-  const auto* slots = body.find("slots");
-  if (slots != nullptr && slots->is_object())
-    for (const auto& [name, position] : *slots->as_object())
-      if (const auto at = position.as_int(); at && *at > 0)
-        out.slots[name] = Lsn{static_cast<std::uint64_t>(*at)};
-  return out;
-}
-
 Term parse_term(std::string_view text) {
   const auto data = tolerant(text);
   Term out;
@@ -483,12 +372,12 @@ Term parse_term(std::string_view text) {
   out.lsn = lsn_of(data.find("lsn"));
   out.lsn_timeline = timeline_of(data.find("lsn_timeline"));
   out.reserved = timeline_of(data.find("reserved"));
-  out.keeps_timeline = set_to_true(data, "keeps_timeline");
-  out.released = set_to_true(data, "released");
+  out.keeps_timeline = data.get_bool("keeps_timeline");
+  out.released = data.get_bool("released");
   out.end = lsn_of(data.find("end"));
   out.end_timeline = timeline_of(data.find("end_timeline"));
-  out.follows_outside = set_to_true(data, "follows_outside");
-  out.own_history = set_to_true(data, "own_history");
+  out.follows_outside = data.get_bool("follows_outside");
+  out.own_history = data.get_bool("own_history");
   out.followed = timeline_of(data.find("followed"));
   out.followed_began = lsn_of(data.find("followed_began"));
   out.origin = data.get_string("origin");
@@ -556,102 +445,6 @@ std::string dump_losses(const std::vector<LogPosition>& losses) {
     out.push(std::move(row));
   }
   return json::dump(out);
-}
-
-namespace {
-
-// True if the answer proves that the node does not lead. The role "demoted" proves it only while
-// the server is down and no task works on it, because a leader that can't reach the store may be
-// restarting its server. As long as it relies on failsafe promises, it may also restart a server that
-// has crashed. A node that does not know the state of its server reports no role.
-bool says_that_it_does_not_lead(const json::Value& answer) {
-  const auto role = answer.get_string("role");
-  const auto state = answer.get_string("state");
-  if (role == "demoted")
-    return (state == "stopped" || state == "crashed" || state == "start failed") &&
-           !set_to_true(answer, "failsafe_mode_is_active");
-  return !role.empty() && role != "primary" && role != "master" && role != "promoted" &&
-         role != "uninitialized";
-}
-
-}  // namespace
-
-// Another node may answer, because its configuration file was copied with this address, or because the
-// address has a new owner.
-std::string other_node(const json::Value& status, const NodeName& node, const Scope& scope) {
-  const auto* about = status.find("patroni");
-  if (about == nullptr) return {};
-  const auto name = about->get_string("name");
-  if (!name.empty() && name != node.str())
-    return name + " answers at the address of " + node.str() +
-           ": check restapi.connect_address of both";
-  const auto cluster = about->get_string("scope");
-  if (!cluster.empty() && !scope.empty() && cluster != scope.str())
-    return "a node of cluster " + cluster + " answers at its address";
-  return {};
-}
-
-PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& scope) {
-  PeerStatus out;
-  out.node = std::move(node);
-  const auto parsed = json::parse(body);
-  if (!parsed) {
-    out.problem = "its answer is " + parsed.error().detail();
-    return out;
-  }
-  out.problem = other_node(*parsed, out.node, scope);
-  if (!out.problem.empty()) return out;
-  const auto* about = parsed->find("patroni");
-  out.named = about != nullptr && !about->get_string("name").empty();
-  out.answered = parsed->is_object() && says_that_it_does_not_lead(*parsed);
-  out.promised = set_to_true(*parsed, "failsafe_mode_is_active");
-  const auto* own = parsed->find("spilo");
-  // libspilo also reports this role before it has looked at its data directory.
-  out.no_data =
-      own != nullptr ? set_to_true(*own, "no_data") : parsed->get_string("role") == "uninitialized";
-  if (own != nullptr) {  // reported even if the server is down
-    out.home = own->get_string("home");
-    out.timeline = timeline_of(own->find("timeline"));
-    out.from_backup = set_to_true(*own, "from_backup");
-    out.read_failed = set_to_true(*own, "read_failed");
-    const auto number = [own](std::string_view name) {
-      return static_cast<std::uint64_t>(own->get_int(name).value_or(0));
-    };
-    out.sync_read = {number("sync_era"), number("sync_count")};
-    out.standby_read = {number("standby_era"), number("standby_count")};
-    out.unrecorded = unrecorded_in(*own);
-  }
-  const auto* wal = parsed->find("wal");
-  if (wal == nullptr || empty_object(*wal)) wal = parsed->find("xlog");
-  if (wal == nullptr || !wal->is_object()) {
-    const auto role = parsed->get_string("role");
-    const auto state = parsed->get_string("state", "unknown");
-    out.late = state == "running";
-    out.starting = !role.empty() && role != "uninitialized" && state != "start failed" &&
-                   state != "creating replica";
-    out.problem = fmt::format("its answer shows no WAL position (state {})", state);
-    return out;
-  }
-  out.reachable = true;
-  const auto role = parsed->get_string("role");
-  const bool primary =
-      lsn_of(wal->find("location")) != Lsn{} || role == "primary" || role == "master";
-  out.in_recovery = !primary;
-  if (out.in_recovery) {
-    out.replayed = lsn_of(wal->find("replayed_location"));
-    out.lsn = std::max(lsn_of(wal->find("received_location")), out.replayed);
-  }
-  out.timeline = timeline_of(parsed->find("timeline"));
-  out.watchdog_failed = set_to_true(*parsed, "watchdog_failed");
-  out.streaming = parsed->get_string("replication_state") == "streaming";
-  out.busy = parsed->get_string("state", "running") != "running";
-  if (own != nullptr) out.has_more = out.in_recovery && set_to_true(*own, "replays_own_log");
-  if (const auto* tags = parsed->find("tags")) {
-    const auto read = parse_tags(*tags);
-    out.nofailover = read.nofailover;
-    out.failover_priority = read.failover_priority;
-  }
-  return out;
 }
 
 std::optional<HostPort> parse_conn_url(std::string_view url) {
