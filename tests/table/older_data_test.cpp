@@ -350,7 +350,10 @@ TEST_CASE("decide: a former leader writes no WAL at its start if its data may be
   CHECK_FALSE(keeps_log_end(1000));
 }
 
-TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") {
+namespace {
+
+// The leader's server was down. It has more WAL than the store and the other members show.
+Case crashed_ahead_of_store() {
   auto c = healthy();
   was_down(c);
   c.node().flushed = Lsn{1000};
@@ -358,6 +361,13 @@ TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") 
   c.cluster().status.optime = Lsn{900};
   c.answered("n2", 900);
   c.answered("n3", 900);
+  return c;
+}
+
+}  // namespace
+
+TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") {
+  auto c = crashed_ahead_of_store();
   c.memory.unrecorded = {c.cluster().term.number,
                          {{c.id.node, Lsn{1000}}, {NodeName("n2"), Lsn{1000}}}};
   const auto decision = ha::decide(c.id, c.facts, c.memory);
@@ -368,13 +378,7 @@ TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") 
 }
 
 TEST_CASE("decide: a leader that went back to a snapshot from failsafe mode releases its lock") {
-  auto c = healthy();
-  was_down(c);
-  c.node().flushed = Lsn{1000};
-  c.cluster().history->back().new_leader = "n1";
-  c.cluster().status.optime = Lsn{900};
-  c.answered("n2", 900);
-  c.answered("n3", 900);
+  auto c = crashed_ahead_of_store();
   const auto releases = [&](Lsn told) {
     c.memory.unrecorded = {c.cluster().term.number, {{c.id.node, told}}};
     const auto decision = ha::decide(c.id, c.facts, c.memory);
