@@ -47,11 +47,19 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(2s, down) == "acquire-lock");
     CHECK(look(machine, c, now + 6s).rule == "race-after-pause");
   }
-  SUBCASE("a late answer counts only after another late answer") {
+  const auto rule_after_delay = [&](Duration delay) {
     now += 1s;
-    CHECK(rule_after(3s, down) == "race-after-pause");
-    now += 1s;
-    CHECK(rule_after(5s, down) == "acquire-lock");
+    look(machine, c, now);
+    now += delay - 1s;
+    return rule_after(now + 1s - t0, down);
+  };
+  SUBCASE("only the fourth late answer in a row counts") {
+    for (int i = 0; i < 3; ++i) CHECK(rule_after_delay(2s) == "race-after-pause");
+    CHECK(rule_after_delay(2s) == "acquire-lock");
+  }
+  SUBCASE("an answer never counts after a long freeze") {
+    for (int i = 0; i < 5; ++i) CHECK(rule_after_delay(5s) == "race-after-pause");
+    CHECK(rule_after(now + 1s - t0, down) == "acquire-lock");
   }
   SUBCASE("a server is also asked while another rule delays the election") {
     now += 10s;  // this agent has not read the store for a lease

@@ -243,12 +243,15 @@ void AddEvent::note_role_after_pause(const LastPrimaryAnswered& event) {
   if (found == m_.servers_of_pause.end() || found->second.asked_at == TimePoint{}) return;
   auto& server = found->second;
   const bool was_late = std::exchange(server.late, is_late(server.asked_at, f_.now));
+  // The timeouts of a question add up to less than 5 s, so only a frozen agent takes longer.
+  const bool frozen = f_.now >= server.asked_at + std::chrono::seconds(5);
   server.asked_at = TimePoint{};
   const bool may_lead = event.leads == true || !event.refusal.empty();
-  if (server.late && !was_late && !may_lead) return;
+  const bool may_be_outdated = server.late && !may_lead;
+  if (may_be_outdated && (!was_late || frozen)) return;
   server.answered_at = f_.now;
   const bool silent = !event.leads && event.refusal.empty() && event.instead.empty();
-  server.silences = silent ? server.silences + 1 : 0;
+  server.silences = silent || may_be_outdated ? server.silences + 1 : 0;
   server.refusal = event.refusal;
   if (!event.refusal.empty() && !(f_.cluster && has_resumed(*f_.cluster, event.after_pause)))
     server.refused_at = f_.now;
