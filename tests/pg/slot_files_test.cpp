@@ -66,7 +66,7 @@ TEST_CASE("slot files: a rewound server has the logical slots from its start") {
         "reader");
 }
 
-TEST_CASE("slot files: a misspelt plugin does not drop a logical slot") {
+TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   Bench bench;
   Node a(bench, "n1");
   DynamicConfig dynamic;
@@ -75,10 +75,21 @@ TEST_CASE("slot files: a misspelt plugin does not drop a logical slot") {
   REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
   SlotPlan plan;
   plan.logical = {{.name = "reader", .database = "postgres", .plugin = "misspelt"}};
+  SUBCASE("the library is missing") {}
+  SUBCASE("the library is no output plugin") {
+    plan.logical[0].plugin = "plpgsql";
+  }
   REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
   REQUIRE(a.observe_until(
       [&](const NodeView&) { return a.logged.find("logical slot reader:") != std::string::npos; }));
-  CHECK(a.value("SELECT plugin FROM pg_replication_slots") == "test_decoding");
+  const auto plugin = [&] {
+    return a.value("SELECT plugin FROM pg_replication_slots WHERE slot_name = 'reader'");
+  };
+  CHECK(plugin() == "test_decoding");
+  plan.logical[0].plugin = "pgoutput";
+  REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
+  REQUIRE(a.observe_until([&](const NodeView&) { return plugin() == "pgoutput"; }));
+  CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == "1");
 }
 
 TEST_CASE("slot files: a reader continues at a promoted replica") {

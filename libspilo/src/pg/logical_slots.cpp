@@ -39,12 +39,22 @@ std::string drop(const std::string& name, std::string_view condition = "true") {
       condition);
 }
 
-// Returns the statement that drops a slot if its plugin or its database is not the configured one.
-std::string drop_if_changed(const LogicalSlot& slot) {
-  return drop(
-      slot.name,
-      fmt::format(
-          "plugin <> {} OR database <> {}", sql_literal(slot.plugin), sql_literal(slot.database)));
+// Returns the condition that a slot's plugin or database is not the configured one.
+std::string differs_from(const LogicalSlot& slot) {
+  return fmt::format(
+      "plugin <> {} OR database <> {}", sql_literal(slot.plugin), sql_literal(slot.database));
+}
+
+// Returns a statement that gives a row if the slot must be replaced, and fails if the new slot can't
+// be created. PostgreSQL checks an output plugin only when a slot uses it.
+std::string try_replacement(const LogicalSlot& slot) {
+  return fmt::format(
+      "SELECT pg_drop_replication_slot((pg_create_logical_replication_slot("
+      "'spilo_plugin_check', {}, temporary => true)).slot_name) FROM pg_replication_slots "
+      "WHERE slot_name = {} AND NOT active AND ({})",
+      sql_literal(slot.plugin),
+      sql_literal(slot.name),
+      differs_from(slot));
 }
 
 std::string move(const LogicalSlot& slot) {
@@ -99,16 +109,17 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
       if (!standby) {
-        // Keep the old slot if the configured plugin is misspelt or not installed.
-        const auto load = "LOAD " + sql_literal(slot.plugin);
-        const auto loaded = co_await connection->query(load, deadline);
-        if (loaded.has_error() && connection->sqlstate() == "58P01") {
-          log_.warning("logical slot {}: {}", slot.name, loaded.error().text());
+        const auto tried = co_await connection->query(try_replacement(slot), deadline);
+        if (tried.has_error()) {
+          log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
           continue;
         }
-        const auto dropped = co_await connection->query(drop_if_changed(slot), deadline);
-        if (dropped.has_value() && !dropped->empty())
-          log_.warning("dropped logical slot {}: its plugin or database has changed", slot.name);
+        if (!tried->empty()) {
+          const auto drop_old = drop(slot.name, differs_from(slot));
+          const auto dropped = co_await connection->query(drop_old, deadline);
+          if (dropped.has_value() && !dropped->empty())
+            log_.warning("dropped logical slot {}: its plugin or database has changed", slot.name);
+        }
       }
       const auto statement =
           standby ? move(slot) : make(slot);  // g++ 12 destroys it twice beside co_await
