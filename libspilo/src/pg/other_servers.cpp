@@ -61,6 +61,12 @@ ha::Upstream at_host(ha::Upstream upstream, const ConnectParams& list, const Con
   return upstream;
 }
 
+struct FirstTrue {
+  boost::asio::cancellation_type operator()(const std::exception_ptr&, bool done) const {
+    return done ? boost::asio::cancellation_type::terminal : boost::asio::cancellation_type::none;
+  }
+};
+
 // Collects the answers of the hosts in a list.
 struct HostAnswers {
   using Answer = std::optional<Result<UpstreamState>>;
@@ -77,6 +83,7 @@ struct HostAnswers {
   boost::asio::awaitable<bool> collect(std::size_t host, Async<UpstreamState> question) {
     const auto state = co_await std::move(question);
     answers[host] = state;
+    if (!prefers_first) co_return false;
     const auto first =
         std::ranges::find_if(answers, [&](const Answer& one) { return !one || is_writable(one); });
     if (first == answers.end() || first->has_value()) co_return true;
@@ -86,33 +93,56 @@ struct HostAnswers {
     co_return true;
   }
 
-  Result<UpstreamState> best() const {
-    const auto rank = [&](const Answer& answer) {
-      if (is_writable(answer)) return std::tuple(4, TimelineId{}, Lsn{});
+  boost::asio::awaitable<void> ask_all(const OtherServers* servers,
+                                       ha::Upstream upstream,
+                                       ConnectParams list,
+                                       TimePoint deadline,
+                                       bool with_history) {
+    namespace asio = boost::asio;
+    const auto hosts = each_host(list);
+    answers.resize(hosts.size());
+    const auto executor = co_await asio::this_coro::executor;
+    std::vector<decltype(asio::co_spawn(executor, asio::awaitable<bool>(), asio::deferred))>
+        questions;
+    for (std::size_t i = 0; i < hosts.size(); ++i) {
+      auto question = servers->ask(at_host(upstream, list, hosts[i]), deadline, with_history);
+      questions.push_back(
+          asio::co_spawn(executor, collect(i, std::move(question)), asio::deferred));
+    }
+    auto group = asio::experimental::make_parallel_group(std::move(questions));
+    co_await group.async_wait(FirstTrue(), asio::use_awaitable);
+  }
+
+  std::tuple<int, TimelineId, bool, Lsn> rank(const Answer& answer) const {
+    if (is_ours(answer)) {
       // A read-only primary has all WAL of its timeline, but may have been fenced in a failover.
-      if (is_primary(answer)) return std::tuple(3, (*answer)->timeline, Lsn{UINT64_MAX});
-      if (is_ours(answer)) return std::tuple(3, (*answer)->timeline, (*answer)->flush);
-      if (answer && answer->has_value()) return std::tuple(2, TimelineId{}, Lsn{});
-      // A server that refuses the login has answered. A host that is down must not hide this.
-      const bool refuses = answer && !sqlstate_in(answer->error().detail()).empty();
-      return std::tuple(refuses ? 1 : 0, TimelineId{}, Lsn{});
-    };
-    const auto& found = *std::ranges::max_element(answers, {}, rank);
+      const bool writable = is_writable(answer);
+      const bool primary = is_primary(answer);
+      return {writable ? 4 : 3,
+              prefers_first && writable ? TimelineId{} : (*answer)->timeline,
+              primary,
+              prefers_first && primary ? Lsn{} : (*answer)->flush};
+    }
+    if (answer && answer->has_value()) return {2, TimelineId{}, false, Lsn{}};
+    // A server that refuses the login has answered. A host that is down must not hide this.
+    const bool refuses = answer && !sqlstate_in(answer->error().detail()).empty();
+    return {refuses ? 1 : 0, TimelineId{}, false, Lsn{}};
+  }
+
+  Result<UpstreamState> best() const {
+    const auto& found =
+        *std::ranges::max_element(answers, {}, [&](const Answer& one) { return rank(one); });
     if (!found) return Error(errc::cancelled, "ask the upstream");
     return *found;
   }
 
   Clock& clock;
   SystemId cluster;
-  TimePoint earlier_primary_due;
-  TimePoint any_primary_due;
-  std::vector<Answer> answers;
-};
-
-struct FirstTrue {
-  boost::asio::cancellation_type operator()(const std::exception_ptr&, bool done) const {
-    return done ? boost::asio::cancellation_type::terminal : boost::asio::cancellation_type::none;
-  }
+  // True: the order of the list decides between primaries. False: their WAL decides, so each host gets the full time.
+  bool prefers_first = true;
+  TimePoint earlier_primary_due{};
+  TimePoint any_primary_due{};
+  std::vector<Answer> answers{};
 };
 
 struct FirstConnection {
@@ -224,7 +254,6 @@ Async<std::unique_ptr<Connection>> OtherServers::open_to_primary(ConnectParams p
 Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
                                        TimePoint deadline,
                                        bool with_history) const {
-  namespace asio = boost::asio;
   const auto list = params_for(upstream, options_.replication);
   const auto hosts = each_host(list);
   if (hosts.size() == 1) co_return co_await ask_host(std::move(upstream), deadline, with_history);
@@ -233,18 +262,8 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
   HostAnswers all{.clock = clock_,
                   .cluster = control.has_value() ? control->system_id : SystemId(),
                   .earlier_primary_due = std::min<TimePoint>(half, clock_.now() + 2s),
-                  .any_primary_due = half,
-                  .answers = std::vector<HostAnswers::Answer>(hosts.size())};
-  const auto executor = co_await asio::this_coro::executor;
-  std::vector<decltype(asio::co_spawn(executor, asio::awaitable<bool>(), asio::deferred))>
-      questions;
-  for (std::size_t i = 0; i < hosts.size(); ++i) {
-    auto question = ask_host(at_host(upstream, list, hosts[i]), deadline, with_history);
-    questions.push_back(
-        asio::co_spawn(executor, all.collect(i, std::move(question)), asio::deferred));
-  }
-  auto group = asio::experimental::make_parallel_group(std::move(questions));
-  co_await group.async_wait(FirstTrue(), asio::use_awaitable);
+                  .any_primary_due = half};
+  co_await all.ask_all(this, upstream, list, deadline, with_history);
   auto best = all.best();
   if (best.has_error() || !best->in_recovery || upstream.slot.empty()) co_return best;
   // While standbys receive WAL, any of them can be ahead for a moment. Each change of the host leaves a
@@ -316,37 +335,19 @@ Async<UpstreamState> OtherServers::ask_host(ha::Upstream upstream,
 Async<ha::Upstream> OtherServers::furthest_host(ha::Upstream upstream,
                                                 SystemId cluster,
                                                 TimePoint deadline) const {
-  namespace asio = boost::asio;
   const auto list = params_for(upstream, options_.replication);
   const auto hosts = each_host(list);
   if (hosts.size() == 1) co_return upstream;
-  const auto executor = co_await asio::this_coro::executor;
-  using Question =
-      decltype(asio::co_spawn(executor, ask(upstream, deadline, false), asio::deferred));
-  std::vector<ha::Upstream> servers;
-  std::vector<Question> questions;
-  for (const auto& one : hosts) {
-    servers.emplace_back(upstream).conn_url = address_of(one);
-    questions.push_back(asio::co_spawn(
-        executor, ask(at_host(upstream, list, one), deadline, false), asio::deferred));
-  }
-  auto group = asio::experimental::make_parallel_group(std::move(questions));
-  auto outcome = co_await group.async_wait(asio::experimental::wait_for_all(), asio::use_awaitable);
-  const auto& failures = std::get<1>(outcome);
-  const auto& states = std::get<2>(outcome);
-  const auto position = [&](std::size_t i) {
-    const bool primary = !states[i]->in_recovery;
-    return std::tuple(
-        primary && !states[i]->read_only, states[i]->timeline, primary, states[i]->flush);
-  };
-  std::optional<std::size_t> best;
-  for (std::size_t i = 0; i < states.size(); ++i) {
-    if (failures[i] || states[i].has_error() || states[i]->system_id != cluster) continue;
-    if (!best || position(i) > position(*best)) best = i;
-  }
-  if (!best)
+  HostAnswers all{.clock = clock_, .cluster = cluster, .prefers_first = false};
+  co_await all.ask_all(this, upstream, list, deadline, false);
+  const auto best = all.best();
+  if (best.has_error() || best->system_id != cluster)
     co_return Error(errc::unavailable, "none of its hosts answers with our cluster's data");
-  co_return servers[*best];
+  const auto chosen = std::ranges::find(hosts, best->conn_url, [&](const ConnectParams& host) {
+    return at_host(upstream, list, host).conn_url;
+  });
+  upstream.conn_url = address_of(*chosen);
+  co_return upstream;
 }
 
 boost::asio::awaitable<ha::Upstream> OtherServers::choose_host(ha::Upstream upstream) const {
