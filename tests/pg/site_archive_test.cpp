@@ -491,6 +491,12 @@ TEST_CASE_FIXTURE(AfterFailover, "a standby leader is not rewound to a fenced fo
   REQUIRE_OK(other.primary.sql("SELECT pg_reload_conf()"));
   REQUIRE_OK(leader.perform(task));
   CHECK(leader.logged.find("is read-only, and has an older timeline") != std::string::npos);
+  Result<void> again;
+  REQUIRE(leader.observe_until([&](const NodeView&) {
+    again = leader.perform(task);
+    return again.has_error();
+  }));
+  CHECK(again.error().text().find("Start its successor") != std::string::npos);
   CHECK(leader.value("SELECT count(*) FROM t") == "1");
 }
 

@@ -122,7 +122,8 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     if (state->read_only && !state->in_recovery && state->timeline < line && !needs_answer &&
         !task.upstream.own_history) {
       facts.upstream_problem =
-          "the only primary that answers is read-only, and has an older timeline";
+          "the only primary that answers is read-only, and has an older timeline. Start its "
+          "successor, or add the successor to standby_cluster.host";
       break;
     }
     facts.upstream_system_id = state->system_id;

@@ -176,10 +176,14 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
     co_return false;
   }
   const bool paused = live != nullptr && live->replay_paused;
-  const bool lags = task.upstream.remote && live != nullptr && facts->upstream_problem.empty() &&
-                    facts->upstream_flush < live->last_lsn();
+  const bool unusable = task.upstream.remote && !facts->upstream_problem.empty();
+  // A position on an older timeline can be higher than ours.
+  const bool lags =
+      task.upstream.remote && live != nullptr && !unusable &&
+      (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
   // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
-  bool keeps_slot = !task.upstream.remote || !now || now->slot.empty() || lags || paused;
+  bool keeps_slot =
+      !task.upstream.remote || !now || now->slot.empty() || unusable || lags || paused;
   if (!keeps_slot) {
     // The other site's agent drops a slot that its configuration does not list, and will do so again.
     if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
@@ -192,9 +196,10 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
     Duration patience = 30s;
     if (needs_archive) patience = 5min;
     leave_archive(startup_process_of(postmaster.pid()).pid, patience);
+    if (unusable) co_return Error(errc::unavailable, facts->upstream_problem);
     if (lags)
       co_return Error(errc::unavailable,
-                      fmt::format("{} has less WAL than this server. This server streams again "
+                      fmt::format("{} lacks WAL of this server. This server streams again "
                                   "when that server has caught up",
                                   task.upstream.name.str()));
     // PostgreSQL connects to an upstream only after it has replayed the WAL that it has.
