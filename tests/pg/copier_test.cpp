@@ -286,6 +286,31 @@ TEST_CASE("a backup that a failed bootstrap.method has left in data_dir is marke
   }
 }
 
+TEST_CASE("a reload does not change the bootstrap.method of a running attempt") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  const auto commands =
+      "mkdir -p " + data + "/base; while test -e " + data + "/base; do sleep 0.02; done; exit 1\n";
+  node.options.bootstrap_method = copy_method("restore", stand_in(bench, "restore", commands));
+  node.options.bootstrap_method.no_params = true;
+  node.agent();
+  ha::Task task;
+  task.kind = ha::TaskKind::bootstrap;
+  bool ended = false;
+  boost::asio::co_spawn(bench.io,
+                        node.controller->perform(task),
+                        [&](const std::exception_ptr&, const Result<void>&) { ended = true; });
+  REQUIRE(run_until(
+      bench.io, [&] { return fs::exists(data + "/base"); }, 50s));
+  node.options.bootstrap_method = {};
+  node.controller->reconfigure(node.options);
+  fs::rename(data + "/base", data + "/incomplete");
+  REQUIRE(run_until(
+      bench.io, [&] { return ended; }, 50s));
+  CHECK_FALSE(fs::exists(data + "/incomplete"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

@@ -100,18 +100,19 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   bootstrapping = true;
   created.clear();
   const auto began = clock.wall_now();
-  auto done = co_await bootstrap_steps(task);
+  // A reload can change the options while the program runs.
+  const auto method = options.bootstrap_method;
+  auto done = co_await bootstrap_steps(task, method);
   bootstrapping = false;
   if (done.has_value()) co_return done;
   // The files of the new cluster have only partly been moved into the data directory. The next task
   // completes this. It needs the marker file, which says that the cluster is incomplete.
   if (data.exchanging()) co_return done;
-  const bool begun_in_place = options.bootstrap_method.no_params && exists(options.data_dir);
+  const bool begun_in_place = method.no_params && exists(options.data_dir);
   // A volume may have been mounted meanwhile, or a person may have moved the data back. This can
   // happen at any step, also during the hours of a recovery.
   const auto present = identity_of(options.data_dir + "/global");
-  const bool came_back = created.empty() ? !options.bootstrap_method.no_params ||
-                                               !exists(places.creating_marker()) ||
+  const bool came_back = created.empty() ? !method.no_params || !exists(places.creating_marker()) ||
                                                copy.has_older_cluster(began)
                                          : !present.empty() && present != created;
   const bool is_ours = !came_back && (begun_in_place || exists(options.data_dir + "/PG_VERSION"));
@@ -165,14 +166,14 @@ Result<void> PgController::Impl::check_port() {
   return {};
 }
 
-Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
+Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod method) {
   auto free = check_port();
   if (free.has_error()) co_return free.error();
   auto marked = write_file(places.creating_marker(), begun_mark, 0600);
   if (marked.has_error()) co_return marked.error();
-  const bool restored = !options.bootstrap_method.command.empty();
-  const bool in_place = restored && options.bootstrap_method.no_params;
-  auto work = restored ? make_restored() : new_cluster.run_initdb();
+  const bool restored = !method.command.empty();
+  const bool in_place = restored && method.no_params;
+  auto work = restored ? make_restored(method) : new_cluster.run_initdb();
   auto made = co_await std::move(work);
   if (restored && !in_place) marked = update_backup_marker(places, copy, data, made.has_error());
   if (marked.has_error()) log.error("{}", marked.error().text());
@@ -180,8 +181,8 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
   const auto control = read_control_file(in_place ? options.data_dir : places.new_dir());
   if (control.has_error())
-    co_return control.error().in(fmt::format("what {} made is not usable",
-                                             restored ? options.bootstrap_method.name : "initdb"));
+    co_return control.error().in(
+        fmt::format("what {} made is not usable", restored ? method.name : "initdb"));
   // A volume that was mounted meanwhile hides the marker.
   const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
   if (in_place ? !exists(places.creating_marker()) : !has_no_data()) co_return came_back;
@@ -197,7 +198,6 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task) {
   }
   data.note_new_files();
   if (restored) {
-    DirectoryMethod method = options.bootstrap_method;
     auto recovered = co_await recover_restored(std::move(method), true);
     if (recovered.has_error()) co_return recovered.error();
   }

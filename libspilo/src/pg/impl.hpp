@@ -267,12 +267,12 @@ struct PgController::Impl {
 
   // ---- bootstrap.cpp ----
   Async<void> bootstrap(ha::Task task);
-  Async<void> bootstrap_steps(ha::Task task);
+  Async<void> bootstrap_steps(ha::Task task, DirectoryMethod method);
   void recover_interrupted_bootstrap();
   Result<void> check_port();
 
   // ---- restored_cluster.cpp ----
-  Async<void> make_restored();
+  Async<void> make_restored(DirectoryMethod method);
   WallTime restore_began{};  // of the last call of make_restored()
   bool is_backup() const;
   void set_aside_unfinished();

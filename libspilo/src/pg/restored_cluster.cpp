@@ -55,9 +55,8 @@ class PrivateDirectory {
 
 }  // namespace
 
-Async<void> PgController::Impl::make_restored() {
+Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
   restore_began = clock.wall_now();
-  const auto& method = options.bootstrap_method;
   const bool in_place = method.no_params;
   const auto possible = in_place ? data.may_work_in_place(method.name) : Result<void>();
   if (possible.has_error()) co_return possible.error();
