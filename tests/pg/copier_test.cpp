@@ -311,6 +311,21 @@ TEST_CASE("a reload does not change the bootstrap.method of a running attempt") 
   CHECK_FALSE(fs::exists(data + "/incomplete"));
 }
 
+TEST_CASE("an agent without bootstrap.method marks the backup of an interrupted program") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  write_text(data + ".creating", "a new cluster is being created by a program\n");
+  Node source(bench, "n2");
+  REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
+  fs::create_directories(data + "/global");
+  for (const char* file : {"/PG_VERSION", "/global/pg_control"})
+    fs::copy(source.options.data_dir + file, data + file);
+  write_text(data + "/backup_label", "");
+  node.observe();
+  CHECK(fs::exists(data + ".rewinding"));
+}
+
 TEST_CASE("reinit --force replaces the data of a standby leader that has no external server") {
   Bench bench;
   Node node(bench, "n1");

@@ -23,6 +23,7 @@ std::string creating_mark(const SystemId& id) {
 }
 
 constexpr std::string_view begun_mark = "a new cluster is being created\n";
+constexpr std::string_view restoring_mark = "a new cluster is being created by a program\n";
 
 // Marks a new backup in data_dir as incomplete if bootstrap.method has failed, because its program may
 // ignore --datadir. The files stay, because a person may have restored them. After a success, removes
@@ -59,7 +60,7 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   const bool is_ours = control.has_value() && (*mark == creating_mark(control->system_id) ||
                                                *mark == creating_mark(control->system_id) + files);
   if (!is_ours) {
-    if (*mark == begun_mark && !options.bootstrap_method.command.empty()) {
+    if (*mark == restoring_mark) {
       const auto marked = update_backup_marker(places, copy, data, true);
       if (marked.has_error()) return log.error("{}", marked.error().text());
     }
@@ -169,9 +170,9 @@ Result<void> PgController::Impl::check_port() {
 Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod method) {
   auto free = check_port();
   if (free.has_error()) co_return free.error();
-  auto marked = write_file(places.creating_marker(), begun_mark, 0600);
-  if (marked.has_error()) co_return marked.error();
   const bool restored = !method.command.empty();
+  auto marked = write_file(places.creating_marker(), restored ? restoring_mark : begun_mark, 0600);
+  if (marked.has_error()) co_return marked.error();
   const bool in_place = restored && method.no_params;
   auto work = restored ? make_restored(method) : new_cluster.run_initdb();
   auto made = co_await std::move(work);
