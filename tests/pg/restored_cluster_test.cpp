@@ -109,10 +109,11 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   std::filesystem::copy(backup, d.options.data_dir, std::filesystem::copy_options::recursive);
   std::filesystem::permissions(d.options.data_dir, std::filesystem::perms::owner_all);
   std::ofstream(d.options.data_dir + "/postgresql.auto.conf", std::ios::app)
-      << "restore_command = 'false'\n";
+      << "restore_command = 'false'\n#recovery_target_action = 'pause'\n";
   std::ofstream(d.options.data_dir + "/recovery.signal").flush();
   CHECK(d.observe().from_backup);
   REQUIRE_OK(d.perform(recovery));
+  CHECK(d.logged.find("pg_wal_replay_resume") == std::string::npos);
   CHECK(to_int(d.observe().timeline) == 2);
   CHECK_FALSE(d.observe().from_backup);
   // If the program fails, it must not leave a directory that looks like a cluster.

@@ -9,6 +9,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+#include <sstream>
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
@@ -265,10 +266,12 @@ void PgController::Impl::end_abandoned_recovery() {
 bool PgController::Impl::pauses_at_target(const DirectoryMethod& method) const {
   constexpr std::string_view name = "recovery_target_action";
   const auto text = read_file(options.data_dir + "/postgresql.auto.conf");
-  const auto at = text.has_value() ? text->rfind(name) : std::string::npos;
-  if (!method.keep_existing_recovery_conf || at == std::string::npos)
-    return lower_case(method.recovery_conf.get_string(name)) == "pause";
-  return lower_case(text->substr(at, text->find('\n', at) - at)).find("pause") != std::string::npos;
+  auto action = lower_case(method.recovery_conf.get_string(name));
+  if (!method.keep_existing_recovery_conf || text.has_error()) return action == "pause";
+  std::istringstream lines(lower_case(*text));
+  for (std::string line; std::getline(lines >> std::ws, line);)
+    if (line.starts_with(name)) action = line.substr(0, line.find('#'));
+  return action.find("pause") != std::string::npos;
 }
 
 // Runs the recovery of an existing cluster whose data directory has recovery.signal. An
