@@ -286,6 +286,38 @@ TEST_CASE("a backup that a failed bootstrap.method has left in data_dir is marke
   }
 }
 
+TEST_CASE("an older backup that a failed bootstrap.method has moved to data_dir is not used") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  const auto backup = bench.directory / "backup";
+  fs::create_directories(backup + "/global");
+  for (const char* file : {"/PG_VERSION", "/backup_label", "/global/pg_control"})
+    write_text(backup + file, "");
+  auto options = node.options;
+  options.data_dir = backup;
+  const Target staged(bench, options);
+  const auto is_older = [&] { return staged.copy.has_older_cluster(bench.clock.wall_now() - 1s); };
+  REQUIRE(run_until(bench.io, is_older, 50s));
+  const auto commands = "mv -T " + backup + " " + data + "; exit 1\n";
+  node.options.bootstrap_method = copy_method("restore", stand_in(bench, "restore", commands));
+  const auto fails = [&] {
+    node.agent();
+    REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+    REQUIRE_FALSE(fs::exists(backup));
+  };
+  SUBCASE("the program ignores --datadir") {
+    fails();
+    CHECK(fs::exists(data + ".rewinding"));
+  }
+  SUBCASE("no_params") {
+    node.options.bootstrap_method.no_params = true;
+    fails();
+    CHECK(node.observe().data_dir == NodeView::DataDir::empty);
+    CHECK(node.logged.find(data + ".found-") != std::string::npos);
+  }
+}
+
 TEST_CASE("a reload does not change the bootstrap.method of a running attempt") {
   Bench bench;
   Node node(bench, "n1");

@@ -25,7 +25,7 @@ std::string creating_mark(const SystemId& id) {
 constexpr std::string_view begun_mark = "a new cluster is being created\n";
 constexpr std::string_view restoring_mark = "a new cluster is being created by a program\n";
 
-// Marks a new backup in data_dir as incomplete if bootstrap.method has failed, because its program may
+// Marks a backup in data_dir as incomplete if bootstrap.method has failed, because its program may
 // ignore --datadir. The files stay, because a person may have restored them. After a success, removes
 // the marker of an earlier attempt.
 Result<void> update_backup_marker(const Places& places,
@@ -37,8 +37,10 @@ Result<void> update_backup_marker(const Places& places,
   if (failed) end_writers_of(places.new_dir());
   // The files of an interrupted copy count as an empty data_dir only while they have their own marker.
   if (copy.half_written() || data.mixed_files() == failed) return {};
-  if (!exists(places.data_dir() + "/backup_label") || !exists(places.data_dir() + "/PG_VERSION") ||
-      copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
+  if (!exists(places.data_dir() + "/backup_label") || !exists(places.data_dir() + "/PG_VERSION"))
+    return {};
+  // A program that fails may have moved an older backup here. But a success proves nothing about older files.
+  if (!failed && copy.has_older_cluster(WallTime(std::chrono::seconds(info.st_mtim.tv_sec))))
     return {};
   return data.mark_rewinding(failed);
 }
@@ -113,9 +115,12 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   // A volume may have been mounted meanwhile, or a person may have moved the data back. This can
   // happen at any step, also during the hours of a recovery.
   const auto present = identity_of(options.data_dir + "/global");
-  const bool came_back = created.empty() ? !method.no_params || !exists(places.creating_marker()) ||
-                                               copy.has_older_cluster(began)
-                                         : !present.empty() && present != created;
+  // The program itself may have moved an older backup here.
+  const bool is_older =
+      copy.has_older_cluster(began) && !exists(options.data_dir + "/backup_label");
+  const bool came_back = created.empty()
+                             ? !method.no_params || !exists(places.creating_marker()) || is_older
+                             : !present.empty() && present != created;
   const bool is_ours = !came_back && (begun_in_place || exists(options.data_dir + "/PG_VERSION"));
   // The server of the new cluster may also run in a directory that a volume has hidden.
   if (is_ours || !created.empty()) {
