@@ -204,9 +204,11 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     if (copied.has_value() ? in_place : replaced) old_data_.forget();
     const auto checked = co_await old_data_.check(clock_.now() + 1h);
     if (copied.has_value() && checked.has_value()) co_return in_place;
-    // Remove the incomplete copy even after a cancellation: it fills the disk, and there might be
-    // no other copy for a long time.
+    // The incomplete copy fills the disk, and there might be no other copy for a long time. A
+    // cancellation also ends this removal. Then remove_replaced() completes it.
     auto cleaned = co_await copy_.clean_leftovers();
+    if (cleaned.has_error()) copy_.note_replaced();
+    if (copied.has_error() && cleaned.has_error() && cleaned.error().is(errc::cancelled)) break;
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
     if (checked.has_error()) co_return checked.error();
     if (co_await cancelled()) break;
