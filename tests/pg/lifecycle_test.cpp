@@ -116,9 +116,14 @@ TEST_CASE("bootstrap creates a primary with its users; a new agent adopts it") {
   REQUIRE(text.has_value());
   const auto file = pg::read_control_file(node.options.data_dir);
   REQUIRE(file.has_value());
+  std::array<char, 64> written{};
+  std::tm local{};
+  const std::time_t seconds = file->written;
+  REQUIRE(std::strftime(written.data(), written.size(), "%c", ::localtime_r(&seconds, &local)) > 0);
   for (const auto& row :
        {std::pair<std::string, std::string>{"Database system identifier:", file->system_id.str()},
         {"Database cluster state:", file->state},
+        {"pg_control last modified:", written.data()},
         {"Latest checkpoint location:", to_text(file->checkpoint)},
         {"Latest checkpoint's REDO location:", to_text(file->redo)},
         {"Latest checkpoint's TimeLineID:", std::to_string(to_int(file->timeline))},
