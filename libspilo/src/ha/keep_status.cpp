@@ -56,6 +56,7 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
 }  // namespace
 
 void note_unrecorded(Plan& plan) {
+  if (plan.id.plant.no_failsafe_positions) return;
   // A promotion or a recovery can still shorten the log.
   if (plan.node == nullptr || !plan.node->accepts_writes()) return;
   auto positions = replayed_by_standbys(plan);

@@ -78,6 +78,7 @@ struct Identity {
     bool no_volume_check = false;  // reports a volume that is not mounted as an empty directory
     bool no_hand_check = false;    // takes the lock although a person has promoted another member
     bool no_lease_report = false;  // does not tell the other members of a renewal of its lease
+    bool no_failsafe_positions = false;  // does not tell the members' positions in failsafe mode
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the
