@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "pg/parts.hpp"
+#include "spilo/guard/end_server.hpp"
 
 namespace spilo::test {
 namespace {
@@ -294,10 +295,12 @@ TEST_CASE("an older backup that a failed bootstrap.method has moved to data_dir 
   fs::create_directories(backup + "/global");
   for (const char* file : {"/PG_VERSION", "/backup_label", "/global/pg_control"})
     write_text(backup + file, "");
-  auto options = node.options;
-  options.data_dir = backup;
-  const Target staged(bench, options);
-  const auto is_older = [&] { return staged.copy.has_older_cluster(bench.clock.wall_now() - 1s); };
+  guard::DirectoryId id;
+  REQUIRE(guard::directory_id((backup + "/global").c_str(), id) == 0);
+  if (id.born_ns == 0) return;  // this file system does not record creation times
+  const auto is_older = [&] {
+    return std::chrono::nanoseconds(id.born_ns) + 3s < bench.clock.wall_now().time_since_epoch();
+  };
   REQUIRE(run_until(bench.io, is_older, 50s));
   const auto commands = "mv -T " + backup + " " + data + "; exit 1\n";
   node.options.bootstrap_method = copy_method("restore", stand_in(bench, "restore", commands));

@@ -3,6 +3,8 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
+#include <array>
+#include <ctime>
 #include <thread>
 
 #include "../../libspilo/src/pg/files.hpp"
