@@ -29,12 +29,6 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
     peer.home = "its@boot";
     return peer;
   };
-  const auto behind_copy = [&](Case& c) {
-    lost(c, "13", 0);
-    c.cluster().sync.homes[NodeName("n3")] = "old";
-    c.facts.known_members[NodeName("n3")].home = c.answered("n3", 2000).home = "new@boot";
-    c.cluster().members.back().home = "new@boot";
-  };
   const auto ended = [](Case& c, std::uint64_t end) {
     auto& term = c.cluster().term;
     term.released = true;
@@ -369,17 +363,17 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "race-synchronous",
        {}},
-      {"a synchronous standby first waits for a standby whose replaced data have more WAL",
-       behind_copy,
-       "acquire-lock",
-       {}},
-      {"a synchronous standby stops waiting for a standby whose replaced data have more WAL",
+      // Its own data may be a snapshot, and the other standby may have the only copy of a commit.
+      {"a synchronous standby keeps waiting for a standby whose replaced data have more WAL",
        [&](Case& c) {
-         behind_copy(c);
+         lost(c, "13", 0);
+         c.cluster().sync.homes[NodeName("n3")] = "old";
+         c.facts.known_members[NodeName("n3")].home = c.answered("n3", 2000).home = "new@boot";
+         c.cluster().members.back().home = "new@boot";
          c.memory.unlocked_since = t0 - 1min;
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {}},
       {"a standby whose data were replaced gives no vote",
        [&](Case& c) {
          lost(c, "13", 1);

@@ -42,11 +42,7 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
                              plan.node->timeline <= term.timeline;
   // Nor does a member that lacks WAL of this site, even after `promote-cluster`.
   const bool lacks_wal = peer.lsn < plan.cluster->status.optime && !peer.has_more;
-  // Nor does a synchronous standby whose data were replaced: see race_synchronous().
-  const bool replaced = plan.cluster->sync.names(peer.node) && !has_all_commits(plan, peer.node) &&
-                        peer.timeline == plan.node->timeline;
-  return (listed && reaches_store && !replaced &&
-          !(term.own_history && (of_other_site || lacks_wal))) ||
+  return (listed && reaches_store && !(term.own_history && (of_other_site || lacks_wal))) ||
          plan.now < since + times::absent_rival(plan.t.ttl);
 }
 
