@@ -221,6 +221,16 @@ TEST_CASE("decide: a leader whose standbys are silent") {
        },
        "unconfirmed",
        {}},
+      {"in strict mode a silent standby does not replace one that still confirms commits",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         c.cluster().members[1].tags.nosync = true;
+         streams(c, "n2");
+         silent(c, "n3", 1min);
+       },
+       "keep-lock",
+       {}},
       {"with remote_apply commits wait for another standby if the synchronous one replays nothing",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

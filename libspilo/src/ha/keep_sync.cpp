@@ -375,6 +375,15 @@ bool all_confirm(const Plan& plan, const Voters& voters) {
   });
 }
 
+// Whether the voters still confirm commits, and only silent standbys could replace them. In strict mode
+// the voters then stay, even with the tag nosync. Otherwise commits would wait for a silent standby.
+bool lacks_replacement(const Plan& plan, const Voters& now, const std::vector<Standby>& standbys) {
+  return plan.config.synchronous_mode_strict && now.useful() && all_confirm(plan, now) &&
+         std::ranges::all_of(standbys, [&](const Standby& one) {
+           return one.sender != nullptr && is_silent(plan, *one.sender);
+         });
+}
+
 // Whether enough synchronous standbys still confirm commits, and may soon write their member keys
 // again. The primary can take its lock back before their agents notice an emptied or restored store.
 bool awaits_member_keys(const Plan& plan) {
@@ -562,7 +571,7 @@ void keep_sync(Plan& plan) {
         Warn{"No active replication connections from Patroni members and "
              "synchronous_mode_strict is requested. Commits will be delayed."});
   plan.mem.sync_alone = alone;
-  if (alone) {
+  if (alone || lacks_replacement(plan, now, standbys)) {
     next = names_for(plan, now);  // no commit is acknowledged before a standby has it
     if (!names.same(next)) set_names(plan, std::move(next));
     return;
