@@ -92,6 +92,35 @@ TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == "1");
 }
 
+TEST_CASE("slot files: a logical slot stays if the change of its plugin is undone in time") {
+  Bench bench;
+  Node a(bench, "n1");
+  DynamicConfig dynamic;
+  dynamic.logical_slots = {{.name = "reader", .database = "postgres", .plugin = "pgoutput"},
+                           {.name = "last", .database = "postgres", .plugin = "pgoutput"}};
+  use_logical_wal(a, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  const auto plugin_of = [&](const std::string& name) {
+    return a.value("SELECT max(plugin::text) FROM pg_replication_slots WHERE slot_name = '" + name +
+                   "'");
+  };
+  const auto deadline = bench.clock.now() + 60s;
+  const auto writer = a.session();
+  REQUIRE_OK(writer);
+  REQUIRE_OK(run(bench.io, (*writer)->query("BEGIN; CREATE TABLE t ()", deadline)));
+  SlotPlan plan;
+  plan.logical = dynamic.logical_slots;
+  REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));
+  REQUIRE(a.observe_until(
+      [&](const NodeView&) { return plugin_of("spilo_plugin_check") == "pgoutput"; }));
+  dynamic.logical_slots[0].plugin = "test_decoding";
+  a.controller->configure(dynamic);
+  REQUIRE_OK(run(bench.io, (*writer)->query("COMMIT", deadline)));
+  REQUIRE(a.observe_until([&](const NodeView&) { return plugin_of("last") == "pgoutput"; }));
+  CHECK(plugin_of("reader") == "test_decoding");
+}
+
 TEST_CASE("slot files: a reader continues at a promoted replica") {
   Bench bench;
   Node a(bench, "n1");

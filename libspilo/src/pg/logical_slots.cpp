@@ -91,6 +91,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
   const auto file = postmaster_.live();
   if (!file) co_return Result<void>{};
   moving_ = true;
+  plan_outdated_ = false;
   const auto deadline = clock_.now() + 10min;
   std::set<std::string> databases;
   for (const auto& slot : plan.logical) databases.insert(slot.database);
@@ -114,7 +115,8 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
           log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
           continue;
         }
-        if (!tried->empty()) {
+        // The check can wait for minutes. An operator may have restored the old values meanwhile.
+        if (!tried->empty() && !plan_outdated_) {
           const auto drop_old = drop(slot.name, differs_from(slot));
           const auto dropped = co_await connection->query(drop_old, deadline);
           if (dropped.has_value() && !dropped->empty())

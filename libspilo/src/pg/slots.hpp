@@ -36,6 +36,8 @@ class Slots {
   // Ends the agent's own sessions that advance logical slots. Such a session might take long,
   // because it reads the WAL of a long transaction, and the slot's reader can't connect meanwhile.
   void end_moves();
+  // Call this when the configured logical slots change. Work for an earlier plan then drops no slot.
+  void note_new_configuration() noexcept { plan_outdated_ = true; }
 
  private:
   Async<void> sync_logical(SlotPlan plan);
@@ -50,6 +52,7 @@ class Slots {
   Background& background_;
   Logger log_;
   bool moving_ = false;
+  bool plan_outdated_ = false;
 };
 
 }  // namespace spilo::pg
