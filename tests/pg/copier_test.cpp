@@ -381,4 +381,24 @@ TEST_CASE("reinit --force replaces the data of a standby leader that has no exte
   CHECK(node.observe().data_dir == NodeView::DataDir::initialized);
 }
 
+TEST_CASE("copier: a postponed removal deletes the incomplete copy, and keeps replaced data") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  Target target(bench, node.options);
+  REQUIRE_OK(target.copy.mark_building());
+  fs::create_directory(data);
+  fs::create_directories(data + ".new/incomplete");
+  fs::create_directory(data + ".old-spilo-1700000000");
+  target.copy.postpone_removal();
+  target.copy.finish_removal();
+  const auto removed = [&] {
+    for (const auto& entry : fs::directory_iterator(fs::path(data).parent_path()))
+      if (fs::exists(entry.path() / "incomplete")) return false;
+    return true;
+  };
+  CHECK(run_until(bench.io, removed, 20s));
+  CHECK(fs::exists(data + ".old-spilo-1700000000"));
+}
+
 }  // namespace spilo::test

@@ -205,9 +205,9 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     const auto checked = co_await old_data_.check(clock_.now() + 1h);
     if (copied.has_value() && checked.has_value()) co_return in_place;
     // The incomplete copy fills the disk, and there might be no other copy for a long time. A
-    // cancellation also ends this removal. Then remove_replaced() completes it.
+    // cancellation also ends this removal. Then finish_removal() completes it.
     auto cleaned = co_await copy_.clean_leftovers();
-    if (cleaned.has_error()) copy_.note_replaced();
+    if (cleaned.has_error()) copy_.postpone_removal();
     if (copied.has_error() && cleaned.has_error() && cleaned.error().is(errc::cancelled)) break;
     if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
     if (checked.has_error()) co_return checked.error();

@@ -315,14 +315,28 @@ bool NewCopy::half_written() const {
 
 // The data directory may have come back while an earlier agent was making a copy. Then no further
 // copy removes the interrupted one. A new copy can begin at any time, so rename new_dir first.
-void NewCopy::give_up_interrupted() {
+// Returns the new name, or an empty string if no directory was renamed.
+std::string NewCopy::give_up_interrupted() {
   const auto mark = read_file(places_.copying_marker());
-  if (mark.has_error() || !mark->starts_with(copy_building)) return;
+  if (mark.has_error() || !mark->starts_with(copy_building)) return {};
   end_writers_of(places_.new_dir());
   const auto moved = data_.move_aside(places_.new_dir(), replaced_kind);
-  if (moved.has_error()) return log_.warning("{}", moved.error().text());
+  if (moved.has_error()) {
+    log_.warning("{}", moved.error().text());
+    return {};
+  }
   ::unlink(places_.copying_marker().c_str());
   background_.spawn(data_.remove_places(places_in(*mark)), "remove an interrupted copy");
+  return *moved;
+}
+
+void NewCopy::finish_removal() {
+  if (removing_ || !std::exchange(removal_postponed_, false)) return;
+  const auto path = give_up_interrupted();
+  if (path.empty()) return;
+  removing_ = true;
+  log_.info("removing the incomplete copy {}", path);
+  background_.spawn(remove_one_replaced(path), "remove " + path);
 }
 
 void NewCopy::remove_replaced(const SystemId& cluster, bool promoted, Lsn upstream_end) {

@@ -80,10 +80,14 @@ class NewCopy {
   // the WAL up to `upstream_end`, it keeps directories with more WAL than its own.
   // `upstream_end` is 0 until the upstream has sent its first message.
   void remove_replaced(const SystemId& cluster, bool promoted, Lsn upstream_end);
+  // Call this if clean_leftovers() has failed or was cancelled.
+  void postpone_removal() noexcept { removal_postponed_ = true; }
+  // Completes a postponed removal in the background. Call this when the server runs, and no task does.
+  void finish_removal();
 
  private:
   bool in_data_directory(const std::string& path) const;
-  void give_up_interrupted();
+  std::string give_up_interrupted();
   Async<void> remove_one_replaced(std::string path);
 
   const Places& places_;
@@ -94,6 +98,7 @@ class NewCopy {
   std::optional<Lsn> streamed_to_;
   bool has_replaced_ = true;  // an earlier agent may have replaced some
   bool removing_ = false;
+  bool removal_postponed_ = false;
   std::set<std::string> kept_;  // see finds_cluster_to_keep()
 };
 

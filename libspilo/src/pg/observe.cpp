@@ -523,6 +523,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     const bool leads_replica =
         copy.has_streamed() && view.role == NodeView::Role::primary &&
         std::ranges::count(view.wal_senders, "streaming", &WalSender::state) > 0;
+    if (!task_running && view.running()) copy.finish_removal();
     if (!task_running && (accepted || leads_replica))
       copy.remove_replaced(view.system_id, leads_replica, view.upstream_end);
     view.lacks_archive =
