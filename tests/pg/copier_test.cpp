@@ -401,4 +401,27 @@ TEST_CASE("copier: a postponed removal deletes the incomplete copy, and keeps re
   CHECK(fs::exists(data + ".old-spilo-1700000000"));
 }
 
+TEST_CASE("a cluster that bootstrap.method has moved is kept after the next failed attempt") {
+  Bench bench;
+  Node source(bench, "n2");
+  REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
+  auto options = source.options;
+  const auto backup = options.data_dir = bench.directory / "backup";
+  fs::create_directories(backup + "/global");
+  for (const char* file : {"/PG_VERSION", "/global/pg_control"})
+    fs::copy(source.options.data_dir + file, backup + file);
+  const Target staged(bench, options);
+  const auto is_older = [&] { return staged.copy.has_older_cluster(bench.clock.wall_now() - 1s); };
+  REQUIRE(run_until(bench.io, is_older, 50s));
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  const auto commands = "mkdir -p " + data + "; mv -T " + backup + " " + data + "\n";
+  node.options.bootstrap_method = copy_method("restore", stand_in(bench, "restore", commands));
+  node.options.bootstrap_method.no_params = true;
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());  // PostgreSQL can't start these files
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());  // the backup is gone
+  CHECK(node.logged.find("the files of the attempt before") == std::string::npos);
+}
+
 }  // namespace spilo::test

@@ -131,10 +131,12 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   if (is_ours) {
     end_writers_of(options.data_dir);
     const bool has_more = copy.finds_cluster_to_keep(began, !created.empty());
+    // The program may have moved the only copy of a backup here.
+    const bool keeps = has_more || copy.has_older_cluster(began);
     auto moved = data.move_aside(options.data_dir, has_more ? "found" : "failed");
     if (moved.has_error()) co_return done;  // the marker stays: the cluster is incomplete
     // Failed attempts can repeat for hours, so keep only the directory of the latest one.
-    const auto before = has_more ? std::string() : std::exchange(kept_failure, *moved);
+    const auto before = keeps ? std::string() : std::exchange(kept_failure, *moved);
     if (!before.empty()) {
       log.info("removing {}, the files of the attempt before", before);
       auto removed = co_await data.remove(before);
