@@ -28,6 +28,19 @@ DirectoryMethod copy_method(const std::string& name, const std::string& command 
   return out;
 }
 
+// Waits until `backup` counts as older than a task that begins now. Returns false if the file system
+// does not record creation times.
+bool grows_older(Bench& bench, const std::string& backup) {
+  guard::DirectoryId id;
+  REQUIRE(guard::directory_id((backup + "/global").c_str(), id) == 0);
+  if (id.born_ns == 0) return false;
+  const auto is_older = [&] {
+    return std::chrono::nanoseconds(id.born_ns) + 3s < bench.clock.wall_now().time_since_epoch();
+  };
+  REQUIRE(run_until(bench.io, is_older, 50s));
+  return true;
+}
+
 }  // namespace
 
 TEST_CASE("copier: a source that is lost during the copy, and the next method") {
@@ -295,13 +308,7 @@ TEST_CASE("an older backup that a failed bootstrap.method has moved to data_dir 
   fs::create_directories(backup + "/global");
   for (const char* file : {"/PG_VERSION", "/backup_label", "/global/pg_control"})
     write_text(backup + file, "");
-  guard::DirectoryId id;
-  REQUIRE(guard::directory_id((backup + "/global").c_str(), id) == 0);
-  if (id.born_ns == 0) return;  // this file system does not record creation times
-  const auto is_older = [&] {
-    return std::chrono::nanoseconds(id.born_ns) + 3s < bench.clock.wall_now().time_since_epoch();
-  };
-  REQUIRE(run_until(bench.io, is_older, 50s));
+  if (!grows_older(bench, backup)) return;
   const auto commands = "mv -T " + backup + " " + data + "; exit 1\n";
   node.options.bootstrap_method = copy_method("restore", stand_in(bench, "restore", commands));
   const auto fails = [&] {
@@ -405,14 +412,11 @@ TEST_CASE("a cluster that bootstrap.method has moved is kept after the next fail
   Bench bench;
   Node source(bench, "n2");
   REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
-  auto options = source.options;
-  const auto backup = options.data_dir = bench.directory / "backup";
+  const auto backup = bench.directory / "backup";
   fs::create_directories(backup + "/global");
   for (const char* file : {"/PG_VERSION", "/global/pg_control"})
     fs::copy(source.options.data_dir + file, backup + file);
-  const Target staged(bench, options);
-  const auto is_older = [&] { return staged.copy.has_older_cluster(bench.clock.wall_now() - 1s); };
-  REQUIRE(run_until(bench.io, is_older, 50s));
+  if (!grows_older(bench, backup)) return;
   Node node(bench, "n1");
   const auto& data = node.options.data_dir;
   const auto commands = "mkdir -p " + data + "; mv -T " + backup + " " + data + "\n";
