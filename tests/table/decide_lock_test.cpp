@@ -226,7 +226,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.node().never_led = true;
        },
        "adopt-primary",
-       {"kill-server: it missed its lease"}},
+       {"kill-server: it runs as a primary without the lock"}},
       {"a primary that a person has restarted during a pause goes on with its lock",
        [](Case& c) {
          c.i_lead();
@@ -390,7 +390,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.cluster().status.optime = Lsn{1001};
        },
        "adopt-primary",
-       {"kill-server: it missed its lease"}},
+       {"kill-server: it runs as a primary without the lock"}},
       {"a starting agent stops a primary that did not get the lock within retry_timeout",
        [](Case& c) {
          found_without_lock(c);
@@ -405,7 +405,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.node().process = NodeView::Process::hung;
        },
        "adopt-primary",
-       {"kill-server: it missed its lease"}},
+       {"kill-server: it runs as a primary without the lock"}},
       {"a starting agent kills a primary without the lock whose stop does not end",
        [](Case& c) {
          found_without_lock(c);
@@ -413,7 +413,7 @@ TEST_CASE("decide: keeping and losing the lock") {
          c.node().process = NodeView::Process::stopping;
        },
        "adopt-primary",
-       {"kill-server: it missed its lease"}},
+       {"kill-server: it runs as a primary without the lock"}},
       {"in pause a primary on an older timeline goes on without the lock",
        [](Case& c) {
          c.i_lead();

@@ -253,7 +253,7 @@ bool adopt_primary(Plan& plan) {
       return plan.say("taking the lock for the primary that runs here; no other node has held it");
     }
   }
-  stop_or_kill(plan, "it missed its lease");
+  stop_or_kill(plan, "it runs as a primary without the lock");
   return plan.say(
       "stopping PostgreSQL: it ran as a primary without the lock, and comes back as a replica");
 }
