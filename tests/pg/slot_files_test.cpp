@@ -4,6 +4,10 @@
 
 #include <sys/inotify.h>
 
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/detached.hpp>
+#include <boost/asio/post.hpp>
+
 #include "pg/parts.hpp"
 
 namespace spilo::test {
@@ -111,11 +115,21 @@ TEST_CASE("slot files: a logical slot stays if the change of its plugin is undon
   REQUIRE_OK(run(bench.io, (*writer)->query("BEGIN; CREATE TABLE t ()", deadline)));
   SlotPlan plan;
   plan.logical = dynamic.logical_slots;
-  REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));
-  REQUIRE(a.observe_until(
-      [&](const NodeView&) { return plugin_of("spilo_plugin_check") == "pgoutput"; }));
-  dynamic.logical_slots[0].plugin = "test_decoding";
-  a.controller->configure(dynamic);
+  const auto undo = [&] {
+    dynamic.logical_slots[0].plugin = "test_decoding";
+    a.controller->configure(dynamic);
+  };
+  SUBCASE("during the check of the plugin") {
+    REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));
+    REQUIRE(a.observe_until(
+        [&](const NodeView&) { return plugin_of("spilo_plugin_check") == "pgoutput"; }));
+    undo();
+  }
+  SUBCASE("during the update of the physical slots") {
+    boost::asio::co_spawn(
+        bench.io, a.controller->sync_slots(plan, deadline), boost::asio::detached);
+    boost::asio::post(bench.io, undo);
+  }
   REQUIRE_OK(run(bench.io, (*writer)->query("COMMIT", deadline)));
   REQUIRE(a.observe_until([&](const NodeView&) { return plugin_of("last") == "pgoutput"; }));
   CHECK(plugin_of("reader") == "test_decoding");

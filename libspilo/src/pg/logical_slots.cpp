@@ -91,7 +91,6 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
   const auto file = postmaster_.live();
   if (!file) co_return Result<void>{};
   moving_ = true;
-  plan_outdated_ = false;
   const auto deadline = clock_.now() + 10min;
   std::set<std::string> databases;
   for (const auto& slot : plan.logical) databases.insert(slot.database);
