@@ -96,7 +96,7 @@ TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == "1");
 }
 
-TEST_CASE("slot files: a logical slot stays if the change of its plugin is undone in time") {
+TEST_CASE("slot files: a logical slot stays if the change of its plugin is undone or paused") {
   Bench bench;
   Node a(bench, "n1");
   DynamicConfig dynamic;
@@ -129,6 +129,10 @@ TEST_CASE("slot files: a logical slot stays if the change of its plugin is undon
     boost::asio::co_spawn(
         bench.io, a.controller->sync_slots(plan, deadline), boost::asio::detached);
     boost::asio::post(bench.io, undo);
+  }
+  SUBCASE("during a pause") {
+    plan.drop_retired = false;
+    REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));
   }
   REQUIRE_OK(run(bench.io, (*writer)->query("COMMIT", deadline)));
   REQUIRE(a.observe_until([&](const NodeView&) { return plugin_of("last") == "pgoutput"; }));

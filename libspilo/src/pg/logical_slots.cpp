@@ -108,7 +108,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     const auto connection = std::move(*opened);
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
-      if (!standby) {
+      if (!standby && plan.drop_retired) {
         const auto tried = co_await connection->query(try_replacement(slot), deadline);
         if (tried.has_error()) {
           log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
