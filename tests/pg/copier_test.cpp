@@ -353,11 +353,18 @@ TEST_CASE("a reload does not change the bootstrap.method of a running attempt") 
   CHECK_FALSE(fs::exists(data + "/incomplete"));
 }
 
-TEST_CASE("an agent without bootstrap.method marks the backup of an interrupted program") {
+TEST_CASE("the next agent marks the backup of an interrupted bootstrap.method") {
   Bench bench;
   Node node(bench, "n1");
   const auto& data = node.options.data_dir;
-  write_text(data + ".creating", "a new cluster is being created by a program\n");
+  SUBCASE("the method is no longer configured") {
+    write_text(data + ".creating", "a new cluster is being created by a program\n");
+  }
+  SUBCASE("an older version has written the marker") {
+    node.options.bootstrap_method = copy_method("restore", "false");
+    node.agent();
+    write_text(data + ".creating", "a new cluster is being created\n");
+  }
   Node source(bench, "n2");
   REQUIRE_OK(source.perform(ha::TaskKind::bootstrap));
   fs::create_directories(data + "/global");

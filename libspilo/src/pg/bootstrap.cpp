@@ -62,7 +62,9 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   const bool is_ours = control.has_value() && (*mark == creating_mark(control->system_id) ||
                                                *mark == creating_mark(control->system_id) + files);
   if (!is_ours) {
-    if (*mark == restoring_mark) {
+    // Older versions also write begun_mark before they run a program.
+    if (*mark == restoring_mark ||
+        (*mark == begun_mark && !options.bootstrap_method.command.empty())) {
       const auto marked = update_backup_marker(places, copy, data, true);
       if (marked.has_error()) return log.error("{}", marked.error().text());
     }
