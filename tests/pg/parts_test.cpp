@@ -49,6 +49,7 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   CHECK(node.value("SELECT checkpoint_lsn FROM pg_control_checkpoint()") != checkpoint);
 
   pg::Slots slots(parts.options,
+                  parts.dynamic,
                   parts.places,
                   parts.postmaster,
                   parts.session,

@@ -130,6 +130,10 @@ TEST_CASE("slot files: a logical slot stays if the change of its plugin is undon
         bench.io, a.controller->sync_slots(plan, deadline), boost::asio::detached);
     boost::asio::post(bench.io, undo);
   }
+  SUBCASE("before an older plan arrives") {
+    undo();
+    REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));
+  }
   SUBCASE("during a pause") {
     plan.drop_retired = false;
     REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, deadline)));

@@ -305,8 +305,6 @@ void PgController::configure(const DynamicConfig& config) {
   // changed since the last call, so repeat the call before `standby_cluster` is removed.
   if (impl_->dynamic.standby_cluster && !config.standby_cluster && impl_->programs.major() != 0)
     impl_->apply_settings();
-  if (config.pause || impl_->dynamic.logical_slots != config.logical_slots)
-    impl_->slots.note_new_configuration();
   impl_->dynamic = config;
   if (!config.synchronous_mode) {
     impl_->sync_commits.note_drop();

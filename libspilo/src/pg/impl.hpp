@@ -324,7 +324,7 @@ struct PgController::Impl {
       dynamic, places, programs, postmaster, session, checkpoints, configuration, clock};
   Timelines timelines{places, postmaster, session, clock};
   TimelineMarks marks{places, postmaster, session, timelines, writer, clock, background, log};
-  Slots slots{options, places, postmaster, session, clock, background, log};
+  Slots slots{options, dynamic, places, postmaster, session, clock, background, log};
   OtherServers others{options, places, programs, clock, log};
   UpstreamLog upstream_log{options, places, others, clock, log};
   KeptFiles kept_files{places, data, clock, log, tell};

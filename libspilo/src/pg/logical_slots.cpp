@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
@@ -57,6 +58,13 @@ std::string try_replacement(const LogicalSlot& slot) {
       differs_from(slot));
 }
 
+// A caller of sync_slots() may also pass slots that are not configured at all.
+bool has_other_values(const std::vector<LogicalSlot>& configured, const LogicalSlot& slot) {
+  return std::ranges::any_of(configured, [&](const LogicalSlot& one) {
+    return one.name == slot.name && (one.plugin != slot.plugin || one.database != slot.database);
+  });
+}
+
 std::string move(const LogicalSlot& slot) {
   return fmt::format(
       "SELECT pg_replication_slot_advance(slot_name, least({1}::pg_lsn, pg_last_wal_replay_lsn())) "
@@ -92,6 +100,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
   if (!file) co_return Result<void>{};
   moving_ = true;
   const auto deadline = clock_.now() + 10min;
+  const auto configured = dynamic_.logical_slots;
   std::set<std::string> databases;
   for (const auto& slot : plan.logical) databases.insert(slot.database);
   for (const auto& database : databases) {
@@ -108,14 +117,14 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     const auto connection = std::move(*opened);
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
-      if (!standby && plan.drop_retired) {
+      if (!standby && plan.drop_retired && !has_other_values(configured, slot)) {
         const auto tried = co_await connection->query(try_replacement(slot), deadline);
         if (tried.has_error()) {
           log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
           continue;
         }
         // The check can wait for minutes. An operator may have restored the old values meanwhile.
-        if (!tried->empty() && !plan_outdated_) {
+        if (!tried->empty() && !dynamic_.pause && dynamic_.logical_slots == configured) {
           const auto drop_old = drop(slot.name, differs_from(slot));
           const auto dropped = co_await connection->query(drop_old, deadline);
           if (dropped.has_value() && !dropped->empty())

@@ -70,7 +70,6 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
 }  // namespace
 
 Async<void> Slots::sync(SlotPlan plan, TimePoint deadline) {
-  if (!moving_) plan_outdated_ = false;  // otherwise the flag belongs to an earlier plan
   auto taken = co_await session_.take(deadline);
   if (taken.has_error()) co_return taken.error().in("slots");
   auto connection = std::move(*taken);

@@ -6,6 +6,7 @@
 
 #include "local_session.hpp"
 #include "places.hpp"
+#include "spilo/model/dynamic_config.hpp"
 #include "spilo/model/slot_plan.hpp"
 
 namespace spilo::pg {
@@ -13,6 +14,7 @@ namespace spilo::pg {
 class Slots {
  public:
   Slots(const PgOptions& options,
+        const DynamicConfig& dynamic,
         const Places& places,
         Postmaster& postmaster,
         LocalSession& session,
@@ -20,6 +22,7 @@ class Slots {
         Background& background,
         Logger log)
       : options_(options),
+        dynamic_(dynamic),
         places_(places),
         postmaster_(postmaster),
         session_(session),
@@ -36,8 +39,6 @@ class Slots {
   // Ends the agent's own sessions that advance logical slots. Such a session might take long,
   // because it reads the WAL of a long transaction, and the slot's reader can't connect meanwhile.
   void end_moves();
-  // Call this when the configured logical slots change. Work for an earlier plan then drops no slot.
-  void note_new_configuration() noexcept { plan_outdated_ = true; }
 
  private:
   Async<void> sync_logical(SlotPlan plan);
@@ -45,6 +46,7 @@ class Slots {
   Async<void> end_sessions();
 
   const PgOptions& options_;
+  const DynamicConfig& dynamic_;
   const Places& places_;
   Postmaster& postmaster_;
   LocalSession& session_;
@@ -52,7 +54,6 @@ class Slots {
   Background& background_;
   Logger log_;
   bool moving_ = false;
-  bool plan_outdated_ = false;
 };
 
 }  // namespace spilo::pg
