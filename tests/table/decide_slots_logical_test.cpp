@@ -188,6 +188,28 @@ TEST_CASE("decide: logical slots outlive a failover") {
   });
 }
 
+TEST_CASE("decide: the pause after a refused copy of a logical slot grows to five minutes") {
+  const auto tries_again = [](Duration failing_for, Duration waited) {
+    auto c = healthy();
+    c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+    c.cluster().status.slots["feed"] = Lsn{900};
+    c.memory.slots_tried = {"feed"};
+    c.memory.copied_slots_at = t0 - waited;
+    c.memory.copies_missing_since = t0 - waited - failing_for;
+    c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
+                                         .task = {.copy_slots = {"feed"}},
+                                         .started = t0 - waited,
+                                         .finished = t0 - waited,
+                                         .failure = Error(errc::unavailable)};
+    return ha::decide(c.id, c.facts, c.memory).rule == "copy-slots";
+  };
+  CHECK(!tries_again(0s, 14s));
+  CHECK(tries_again(0s, 15s));
+  CHECK(!tries_again(1min, 59s));
+  CHECK(tries_again(1min, 1min));
+  CHECK(tries_again(8min, 5min));
+}
+
 TEST_CASE("decide: the primary keeps a configured logical slot that has a member's name") {
   const LogicalSlot slot{.name = "n3", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();

@@ -15,6 +15,8 @@ constexpr Duration archive_patience = 1min;
 // Time between attempts to follow the external server in a better way. If another connection still
 // uses our replication slot there, an attempt interrupts replication for some seconds.
 constexpr Duration follow_pause = 5min;
+// Each copy of logical slots restarts the server, so copies must be rare.
+constexpr Duration copy_pause = 5min;
 // Time between two comparisons with a server that lacks data of this one.
 constexpr Duration compare_pause = 1min;
 
@@ -427,23 +429,26 @@ int turn_of(const Plan& plan) {
   }));
 }
 
-// True if this replica lacked the WAL that a slot needs, but the slot's reader has since reached WAL
-// that the replica has. A new attempt will then probably succeed.
-bool has_passed_redo(const Plan& plan, const std::vector<std::string>& slots) {
+// Returns the time between the last attempt to copy these slots and the next one.
+Duration pause_after_copy(const Plan& plan, const std::vector<std::string>& slots) {
   const auto& last = plan.f.last_task;
-  const bool lacked_wal =
-      last && !last->task.copy_slots.empty() && last->failure && last->failure->is(errc::not_found);
-  return lacked_wal && std::ranges::any_of(slots, [&](const std::string& name) {
-           return plan.cluster->status.slots.at(name) > plan.node->redo;
-         });
+  if (!last || last->task.copy_slots.empty() || !last->failure) return copy_pause;
+  // The leader may have refused only one connection. So the pause is short at first, and doubles.
+  if (!last->failure->is(errc::not_found))
+    return std::clamp<Duration>(
+        plan.mem.copied_slots_at - plan.mem.copies_missing_since, 15s, copy_pause);
+  // This replica lacked the WAL of a slot. A new attempt will probably succeed once the slot's
+  // reader has reached WAL that the replica has.
+  const bool has_wal = std::ranges::any_of(slots, [&](const std::string& name) {
+    return plan.cluster->status.slots.at(name) > plan.node->redo;
+  });
+  return has_wal ? 1min : copy_pause;
 }
 
 // PostgreSQL loads slots from their files only when it starts. So a replica restarts to get copies
 // of the leader's logical slots.
 bool copy_slots(Plan& plan) {
   constexpr Duration turn = 5s;
-  constexpr Duration pause =
-      5min;  // the cause of a failure, such as missing WAL, takes time to go away
   if (!plan.leader_other || plan.paused || !plan.node->running() || !plan.node->streaming)
     return false;
   if (plan.may_lead_next()) return false;
@@ -455,9 +460,8 @@ bool copy_slots(Plan& plan) {
   const bool failed = std::ranges::any_of(missing, [&](const std::string& name) {
     return std::ranges::count(plan.mem.slots_tried, name) > 0;
   });
-  const auto wait = has_passed_redo(plan, missing) ? 1min : pause;
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
-                         ? plan.mem.copied_slots_at + wait
+                         ? plan.mem.copied_slots_at + pause_after_copy(plan, missing)
                          : TimePoint{};
   // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot or
   // to list it in `lost_slots`. An earlier restart would only copy the old slot again.
@@ -468,10 +472,10 @@ bool copy_slots(Plan& plan) {
   const auto at = std::max(first + turn_of(plan) * turn, again);
   // Do not restart while another member restarts. But wait for this only a limited time, because
   // the other member's recovery may take hours.
-  const bool one_restarts =
-      plan.now < since + pause && std::ranges::any_of(plan.cluster->members, [](const Member& one) {
-        return one.state == "restarting" || one.state == "starting";
-      });
+  const bool one_restarts = plan.now < since + copy_pause &&
+                            std::ranges::any_of(plan.cluster->members, [](const Member& one) {
+                              return one.state == "restarting" || one.state == "starting";
+                            });
   if (plan.now < at || one_restarts) {
     plan.wake_at(at);
     return false;
