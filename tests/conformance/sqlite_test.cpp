@@ -2,7 +2,9 @@
 // have.
 #include <doctest/doctest.h>
 #include <fmt/format.h>
+#include <sched.h>
 #include <sqlite3.h>
+#include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
@@ -106,6 +108,22 @@ TEST_CASE("sqlite: each file that can't be used has its own error") {
   run_sql(folder / "store.db", "PRAGMA user_version = 2");
   const auto newer = refusal(folder / "store.db");
   CHECK_MESSAGE((newer.is(errc::unsupported) && mentions(newer, "version 2")), newer.text());
+}
+
+TEST_CASE("sqlite: a file that is mounted without its directory is refused") {
+  TempDir folder;
+  const std::string file = folder / "store.db";
+  std::ofstream(file).close();
+  if (::unshare(CLONE_NEWNS) != 0 ||
+      ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) {
+    MESSAGE("skipped: this user may not mount a file");
+    return;
+  }
+  REQUIRE(::mount(file.c_str(), file.c_str(), nullptr, MS_BIND, nullptr) == 0);
+  const auto alone = refusal(file);
+  CHECK_MESSAGE((alone.is(errc::unsupported) && mentions(alone, "mount the directory")),
+                alone.text());
+  CHECK(::umount(file.c_str()) == 0);
 }
 
 TEST_CASE("sqlite: a foreign database is not changed") {
