@@ -435,4 +435,18 @@ TEST_CASE("a cluster that bootstrap.method has moved is kept after the next fail
   CHECK(node.logged.find("the files of the attempt before") == std::string::npos);
 }
 
+TEST_CASE("the original of a snapshot stays in data_dir if it returns during the creation") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data = node.options.data_dir;
+  // In a clone and its original, `global` has the same inode and creation time.
+  const auto commands = "D=" + data +
+                        "; cd $D; mv $D $D.clone; mkdir $D; mv global PG_VERSION $D; kill -QUIT "
+                        "$(head -1 postmaster.pid); exit 1\n";
+  node.options.post_bootstrap = stand_in(bench, "swap", commands);
+  node.agent();
+  REQUIRE(node.perform(ha::TaskKind::bootstrap).has_error());
+  CHECK(fs::exists(data + "/global/pg_control"));
+}
+
 }  // namespace spilo::test

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "../core/comma_list.hpp"
+#include "creation_tag.hpp"
 #include "files.hpp"
 #include "impl.hpp"
 
@@ -45,6 +46,14 @@ Result<void> update_backup_marker(const Places& places,
   return data.mark_rewinding(failed);
 }
 
+Result<void> add_creation_tag(const std::string& directory) {
+  const auto tag = creation_tag(directory);
+  ::rmdir(tag.c_str());  // a snapshot can include the tag of its original
+  if (::mkdir(tag.c_str(), 0700) != 0) return file_error("create", tag);
+  sync_directory(directory);
+  return {};
+}
+
 }  // namespace
 
 // If the creation of a new cluster was interrupted, moves its data directory aside, so that the
@@ -58,7 +67,7 @@ void PgController::Impl::recover_interrupted_bootstrap() {
   if (mark.has_error() || (control.has_error() && exists(options.data_dir + "/PG_VERSION"))) return;
   // A cluster from a backup has the system identifier of its original, whose data may have come back.
   // So the second line identifies the files. The markers of older versions lack this line.
-  const auto files = identity_of(options.data_dir + "/global");
+  const auto files = tagged_identity(options.data_dir);
   const bool is_ours = control.has_value() && (*mark == creating_mark(control->system_id) ||
                                                *mark == creating_mark(control->system_id) + files);
   if (!is_ours) {
@@ -116,7 +125,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
   const bool begun_in_place = method.no_params && exists(options.data_dir);
   // A volume may have been mounted meanwhile, or a person may have moved the data back. This can
   // happen at any step, also during the hours of a recovery.
-  const auto present = identity_of(options.data_dir + "/global");
+  const auto present = tagged_identity(options.data_dir);
   // The program itself may have moved an older backup here.
   const bool is_older =
       copy.has_older_cluster(began) && !exists(options.data_dir + "/backup_label");
@@ -189,18 +198,20 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   if (marked.has_error()) log.error("{}", marked.error().text());
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
-  const auto control = read_control_file(in_place ? options.data_dir : places.new_dir());
+  const auto directory = in_place ? options.data_dir : places.new_dir();
+  const auto control = read_control_file(directory);
   if (control.has_error())
     co_return control.error().in(
         fmt::format("what {} made is not usable", restored ? method.name : "initdb"));
   // A volume that was mounted meanwhile hides the marker.
   const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
   if (in_place ? !exists(places.creating_marker()) : !has_no_data()) co_return came_back;
-  created = identity_of((in_place ? options.data_dir : places.new_dir()) + "/global");
+  marked = add_creation_tag(directory);
+  created = tagged_identity(directory);
+  if (marked.has_error()) co_return marked.error();
   marked = write_file(places.creating_marker(), creating_mark(control->system_id) + created, 0600);
   if (marked.has_error()) co_return marked.error();
-  const auto let_in =
-      configuration.add_bootstrap_hba(in_place ? options.data_dir : places.new_dir());
+  const auto let_in = configuration.add_bootstrap_hba(directory);
   if (let_in.has_error()) co_return let_in.error();
   if (!in_place) {
     auto swapped = copy.swap_in();
@@ -221,12 +232,13 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
   auto posted = co_await new_cluster.run_post_bootstrap();
   if (posted.has_error()) co_return posted.error();
-  if (identity_of(options.data_dir + "/global") != created) co_return came_back;
+  if (tagged_identity(options.data_dir) != created) co_return came_back;
   // If this agent was frozen, another node may have created the cluster meanwhile.
   const auto allowed = may_write("complete the new cluster");
   if (allowed.has_error()) co_return allowed.error();
   ::unlink(places.creating_marker().c_str());
   sync_directory(parent_of(places.creating_marker()));
+  ::rmdir(creation_tag(options.data_dir).c_str());
   co_return Result<void>{};
 }
 

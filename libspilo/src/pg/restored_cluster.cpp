@@ -12,6 +12,7 @@
 #include <sstream>
 
 #include "cluster_memory.hpp"
+#include "creation_tag.hpp"
 #include "impl.hpp"
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
@@ -309,7 +310,7 @@ Async<void> PgController::Impl::finish_restore(ha::Task task) {
 
 Async<void> PgController::Impl::wait_until_recovered() {
   const auto deadline = clock.now() + whole_recovery_limit;
-  const auto files = identity_of(options.data_dir + "/global");
+  const auto files = tagged_identity(options.data_dir);
   Duration pause = 5ms;
   for (;;) {
     if (co_await cancelled()) co_return Error(errc::cancelled, "recover the restored cluster");
@@ -322,7 +323,7 @@ Async<void> PgController::Impl::wait_until_recovered() {
                       Outcome(postmaster.exit_status(), {}).how(),
                       server_log.words()));
     // After a mount or a move, the server runs on in a directory that data_dir no longer shows.
-    if (identity_of(options.data_dir + "/global") != files)
+    if (tagged_identity(options.data_dir) != files)
       co_return Error(errc::conflict, "data_dir was replaced during the recovery of a backup");
     // A snapshot of a running primary has that server's postmaster.pid, with the status "ready". live()
     // ignores this file, unless the new server has the same process id, as it can in a container. So
