@@ -74,6 +74,19 @@ struct TwoReplicas {
   Node c{bench, "n3"};
 };
 
+TEST_CASE("a primary that ran with wal_level=minimal becomes a replica without a primary") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  const auto command = programs_directory() + "/postgres --single -D " + node.options.data_dir +
+                       " --wal_level=minimal --max_wal_senders=0 </dev/null >/dev/null";
+  REQUIRE(std::system(command.c_str()) == 0);
+  REQUIRE_OK(node.perform(ha::TaskKind::start));
+  CHECK(node.observe_until([](const NodeView& view) { return view.running(); }));
+  CHECK(node.last.role == NodeView::Role::replica);
+}
+
 }  // namespace
 
 TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {

@@ -94,9 +94,16 @@ boost::asio::awaitable<void> PgController::Impl::mark_for_archive(LogPosition en
 // follow this server would confirm commits that they lack.
 Async<void> PgController::Impl::recover_for_standby() {
   const auto control = read_control_file(options.data_dir);
-  const bool crashed = control.has_value() && !control->was_in_recovery() && !control->clean();
-  if (!crashed || data.mixed_files() || exists(options.data_dir + "/backup_label"))
+  const bool was_primary = control.has_value() && !control->was_in_recovery();
+  if (!was_primary || data.mixed_files() || exists(options.data_dir + "/backup_label"))
     co_return Result<void>{};
+  // A standby refuses data with wal_level=minimal. pg_resetwal also records that level, but with WAL
+  // senders. Its data must not be repaired: they would seem to be ahead of the other members.
+  if (control->minimal_wal && control->max_wal_senders == 0) {
+    log.info("recovering PostgreSQL first: it ran with wal_level=minimal");
+    co_return co_await recover_single_user(false);
+  }
+  if (control->clean()) co_return Result<void>{};
   const char* reason = "a transaction with many subtransactions may have been open";
   auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
   if (needed.has_value() && !*needed) {
