@@ -74,6 +74,8 @@ struct TwoReplicas {
   Node c{bench, "n3"};
 };
 
+}  // namespace
+
 TEST_CASE("a primary that ran with wal_level=minimal becomes a replica without a primary") {
   Bench bench;
   Node node(bench, "n1");
@@ -87,7 +89,16 @@ TEST_CASE("a primary that ran with wal_level=minimal becomes a replica without a
   CHECK(node.last.role == NodeView::Role::replica);
 }
 
-}  // namespace
+TEST_CASE("data that pg_resetwal has changed are not repaired, and the log names the cure") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.stop());
+  const auto reset = programs_directory() + "/pg_resetwal " + node.options.data_dir + " >/dev/null";
+  REQUIRE(std::system(reset.c_str()) == 0);
+  CHECK(node.perform(ha::TaskKind::start).has_error());
+  CHECK(node.logged.find("because of pg_resetwal") != std::string::npos);
+}
 
 TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {
   Bench bench;

@@ -103,6 +103,11 @@ Async<void> PgController::Impl::recover_for_standby() {
     log.info("recovering PostgreSQL first: it ran with wal_level=minimal");
     co_return co_await recover_single_user(false);
   }
+  if (control->minimal_wal)
+    log.warning(
+        "these data can't start as a standby, probably because of pg_resetwal. If another node "
+        "leads, run `spiloctl reinit` for this node. If no node has better data, stop this agent, "
+        "remove standby.signal, and run `postgres --single -D DATA_DIR </dev/null`");
   if (control->clean()) co_return Result<void>{};
   const char* reason = "a transaction with many subtransactions may have been open";
   auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
