@@ -223,6 +223,22 @@ TEST_CASE("decide: the primary keeps a configured logical slot that has a member
   CHECK(sync->plan.retired.empty());
 }
 
+TEST_CASE("decide: a synchronous standby keeps its logical slots despite its tag replicatefrom") {
+  const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
+  auto c = healthy();
+  c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
+  c.cluster().sync.leader = NodeName("n2");
+  c.cluster().sync.voters = {c.id.node};
+  c.id.tags.replicatefrom = NodeName("n3");
+  tag(c, "n3", R"({"nostream":true})");
+  c.memory.slots_at = t0 - 1h;
+  c.config().logical_slots = c.node().logical_slots = {feed};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* sync = effect_of<ha::SyncSlots>(decision);
+  REQUIRE(sync != nullptr);
+  CHECK(sync->plan.retired.empty());
+}
+
 TEST_CASE("decide: the next primary does not replace an invalidated logical slot") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();

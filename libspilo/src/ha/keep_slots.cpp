@@ -285,6 +285,8 @@ void drop_slots_of_members(Plan& plan) {
 // are useless without a stream. There is none if an upstream only restores from an archive.
 bool keeps_copies(const Plan& plan, const NodeName& node, const Tags& tags) {
   if (tags.nofailover || tags.nostream) return false;
+  // A synchronous standby streams from the leader despite its tag replicatefrom: see next_upstream().
+  if (plan.synchronous && plan.cluster->sync.names(node)) return true;
   auto from = tags.replicatefrom;
   for (std::size_t steps = plan.cluster->members.size(); !from.empty(); --steps) {
     const auto* source = plan.cluster->member(from);
