@@ -203,7 +203,9 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
   replica.dynamic.document = json::Value::object();  // wal_level is no longer `logical`
   replica.configuration.apply("replica");
   const Events events(place);
-  replica.slots.remove_without_logical_wal();
+  replica.slots.remove_without_logical_wal({{.name = copies->front().name}});
+  CHECK(fs::exists(place));
+  replica.slots.remove_without_logical_wal({});
   CHECK(events.first() == IN_MOVE_SELF);
   CHECK_FALSE(fs::exists(place));
   CHECK(fs::exists(b.options.data_dir + "/pg_replslot/standby"));

@@ -83,7 +83,8 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   // If this start was cancelled, the node might no longer have the right to run the server. Check
   // this after each wait.
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
-  if (wanted && !wanted->conninfo.empty()) slot_files.remove_without_logical_wal();
+  if (wanted && !wanted->conninfo.empty())
+    slot_files.remove_without_logical_wal(dynamic.logical_slots);
   if (!as_primary) {
     marks.remove_unused();
     const auto completed = co_await marks.complete_newest(deadline, true);

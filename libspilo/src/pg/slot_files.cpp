@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <sys/stat.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
@@ -173,11 +174,12 @@ void SlotFiles::remove(const std::vector<SlotCopy>& copies) const {
     remove_slot(fmt::format("{}/pg_replslot/{}", places_.data_dir(), copy.name));
 }
 
-void SlotFiles::remove_without_logical_wal() const {
+void SlotFiles::remove_without_logical_wal(const std::vector<LogicalSlot>& permanent) const {
   const auto* level = settings_.fixed_value("wal_level");
   if (level == nullptr || *level == "logical") return;
   const auto slots = places_.data_dir() + "/pg_replslot";
   for (const auto& name : names_in(slots)) {
+    if (std::ranges::count(permanent, name, &LogicalSlot::name) > 0) continue;
     const auto place = fmt::format("{}/{}", slots, name);
     const auto state = read_file(place + "/state");
     if (state.has_error() || !is_logical(*state)) continue;

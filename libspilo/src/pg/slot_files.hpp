@@ -45,8 +45,9 @@ class SlotFiles {
   Result<void> write(const std::vector<SlotCopy>& copies) const;
   void remove(const std::vector<SlotCopy>& copies) const;
   // Call this before the server starts as a replica. If wal_level is not logical, it removes the
-  // logical slots, because PostgreSQL would not start with them.
-  void remove_without_logical_wal() const;
+  // logical slots, because PostgreSQL would not start with them. The `permanent` slots stay: the
+  // primary keeps them too, and raised_parameters() then raises wal_level.
+  void remove_without_logical_wal(const std::vector<LogicalSlot>& permanent) const;
   // The values that the next start must raise: PostgreSQL refuses to start with more slots than
   // max_replication_slots, or with a logical slot and a lower wal_level than logical.
   std::vector<Assignment> raised_parameters() const;
