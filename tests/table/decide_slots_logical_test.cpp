@@ -327,6 +327,23 @@ TEST_CASE("decide: a logical slot outlives a failover while its setting is missp
   CHECK(decide(leader).memory.slots_planned.logical.empty());
 }
 
+TEST_CASE("decide: a promotion without a copy of a logical slot gives a warning") {
+  auto c = healthy();
+  c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+  c.lead("n1", "s1");
+  c.cluster().term.reserved = TimelineId{3};
+  const auto warns = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    REQUIRE(decision.rule == "promote");
+    return effect_of<ha::Warn>(decision) != nullptr;
+  };
+  CHECK(!warns());  // no primary has created the slot yet
+  c.cluster().status.slots["feed"] = Lsn{900};
+  CHECK(warns());
+  c.node().logical_slots = c.config().logical_slots;
+  CHECK(!warns());
+}
+
 TEST_CASE("decide: the next primary keeps its logical slots, whichever node it followed") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();

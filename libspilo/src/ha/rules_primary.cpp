@@ -557,6 +557,11 @@ bool promote(Plan& plan) {
   if (term.follows_outside && plan.outside == nullptr)
     task.upstream = term.own_history ? Upstream{.remote = true} : remote_of(plan.mem.outside);
   plan.start(std::move(task));
+  for (const auto& name : slots_to_copy(plan))
+    plan.emit(Warn{fmt::format(
+        "this server has no usable copy of logical slot {}, so the slot's reader can miss changes. "
+        "Compare the reader's data, or copy them anew",
+        name)});
   return plan.say("promoted self to leader by acquiring session lock (token {})",
                   plan.cluster->leader->version.era);
 }
