@@ -98,6 +98,8 @@ TEST_CASE("data that pg_resetwal has changed are not repaired, and the log names
   REQUIRE(std::system(reset.c_str()) == 0);
   CHECK(node.perform(ha::TaskKind::start).has_error());
   CHECK(node.logged.find("because of pg_resetwal") != std::string::npos);
+  CHECK(node.start_as_primary().has_error());
+  CHECK(node.observe().checkpoint_end == Lsn{});
 }
 
 TEST_CASE("a crashed primary with many open subtransactions becomes a replica without a primary") {

@@ -12,6 +12,7 @@
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
+#include "reset_wal.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
@@ -99,6 +100,9 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     for (const auto& [name, value] : standby_targets())
       more.insert(more.begin(), fmt::format("--{}={}", name, value));
   if (as_primary) {
+    const auto control = read_control_file(options.data_dir);
+    if (control.has_value() && wal_was_reset(*control))
+      co_return Error(errc::command_failed, reset_wal_advice);
     // Check the lease as late as possible, because the steps before may have taken a long time.
     const auto allowed = may_write("start PostgreSQL as the primary");
     if (allowed.has_error()) co_return allowed.error();

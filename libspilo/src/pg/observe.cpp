@@ -11,6 +11,7 @@
 #include "cluster_memory.hpp"
 #include "impl.hpp"
 #include "log_end.hpp"
+#include "reset_wal.hpp"
 #include "restore_calls.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/model/codec.hpp"
@@ -245,6 +246,8 @@ void PgController::Impl::look_at_control_file(NodeView& view) {
     // first checkpoint is complete.
     view.timeline = std::max(view.timeline, control->min_recovery_timeline);
   }
+  // No replica can have the checkpoint of pg_resetwal, so a successor must not be required to have it.
+  if (wal_was_reset(*control)) view.checkpoint_lsn = view.checkpoint_end = Lsn{};
   view.from_backup = !data.mixed_files() && exists(options.data_dir + "/recovery.signal");
   view.recovers_backup = view.from_backup && !exists(options.data_dir + "/standby.signal");
   if (data.mixed_files())

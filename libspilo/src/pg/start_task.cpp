@@ -8,6 +8,7 @@
 
 #include "impl.hpp"
 #include "log_end.hpp"
+#include "reset_wal.hpp"
 #include "restore_calls.hpp"
 #include "wal_files.hpp"
 
@@ -97,17 +98,13 @@ Async<void> PgController::Impl::recover_for_standby() {
   const bool was_primary = control.has_value() && !control->was_in_recovery();
   if (!was_primary || data.mixed_files() || exists(options.data_dir + "/backup_label"))
     co_return Result<void>{};
-  // A standby refuses data with wal_level=minimal. pg_resetwal also records that level, but with WAL
-  // senders. Its data must not be repaired: they would seem to be ahead of the other members.
-  if (control->minimal_wal && control->max_wal_senders == 0) {
+  // A standby refuses data with wal_level=minimal.
+  if (wal_was_reset(*control)) {
+    log.warning("{}", reset_wal_advice);
+  } else if (control->minimal_wal) {
     log.info("recovering PostgreSQL first: it ran with wal_level=minimal");
     co_return co_await recover_single_user(false);
   }
-  if (control->minimal_wal)
-    log.warning(
-        "these data can't start as a standby, probably because of pg_resetwal. If another node "
-        "leads, run `spiloctl reinit` for this node. If no node has better data, stop this agent, "
-        "remove standby.signal, and run `postgres --single -D DATA_DIR </dev/null`");
   if (control->clean()) co_return Result<void>{};
   const char* reason = "a transaction with many subtransactions may have been open";
   auto needed = co_await own_log.needs_primary(*control, clock.now() + 5min);
