@@ -3,7 +3,9 @@
 #include "spilo/node/data_dir_lock.hpp"
 
 #include <doctest/doctest.h>
+#include <fcntl.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -88,4 +90,23 @@ TEST_CASE("if no file can be created, the directory itself is locked") {
   const auto second = node::DataDirLock::take(data_dir);
   REQUIRE(second.has_error());
   CHECK(second.error().is(errc::conflict));
+}
+
+TEST_CASE("a data directory is refused while a server of another PID namespace uses it") {
+  TempDir dir;
+  const std::string data_dir = dir / "data";
+  std::filesystem::create_directory(data_dir);
+  struct stat ours {};
+  REQUIRE(::stat("/proc/self/ns/pid", &ours) == 0);
+  for (const int distance : {-1, 0, 1}) {
+    const int server = ::open(data_dir.c_str(), O_RDONLY | O_CLOEXEC);
+    struct flock byte {};
+    byte.l_type = F_RDLCK;
+    byte.l_start = static_cast<off_t>(ours.st_ino) + distance;
+    byte.l_len = 1;
+    REQUIRE(::fcntl(server, F_OFD_SETLK, &byte) == 0);
+    CHECK(node::DataDirLock::take(data_dir).has_value() == (distance == 0));
+    ::close(server);
+    CHECK(node::DataDirLock::take(data_dir).has_value());
+  }
 }

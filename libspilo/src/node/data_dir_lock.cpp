@@ -9,6 +9,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "../pg/server_lock.hpp"
+
 namespace spilo::node {
 
 namespace {
@@ -71,6 +73,12 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              owner,
                              path));
   }
+  if (pg::has_foreign_server_lock(path))
+    return Error(errc::conflict,
+                 fmt::format("PostgreSQL already runs in {}, in another container or on the host. "
+                             "A second server would damage the data. Stop that server and the "
+                             "programs that it has started, then start this agent again",
+                             path));
   if (failed != 0)
     return Error(
         errc::unavailable,

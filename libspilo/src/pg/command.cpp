@@ -22,6 +22,7 @@
 #include <set>
 
 #include "files.hpp"
+#include "server_lock.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;
@@ -232,6 +233,10 @@ std::string Outcome::last_words() const {
 }
 
 Result<pid_t> start_program(const Command& command, int output) {
+  return start_program(command, output, -1);
+}
+
+Result<pid_t> start_program(const Command& command, int output, int lock) {
   auto argv_texts = command.argv;
   auto env_texts = environment_of(command);
   auto argv = pointers(argv_texts);
@@ -252,7 +257,8 @@ Result<pid_t> start_program(const Command& command, int output) {
   ::posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
   ::posix_spawn_file_actions_adddup2(&actions, output, 1);
   ::posix_spawn_file_actions_adddup2(&actions, output, 2);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, 3);
+  if (lock >= 0) ::posix_spawn_file_actions_adddup2(&actions, lock, 3);
+  ::posix_spawn_file_actions_addclosefrom_np(&actions, lock >= 0 ? 4 : 3);
   if (!command.working_directory.empty())
     ::posix_spawn_file_actions_addchdir_np(&actions, command.working_directory.c_str());
   pid_t pid = 0;

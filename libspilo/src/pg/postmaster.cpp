@@ -19,6 +19,7 @@
 
 #include "../core/comma_list.hpp"
 #include "files.hpp"
+#include "server_lock.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
 
@@ -416,7 +417,9 @@ Result<void> Postmaster::kill_now() {
 }
 
 Result<pid_t> Postmaster::start(const Command& command, int output) {
-  auto started = start_program(command, output);
+  const int lock = open_server_lock(places_.data_dir());
+  auto started = start_program(command, output, lock);
+  if (lock >= 0) ::close(lock);
   if (started.has_value()) {
     child_ = *started;
     adopt(*started);

@@ -1,0 +1,22 @@
+// Shows an agent that a server in another PID namespace uses its data directory. PostgreSQL's own
+// checks need process ids and shared memory, and containers share neither.
+#pragma once
+
+#include <string>
+
+#include "spilo/pg/command.hpp"
+
+namespace spilo::pg {
+
+// Opens the directory and takes a read lock on one byte. The offset of that byte is the number of
+// our PID namespace. The lock lasts until all copies of the returned descriptor are closed.
+// Returns -1 if the directory can't be opened.
+int open_server_lock(const std::string& data_dir) noexcept;
+
+// True if another PID namespace has such a lock on the directory.
+bool has_foreign_server_lock(const std::string& data_dir) noexcept;
+
+// Like the public start_program(), but the program also inherits `lock`, unless that is -1.
+Result<pid_t> start_program(const Command& command, int output, int lock);
+
+}  // namespace spilo::pg
