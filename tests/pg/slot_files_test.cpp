@@ -163,12 +163,7 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
   const auto read = [&](const std::vector<std::string>& names) {
     return run(bench.io, replica.slots.read(a.as_upstream(), names));
   };
-  replica.use_programs("replica");
-  const auto useless = read({"reader"});
-  REQUIRE(useless.has_error());
-  CHECK(useless.error().text().find("need wal_level: logical") != std::string::npos);
-  replica.dynamic = dynamic;
-  replica.use_programs("replica");
+  replica.use_programs("replica");  // without wal_level: the next start raises it for a copy
   const auto missing = read({"other"});
   REQUIRE(missing.has_error());
   CHECK(missing.error().text().find("n1 has no slot other") != std::string::npos);
@@ -200,8 +195,6 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
     CHECK_FALSE(fs::exists(place));
   }
   REQUIRE_OK(replica.slots.write(*copies));
-  replica.dynamic.document = json::Value::object();  // wal_level is no longer `logical`
-  replica.configuration.apply("replica");
   const Events events(place);
   replica.slots.remove_without_logical_wal({{.name = copies->front().name}});
   CHECK(fs::exists(place));

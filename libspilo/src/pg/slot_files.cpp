@@ -60,10 +60,6 @@ void remove_slot(const std::string& place) {
 }  // namespace
 
 Result<void> SlotFiles::may_have(std::size_t more) const {
-  const auto* level = settings_.fixed_value("wal_level");
-  if (level == nullptr || *level != "logical")
-    return Error(errc::invalid_argument,
-                 "logical slots need wal_level: logical in the cluster's parameters");
   std::error_code ignored;
   const std::filesystem::directory_iterator slots(places_.data_dir() + "/pg_replslot", ignored);
   const auto present =
