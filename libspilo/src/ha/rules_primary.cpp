@@ -560,7 +560,7 @@ bool promote(Plan& plan) {
   for (const auto& name : slots_to_copy(plan))
     plan.emit(Warn{fmt::format(
         "this server has no usable copy of logical slot {}, so the slot's reader can miss changes. "
-        "Compare the reader's data, or copy them anew",
+        "Compare the reader's data with this server's, or copy them anew",
         name)});
   return plan.say("promoted self to leader by acquiring session lock (token {})",
                   plan.cluster->leader->version.era);

@@ -58,7 +58,8 @@ std::string try_replacement(const LogicalSlot& slot) {
       differs_from(slot));
 }
 
-// A caller of sync_slots() may also pass slots that are not configured at all.
+// True if the configuration gives this slot another plugin or database. False if the slot is not
+// configured at all, because a caller of sync_slots() may pass such slots.
 bool has_other_values(const std::vector<LogicalSlot>& configured, const LogicalSlot& slot) {
   return std::ranges::any_of(configured, [&](const LogicalSlot& one) {
     return one.name == slot.name && (one.plugin != slot.plugin || one.database != slot.database);
