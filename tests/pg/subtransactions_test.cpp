@@ -96,7 +96,9 @@ TEST_CASE("data that pg_resetwal has changed are not repaired, and the log names
   REQUIRE_OK(node.stop());
   const auto reset = programs_directory() + "/pg_resetwal " + node.options.data_dir + " >/dev/null";
   REQUIRE(std::system(reset.c_str()) == 0);
-  CHECK(node.perform(ha::TaskKind::start).has_error());
+  const auto started = node.perform(ha::TaskKind::start);
+  REQUIRE(started.has_error());
+  CHECK(started.error().text().find("because of pg_resetwal") != std::string::npos);
   CHECK(node.logged.find("because of pg_resetwal") != std::string::npos);
   CHECK(node.start_as_primary().has_error());
   CHECK(node.observe().checkpoint_end == Lsn{});
