@@ -290,4 +290,9 @@ TEST_CASE("a new cluster from a snapshot does not continue the timeline of the s
   CHECK(b.value("SELECT i FROM t") == "1");
   Node c(bench, "n3");
   CHECK(timeline_after(c, programs_directory() + "/initdb -N -A trust -U super") == 1);
+  REQUIRE_OK(b.stop());
+  const auto reset = programs_directory() + "/pg_resetwal " + b.options.data_dir + " >/dev/null";
+  REQUIRE(std::system(reset.c_str()) == 0);
+  Node d(bench, "n4");
+  CHECK(timeline_after(d, "cp -aT " + b.options.data_dir) == 3);
 }

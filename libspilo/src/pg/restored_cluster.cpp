@@ -14,6 +14,7 @@
 #include "cluster_memory.hpp"
 #include "creation_tag.hpp"
 #include "impl.hpp"
+#include "reset_wal.hpp"
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
 
@@ -94,7 +95,8 @@ Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
 bool PgController::Impl::is_backup() const {
   if (exists(options.data_dir + "/backup_label")) return true;
   const auto control = read_control_file(options.data_dir);
-  if (control.has_error() || control->minimal_wal) return false;  // it can have no standbys
+  if (control.has_error()) return false;
+  if (control->minimal_wal && !wal_was_reset(*control)) return false;  // it can have no standbys
   return initdb_ran_before(control->system_id, restore_began);
 }
 
@@ -178,6 +180,12 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
       exists(options.data_dir + "/recovery.signal") || exists(options.data_dir + "/standby.signal");
   const bool only_backup = is_new && !signalled && is_backup();
   if (only_backup) {
+    // PostgreSQL refuses recovery.signal after pg_resetwal, until a server has recorded its wal_level.
+    const auto control = read_control_file(options.data_dir);
+    if (control.has_value() && wal_was_reset(*control)) {
+      const auto recorded = co_await recover_single_user(false);
+      if (recorded.has_error()) co_return recorded.error();
+    }
     auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
     if (asked.has_error()) co_return asked.error();
   }
