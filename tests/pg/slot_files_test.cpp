@@ -178,6 +178,10 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
   }
   CHECK_FALSE(fs::exists(place));  // PostgreSQL removes reader.tmp itself
   REQUIRE_OK(replica.slots.write(*copies));
+  // A new copy replaces the old one, so it needs none of the 10 slots to be free.
+  for (int i = 0; i < 9; ++i) fs::create_directory(place + std::to_string(i));
+  REQUIRE_OK(read({"reader"}));
+  for (int i = 0; i < 9; ++i) fs::remove(place + std::to_string(i));
   REQUIRE_OK(a.stop());
   REQUIRE_OK(b.perform(ha::TaskKind::start));
   REQUIRE_OK(b.perform(ha::TaskKind::promote));

@@ -9,7 +9,6 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
-#include <iterator>
 #include <utility>
 
 #include "answer_due.hpp"
@@ -59,25 +58,8 @@ void remove_slot(const std::string& place) {
 
 }  // namespace
 
-Result<void> SlotFiles::may_have(std::size_t more) const {
-  std::error_code ignored;
-  const std::filesystem::directory_iterator slots(places_.data_dir() + "/pg_replslot", ignored);
-  const auto present =
-      static_cast<std::size_t>(std::distance(slots, std::filesystem::directory_iterator()));
-  const auto* most = settings_.fixed_value("max_replication_slots");
-  if (most != nullptr && present + more > static_cast<std::size_t>(std::atoi(most->c_str())))
-    return Error(
-        errc::invalid_argument,
-        fmt::format("max_replication_slots is {}, and there are {} slots already; increase it",
-                    *most,
-                    present));
-  return {};
-}
-
 Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
                                              std::vector<std::string> names) const {
-  const auto possible = may_have(names.size());
-  if (possible.has_error()) co_return possible.error();
   std::vector<SlotCopy> out;
   const auto deadline = answer_due(clock_, options_, 5s);
   const auto params = others_.params_for(upstream, others_.rewind_account());

@@ -53,8 +53,6 @@ class SlotFiles {
   std::vector<Assignment> raised_parameters() const;
 
  private:
-  Result<void> may_have(std::size_t more) const;
-
   const PgOptions& options_;
   const Places& places_;
   const Settings& settings_;
