@@ -351,7 +351,9 @@ TEST_CASE("a site keeps its data if the external server may lack WAL from before
   SUBCASE("its WAL can't be compared") {
     REQUIRE_OK(other.sql("SELECT txid_current()"));
     REQUIRE_OK(other.sql("SELECT pg_switch_wal()"));
-    const auto name = other.value("SELECT pg_walfile_name('" + to_text(facts.outside_flush) + "')");
+    // At the end of a segment, PostgreSQL 17 would name the next segment.
+    const auto last_byte = to_text(Lsn{to_int(facts.outside_flush) - 1});
+    const auto name = other.value("SELECT pg_walfile_name('" + last_byte + "')");
     REQUIRE(std::filesystem::remove(other.options.data_dir + "/pg_wal/" + name));
   }
   const auto way = run(bench.io, site.giving_way.decide(upstream, facts));
