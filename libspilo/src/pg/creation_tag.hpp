@@ -1,4 +1,4 @@
-// Tells the files of a cluster that is being created from data that have come back. A clone of a
+// Distinguishes a new cluster's files from older data that have returned to data_dir. A clone of a
 // snapshot has the inodes and creation times of its original. So the new files get a tag, which is
 // an empty directory.
 #pragma once
