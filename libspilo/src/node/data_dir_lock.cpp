@@ -74,11 +74,7 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              path));
   }
   if (pg::has_foreign_server_lock(path))
-    return Error(errc::conflict,
-                 fmt::format("PostgreSQL already runs in {}, in another container or on the host. "
-                             "A second server would damage the data. Stop that server and the "
-                             "programs that it has started, then start this agent again",
-                             path));
+    return Error(errc::conflict, pg::foreign_server_advice(path));
   if (failed != 0)
     return Error(
         errc::unavailable,

@@ -21,6 +21,7 @@
 #include <cstring>
 #include <set>
 
+#include "file_descriptor.hpp"
 #include "files.hpp"
 #include "server_lock.hpp"
 
@@ -55,22 +56,6 @@ class KeptOutput {
   std::string head_;
   std::string tail_;
   bool cut_ = false;
-};
-
-class FileDescriptor {
- public:
-  explicit FileDescriptor(int fd) noexcept : fd_(fd) {}
-  ~FileDescriptor() { reset(); }
-  FileDescriptor(const FileDescriptor&) = delete;
-  FileDescriptor& operator=(const FileDescriptor&) = delete;
-  int get() const noexcept { return fd_; }
-  int release() noexcept { return std::exchange(fd_, -1); }
-  void reset() noexcept {
-    if (fd_ >= 0) ::close(std::exchange(fd_, -1));
-  }
-
- private:
-  int fd_;
 };
 
 bool is_ours_alone(std::string_view name) noexcept {

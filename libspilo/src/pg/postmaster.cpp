@@ -417,9 +417,13 @@ Result<void> Postmaster::kill_now() {
 }
 
 Result<pid_t> Postmaster::start(const Command& command, int output) {
-  const int lock = open_server_lock(places_.data_dir());
-  auto started = start_program(command, output, lock);
-  if (lock >= 0) ::close(lock);
+  // Lock first, so that two agents can't both pass the check.
+  lock_.reset(open_server_lock(places_.data_dir()));
+  if (has_foreign_server_lock(places_.data_dir())) {
+    lock_.reset();
+    return Error(errc::command_failed, foreign_server_advice(places_.data_dir()));
+  }
+  auto started = start_program(command, output, lock_.get());
   if (started.has_value()) {
     child_ = *started;
     adopt(*started);

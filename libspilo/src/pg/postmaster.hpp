@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "background.hpp"
+#include "file_descriptor.hpp"
 #include "file_watch.hpp"
 #include "places.hpp"
 #include "process_watch.hpp"
@@ -141,6 +142,9 @@ class Postmaster {
   ProcessWatch watch_;
   ProcessWatch receiver_;
   FileWatch status_;
+  // From open_server_lock(). It stays open after the server's end, so that an agent in another
+  // container can't start while this agent restarts or repairs the server.
+  FileDescriptor lock_{-1};
   guard::DirectoryId home_;  // the data directory, when it could be read last
   pid_t child_ = 0;
   int child_status_ = 0;

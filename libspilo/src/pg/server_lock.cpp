@@ -42,4 +42,10 @@ bool has_foreign_server_lock(const std::string& data_dir) noexcept {
   return found;
 }
 
+std::string foreign_server_advice(const std::string& data_dir) {
+  return "PostgreSQL or its agent already uses " + data_dir +
+         ", in another container or on the host. A second server would damage the data. First stop "
+         "that agent, its server and the programs that the server has started";
+}
+
 }  // namespace spilo::pg

@@ -16,6 +16,9 @@ int open_server_lock(const std::string& data_dir) noexcept;
 // True if another PID namespace has such a lock on the directory.
 bool has_foreign_server_lock(const std::string& data_dir) noexcept;
 
+// The text of the error for a directory that is in use in another PID namespace.
+std::string foreign_server_advice(const std::string& data_dir);
+
 // Like the public start_program(), but the program also inherits `lock`, unless that is -1.
 Result<pid_t> start_program(const Command& command, int output, int lock);
 
