@@ -28,3 +28,21 @@ TEST_CASE("the agent keeps its lock between two servers, and checks for another 
   other.reset();
   REQUIRE_OK(node.start_as_primary());
 }
+
+TEST_CASE("a server whose processes can't be seen is found by the files that it has open") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  CHECK(!pg::has_invisible_server(node.options.data_dir));
+  // The same files in a directory where no process works.
+  const std::string view = bench.directory / "view";
+  const auto link = "cp -al " + node.options.data_dir + "/global " + view;
+  std::filesystem::create_directory(view);
+  REQUIRE(std::system(link.c_str()) == 0);
+  std::ofstream(view + "/postmaster.pid") << "1\n";  // the first process of its container
+  CHECK(node.observe_until([&](const NodeView&) { return pg::has_invisible_server(view); }));
+  REQUIRE_OK(node.stop());
+  const std::ifstream backup_program(view + "/global/1262");
+  REQUIRE(backup_program.is_open());
+  CHECK(!pg::has_invisible_server(view));
+}

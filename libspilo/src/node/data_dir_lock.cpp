@@ -73,7 +73,7 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              owner,
                              path));
   }
-  if (pg::has_foreign_server_lock(path))
+  if (pg::has_foreign_server_lock(path) || pg::has_invisible_server(path))
     return Error(errc::conflict, pg::foreign_server_advice(path));
   if (failed != 0)
     return Error(

@@ -101,6 +101,13 @@ std::vector<pid_t> children_of(pid_t pid) {
   return out;
 }
 
+bool may_be_server_process(pid_t pid) {
+  guard::DirectoryId home;
+  const bool runs = guard::directory_id(fmt::format("/proc/{}/cwd", pid).c_str(), home) == 0 &&
+                    guard::is_server_process(pid, home);
+  return runs || guard::is_hidden(pid);
+}
+
 namespace {
 
 ServerProcess process_of(pid_t postmaster, std::string_view kind) {
@@ -237,12 +244,8 @@ void Postmaster::remove_stale_socket_locks(std::string_view directories, int por
     const auto text = read_file(path);
     if (is_blank(text) && !is_new(path)) ::unlink(path.c_str());
     if (text.has_error() || !names_data_dir(*text)) continue;
-    const pid_t pid = std::atoi(text->c_str());
     // A server keeps its socket if its data directory is moved away.
-    guard::DirectoryId home;
-    const bool runs = guard::directory_id(fmt::format("/proc/{}/cwd", pid).c_str(), home) == 0 &&
-                      guard::is_server_process(pid, home);
-    if (!runs && !guard::is_hidden(pid)) ::unlink(path.c_str());
+    if (!may_be_server_process(std::atoi(text->c_str()))) ::unlink(path.c_str());
   }
 }
 

@@ -1,8 +1,20 @@
 #include "server_lock.hpp"
 
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <csignal>
+#include <cstdint>
+
+#include "file_descriptor.hpp"
+#include "files.hpp"
+#include "postmaster.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -23,6 +35,35 @@ bool is_locked(int fd, off_t start, off_t length) noexcept {
   return ::fcntl(fd, F_OFD_GETLK, &bytes) == 0 && bytes.l_type != F_UNLCK;
 }
 
+// Linux refuses a read lease on a file that any process has open for writing.
+bool is_open_for_writing(const std::string& path) noexcept {
+  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  // We get a signal if a writer opens the file during the lease. The default, SIGIO, would end this
+  // process. SIGURG is ignored.
+  return file.get() >= 0 && ::fcntl(file.get(), F_SETSIG, SIGURG) == 0 &&
+         ::fcntl(file.get(), F_SETLEASE, F_RDLCK) != 0 && errno == EAGAIN;
+}
+
+// Checks only files whose names are numbers: tables and WAL segments.
+bool has_writer_in(const std::string& directory) {
+  // Network file systems also refuse leases for other reasons.
+  constexpr std::uint32_t zfs_magic = 0x2fc12fc1;
+  constexpr std::array<std::uint32_t, 6> local{EXT4_SUPER_MAGIC,
+                                               XFS_SUPER_MAGIC,
+                                               BTRFS_SUPER_MAGIC,
+                                               zfs_magic,
+                                               TMPFS_MAGIC,
+                                               OVERLAYFS_SUPER_MAGIC};
+  struct statfs disk {};
+  if (::statfs(directory.c_str(), &disk) != 0 ||
+      std::ranges::count(local, static_cast<std::uint32_t>(disk.f_type)) == 0)
+    return false;
+  return std::ranges::any_of(names_in(directory), [&](const std::string& name) {
+    return name.find_first_not_of("0123456789ABCDEF") == std::string::npos &&
+           is_open_for_writing(directory + "/" + name);
+  });
+}
+
 }  // namespace
 
 int open_server_lock(const std::string& data_dir) noexcept {
@@ -40,6 +81,14 @@ bool has_foreign_server_lock(const std::string& data_dir) noexcept {
   const bool found = ours > 0 && (is_locked(fd, 0, ours) || is_locked(fd, ours + 1, 0));
   ::close(fd);
   return found;
+}
+
+bool has_invisible_server(const std::string& data_dir) {
+  if (!exists(data_dir + "/postmaster.pid")) return false;
+  // If the agent can see the server, it must start, so that it can adopt or end that server.
+  if (may_be_server_process(guard::postmaster_pid(data_dir.c_str()))) return false;
+  return (has_writer_in(data_dir + "/global") || has_writer_in(data_dir + "/pg_wal")) &&
+         !guard::server_processes_exist(data_dir.c_str());
 }
 
 std::string foreign_server_advice(const std::string& data_dir) {

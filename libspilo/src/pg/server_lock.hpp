@@ -16,6 +16,11 @@ int open_server_lock(const std::string& data_dir) noexcept;
 // True if another PID namespace has such a lock on the directory.
 bool has_foreign_server_lock(const std::string& data_dir) noexcept;
 
+// True if a process has a WAL segment or a shared catalog open for writing, although postmaster.pid
+// seems stale. This finds a server that has no lock, because no agent has started it. It is also
+// true for a moment after a server was killed.
+bool has_invisible_server(const std::string& data_dir);
+
 // The text of the error for a directory that is in use in another PID namespace.
 std::string foreign_server_advice(const std::string& data_dir);
 
