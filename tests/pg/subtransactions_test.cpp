@@ -89,7 +89,7 @@ TEST_CASE("a primary that ran with wal_level=minimal becomes a replica without a
   CHECK(node.last.role == NodeView::Role::replica);
 }
 
-TEST_CASE("data that pg_resetwal has changed are not repaired, and the log names the cure") {
+TEST_CASE("data that pg_resetwal has changed are not repaired, and the error names the cure") {
   Bench bench;
   Node node(bench, "n1");
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
@@ -99,7 +99,6 @@ TEST_CASE("data that pg_resetwal has changed are not repaired, and the log names
   const auto started = node.perform(ha::TaskKind::start);
   REQUIRE(started.has_error());
   CHECK(started.error().text().find("because of pg_resetwal") != std::string::npos);
-  CHECK(node.logged.find("because of pg_resetwal") != std::string::npos);
   CHECK(node.start_as_primary().has_error());
   CHECK(node.observe().checkpoint_end == Lsn{});
 }

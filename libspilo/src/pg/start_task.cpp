@@ -99,9 +99,7 @@ Async<void> PgController::Impl::recover_for_standby() {
   if (!was_primary || data.mixed_files() || exists(options.data_dir + "/backup_label"))
     co_return Result<void>{};
   // A standby refuses data with wal_level=minimal.
-  if (wal_was_reset(*control)) {
-    log.warning("{}", reset_wal_advice);
-  } else if (control->minimal_wal) {
+  if (control->minimal_wal && !wal_was_reset(*control)) {
     log.info("recovering PostgreSQL first: it ran with wal_level=minimal");
     co_return co_await recover_single_user(false);
   }
