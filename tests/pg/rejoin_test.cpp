@@ -295,4 +295,6 @@ TEST_CASE("a new cluster from a snapshot does not continue the timeline of the s
   REQUIRE(std::system(reset.c_str()) == 0);
   Node d(bench, "n4");
   CHECK(timeline_after(d, "cp -aT " + b.options.data_dir) == 3);
+  const std::vector<LogPosition> whole_timeline{{TimelineId{2}, Lsn{}}};
+  CHECK((d.observe().remembered.losses == whole_timeline));
 }

@@ -85,6 +85,16 @@ TEST_CASE("decide: the data directory keeps its memory until the cluster was rea
   CHECK(ha::memory_to_store(c.facts, memory) == nullptr);
 }
 
+TEST_CASE("decide: the notes of a bootstrap stay until an observation has read them") {
+  auto c = healthy();
+  c.node().remembered = {};
+  const auto memory = ha::decide(c.id, c.facts, c.memory).memory;
+  c.facts.last_task.emplace().task.kind = ha::TaskKind::bootstrap;
+  CHECK(ha::memory_to_store(c.facts, memory) != nullptr);
+  c.facts.node_changed_at = c.node().observed_at + std::chrono::seconds(1);
+  CHECK(ha::memory_to_store(c.facts, memory) == nullptr);
+}
+
 TEST_CASE("decide: the data directory stores which server last had a lease") {
   auto c = healthy();
   c.i_lead();

@@ -298,6 +298,9 @@ bool may_be_backup(const Plan& plan) {
 const ClusterMemory* memory_to_store(const Facts& facts, const Memory& memory) noexcept {
   const bool has_data = facts.node && facts.node->data_dir == NodeView::DataDir::initialized;
   if (!has_data || !facts.cluster || facts.task) return nullptr;
+  // A bootstrap can write notes. Do not replace these notes before an observation has read them.
+  const bool created = facts.last_task && facts.last_task->task.kind == TaskKind::bootstrap;
+  if (created && !facts.node_current()) return nullptr;
   return facts.node->remembered == memory.remembered ? nullptr : &memory.remembered;
 }
 

@@ -96,7 +96,8 @@ bool PgController::Impl::is_backup() const {
   if (exists(options.data_dir + "/backup_label")) return true;
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) return false;
-  if (control->minimal_wal && !wal_was_reset(*control)) return false;  // it can have no standbys
+  // A cluster with wal_level=minimal has no standbys. But pg_resetwal also records this level.
+  if (control->minimal_wal && !wal_was_reset(*control)) return false;
   return initdb_ran_before(control->system_id, restore_began);
 }
 
@@ -180,9 +181,16 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
       exists(options.data_dir + "/recovery.signal") || exists(options.data_dir + "/standby.signal");
   const bool only_backup = is_new && !signalled && is_backup();
   if (only_backup) {
-    // PostgreSQL refuses recovery.signal after pg_resetwal, until a server has recorded its wal_level.
     const auto control = read_control_file(options.data_dir);
     if (control.has_value() && wal_was_reset(*control)) {
+      // pg_resetwal skips WAL positions, so a former member with newer data can seem to lag. The real end
+      // of the backup is unknown. So note position 0, which the first leader adds to the key `losses`.
+      ClusterMemory memory;
+      memory.losses.push_back({control->timeline, Lsn{}});
+      const auto notes = cluster_memory_file(options, memory);
+      const auto noted = write_file(notes.path, notes.content, 0600);
+      if (noted.has_error()) co_return noted.error();
+      // After pg_resetwal, PostgreSQL refuses recovery.signal until a server has recorded its wal_level.
       const auto recorded = co_await recover_single_user(false);
       if (recorded.has_error()) co_return recorded.error();
     }
