@@ -135,7 +135,9 @@ Async<void> PgController::Impl::restore_rest() {
     if (current.has_error()) co_return current.error();
     seen = *current;
   }
-  if (!seen || seen->restore_command.empty() || !configuration.restores()) co_return Result<void>{};
+  if (!seen || !configuration.restores()) co_return Result<void>{};
+  if (seen->restore_command.empty())
+    co_return Error(errc::conflict, "PostgreSQL runs without restore_command");
   const auto began = clock.wall_now();
   if (!co_await archive_may_have_more()) co_return Result<void>{};
   if (exists(own_wal_first_path())) {
