@@ -315,6 +315,19 @@ TEST_CASE("synchronous commits: an operator's `*` is reported as a name that mus
   CHECK(node.observe_until([](const NodeView& view) { return view.sync_names.same(one("*")); }));
 }
 
+TEST_CASE("synchronous commits: an included file does not override the agent's names") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.controller->configure(synchronous(false));
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  write_text(node.options.data_dir + "/tuning.conf",
+             "synchronous_standby_names = ''\nwork_mem = 7MB\n");
+  write_text(node.options.data_dir + "/postgresql.auto.conf", "include 'tuning.conf'\n");
+  REQUIRE_OK(run(bench.io, node.controller->set_sync_names(one("n2"), bench.clock.now() + 50s)));
+  CHECK(node.value("SHOW synchronous_standby_names") == "n2");
+  CHECK(node.value("SHOW work_mem") == "7MB");
+}
+
 TEST_CASE("synchronous commits: a file standby.signal does not remove the names of a primary") {
   Bench bench;
   Node node(bench, "n1");
