@@ -60,6 +60,8 @@ TEST_CASE("config: each error has its cure") {
        "node.yml:5: error: etcd.password: is not set, but username is; etcd asks for both "
        "(password or "
        "password_file)\n"},
+      {replaced("name: n1", "name: '*'"),
+       "node.yml:3: error: name: must not be \"*\", which PostgreSQL reads as any standby\n"},
       {replaced("name: n1", "name: a/b"),
        "node.yml:3: error: name: must not contain '/', but is \"a/b\"\n"},
       {replaced("listen: '127.0.0.1:8008'", "listen: 127.0.0.1"),

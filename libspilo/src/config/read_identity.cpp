@@ -22,6 +22,8 @@ void check_name(const std::string& name, Reporter& report) {
   const auto bad = name.find_first_of("/,\"'\\\t\n");
   if (bad != std::string::npos)
     report.error("name", fmt::format("must not contain '{}', but is \"{}\"", name[bad], name));
+  // Even in quotes, this name in synchronous_standby_names lets every standby confirm commits.
+  if (name == "*") report.error("name", "must not be \"*\", which PostgreSQL reads as any standby");
   // Readers of these lists and of HTTP headers remove such a space, and then get another name.
   if (name.front() == ' ' || name.back() == ' ')
     report.warning("name",
