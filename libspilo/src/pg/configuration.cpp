@@ -10,12 +10,10 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
-#include <iomanip>
-#include <set>
-#include <sstream>
 #include <utility>
 
 #include "answer_due.hpp"
+#include "conf_lines.hpp"
 #include "files.hpp"
 #include "restore_calls.hpp"
 #include "spilo/model/spelling.hpp"
@@ -45,72 +43,17 @@ std::string value_in_file(const std::string& path, std::string_view name) {
   return out;
 }
 
-constexpr int deepest = 10;  // PostgreSQL's limit for nested files
-
-// Returns the name, in lower case, and the value in a line of a configuration file.
-Assignment assignment_in(std::string line) {
-  std::ranges::replace(line, '=', ' ');
-  std::string name;
-  std::string value;
-  std::istringstream(line) >> name >> std::quoted(value, '\'');
-  return {lower_case(name), value};
-}
-
-// Returns the files that `include_dir` reads, in PostgreSQL's order.
-std::set<std::filesystem::path> conf_files_in(const std::filesystem::path& directory,
-                                              std::error_code& failed) {
-  std::set<std::filesystem::path> out;
-  for (std::filesystem::directory_iterator at(directory, failed), end; at != end;
-       at.increment(failed))
-    if (at->path().extension() == ".conf" && !at->path().filename().string().starts_with('.'))
-      out.insert(at->path());
-  return out;
-}
-
-struct Expanded {
-  std::string text;
-  bool includes_sync_names = false;
-};
-
-// Appends `file` to `out`, with the text of the included files in place of the include lines.
-// False: a file can't be read, or the files are nested too deeply.
-bool expand_includes(const std::filesystem::path& file, Expanded& out, int depth = 0) {
-  const auto text = read_file(file.string());
-  if (text.has_error() || depth > deepest) return false;
-  std::istringstream lines(*text);
-  for (std::string line; std::getline(lines, line);) {
-    const auto [name, value] = assignment_in(line);
-    if (name != "include" && name != "include_if_exists" && name != "include_dir") {
-      out.text += line + '\n';
-      if (depth > 0 && name == sync_parameter) out.includes_sync_names = true;
-      continue;
-    }
-    const auto path = file.parent_path() / value;
-    if (name == "include_if_exists" && !exists(path.string())) continue;
-    std::error_code failed;
-    for (const auto& one : name == "include_dir" ? conf_files_in(path, failed) : std::set{path})
-      if (!expand_includes(one, out, depth + 1)) return false;
-    if (failed) return false;
-  }
-  return true;
-}
-
-// Whether `file`, or a file that it includes, sets another recovery target than a standby has.
-// Skips the included file `kept`.
-bool sets_target(const std::filesystem::path& file,
-                 const std::filesystem::path& kept,
-                 int depth = 0) {
-  const auto text = read_file(file.string());
-  if (text.has_error() || file == kept || depth > deepest) return false;
-  std::istringstream lines(*text);
-  for (std::string line; std::getline(lines, line);) {
-    const auto [name, value] = assignment_in(line);
-    const bool includes = name == "include" || name == "include_if_exists";
-    if (includes && sets_target(file.parent_path() / value, kept, depth + 1)) return true;
-    for (const auto& [target, usual] : standby_targets())
-      if (name == target && value != usual) return true;
-  }
+// Whether this line sets another recovery target than a standby has.
+bool sets_target(const ConfLines::Line& line) {
+  for (const auto& [target, usual] : standby_targets())
+    if (line.name == target && line.value != usual) return true;
   return false;
+}
+
+bool includes_sync_names(const ConfLines& file) {
+  return std::ranges::any_of(file.lines, [](const ConfLines::Line& line) {
+    return line.included && line.name == sync_parameter;
+  });
 }
 
 }  // namespace
@@ -299,14 +242,15 @@ Result<std::vector<NewFile>> Configuration::files_for(
   const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
   if (auto present = read_file(auto_conf); present.has_value() && !keeps_recovery_conf_) {
     // Included files override the agent's value, too. Copy their settings, as ALTER SYSTEM does.
-    if (Expanded all;
-        dynamic_.synchronous_mode && expand_includes(auto_conf, all) && all.includes_sync_names) {
+    const auto all = dynamic_.synchronous_mode ? read_conf_lines(auto_conf) : ConfLines{};
+    if (all.complete && includes_sync_names(all)) {
       log_.warning(
           "{} includes a file that sets {}: replacing the include lines with the other settings of "
           "the included files",
           auto_conf,
           sync_parameter);
-      *present = std::move(all.text);
+      present->clear();
+      for (const auto& line : all.lines) *present += line.text + '\n';
     }
     const auto cleaned =
         without_recovery_parameters(*present, dynamic_.synchronous_mode ? sync_parameter : "");
@@ -534,7 +478,7 @@ bool Configuration::would_lose_target() const {
       directory / (uses_base ? options_.config_base_name + ".base.conf" : options_.custom_conf);
   const bool becomes_base = uses_base && !exists(kept.string()) &&
                             text->find("# Do not edit this file manually") == std::string::npos;
-  return !becomes_base && sets_target(path(), kept);
+  return !becomes_base && std::ranges::any_of(read_conf_lines(path(), kept).lines, sets_target);
 }
 
 }  // namespace spilo::pg
