@@ -1,7 +1,7 @@
 // The agent must find a setting in every file in which PostgreSQL finds it.
 #include "../../libspilo/src/pg/conf_lines.hpp"
 
-#include "pg/node.hpp"
+#include "pg/parts.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
