@@ -51,6 +51,11 @@ void validate(const StoreOptions& options, Reporter& report) {
                              "disk, or use etcd3, consul or zookeeper",
                              file,
                              mounted.type));
+  if (is_mounted_file(file))
+    report.error("sqlite.path",
+                 fmt::format("{} is mounted without its directory, so the nodes can't share its "
+                             "-wal and -shm files; mount the directory instead",
+                             file));
 }
 
 }  // namespace

@@ -2,9 +2,7 @@
 // have.
 #include <doctest/doctest.h>
 #include <fmt/format.h>
-#include <sched.h>
 #include <sqlite3.h>
-#include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
@@ -12,6 +10,7 @@
 #include <fstream>
 
 #include "sqlite_subject.hpp"
+#include "support/mounted_file.hpp"
 #include "support/run.hpp"
 
 using namespace spilo;
@@ -113,17 +112,14 @@ TEST_CASE("sqlite: each file that can't be used has its own error") {
 TEST_CASE("sqlite: a file that is mounted without its directory is refused") {
   TempDir folder;
   const std::string file = folder / "store.db";
-  std::ofstream(file).close();
-  if (::unshare(CLONE_NEWNS) != 0 ||
-      ::mount("none", "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0) {
+  const MountedFile mounted(file);
+  if (!mounted) {
     MESSAGE("skipped: this user may not mount a file");
     return;
   }
-  REQUIRE(::mount(file.c_str(), file.c_str(), nullptr, MS_BIND, nullptr) == 0);
   const auto alone = refusal(file);
   CHECK_MESSAGE((alone.is(errc::unsupported) && mentions(alone, "mount the directory")),
                 alone.text());
-  CHECK(::umount(file.c_str()) == 0);
 }
 
 TEST_CASE("sqlite: a foreign database is not changed") {

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "config_texts.hpp"
+#include "support/mounted_file.hpp"
 
 using namespace spilo;
 using namespace spilo::config;
@@ -426,6 +427,8 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   std::get<SqliteSection>(config.store.section).path = directory.path() + "/none/store.db";
   CHECK(check().find("sqlite.path: the directory") != std::string::npos);
   std::get<SqliteSection>(config.store.section).path = directory.path() + "/store.db";
+  if (const MountedFile mounted(directory.path() + "/store.db"); mounted)
+    CHECK(check().find("store.db is mounted without its directory") != std::string::npos);
   config.restapi.certfile = "/nonexistent.crt";
   CHECK(check().find("restapi.certfile: /nonexistent.crt can't be read") != std::string::npos);
   config.restapi.certfile.clear();

@@ -1,6 +1,5 @@
 #include "store_file.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/random.h>
 #include <sys/stat.h>
@@ -276,9 +275,7 @@ std::optional<Error> StoreFile::refuse_shared() const {
                              mounted.type));
   // SQLite keeps its log and its locks beside the file. So each container that mounts only the file
   // would have its own keys, and would elect its own leader.
-  struct statx about {};
-  if (::statx(AT_FDCWD, file_.c_str(), 0, STATX_TYPE, &about) == 0 && S_ISREG(about.stx_mode) &&
-      (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0)
+  if (is_mounted_file(file_))
     return Error(errc::unsupported,
                  fmt::format("{}: it is mounted without its directory, so the nodes can't share "
                              "its -wal and -shm files; mount the directory instead",

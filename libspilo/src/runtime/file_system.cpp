@@ -85,4 +85,10 @@ bool is_shared_between_machines(const MountedFileSystem& mounted) noexcept {
          (!mounted.source.starts_with('/') && mounted.source.find(":/") != std::string::npos);
 }
 
+bool is_mounted_file(const std::string& path) noexcept {
+  struct statx about {};
+  return ::statx(AT_FDCWD, path.c_str(), 0, STATX_TYPE, &about) == 0 && S_ISREG(about.stx_mode) &&
+         (about.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0;
+}
+
 }  // namespace spilo

@@ -20,4 +20,7 @@ MountedFileSystem file_system_of(const std::string& path);
 // Whether other machines can mount the same files, as with NFS.
 bool is_shared_between_machines(const MountedFileSystem& mounted) noexcept;
 
+// Whether the path is a regular file that is mounted without its directory, as `docker run -v` can do.
+bool is_mounted_file(const std::string& path) noexcept;
+
 }  // namespace spilo
