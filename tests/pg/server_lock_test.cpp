@@ -46,3 +46,32 @@ TEST_CASE("a server whose processes can't be seen is found by the files that it 
   REQUIRE(backup_program.is_open());
   CHECK(!pg::has_invisible_server(view));
 }
+
+TEST_CASE("an agent on the host finds a server that runs in a container") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto& data_dir = node.options.data_dir;
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  CHECK(!pg::has_server_in_container(data_dir));
+  REQUIRE_OK(node.stop());
+  node.controller.reset();
+  Process container({"unshare",
+                     "--user",
+                     "--map-current-user",
+                     "--pid",
+                     "--fork",
+                     "--kill-child",
+                     programs_directory() + "/postgres",
+                     "-D",
+                     data_dir},
+                    bench.directory / "container.log");
+  REQUIRE(wait_until([&] { return !container.running() || node.session().has_value(); },
+                     std::chrono::minutes(2)));
+  if (container.log().starts_with("unshare: ")) {
+    MESSAGE("skipped: no namespaces here: " << container.log());
+    return;
+  }
+  CHECK(pg::has_server_in_container(data_dir));
+  CHECK(!pg::has_server_in_container(bench.directory.path()));
+  end_postgres(data_dir);
+}

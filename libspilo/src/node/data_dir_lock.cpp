@@ -73,7 +73,8 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              owner,
                              path));
   }
-  if (pg::has_foreign_server_lock(path) || pg::has_invisible_server(path))
+  if (pg::has_foreign_server_lock(path) || pg::has_server_in_container(path) ||
+      pg::has_invisible_server(path))
     return Error(errc::conflict, pg::foreign_server_advice(path));
   if (failed != 0)
     return Error(

@@ -11,18 +11,24 @@
 #include <cerrno>
 #include <csignal>
 #include <cstdint>
+#include <cstdlib>
 
 #include "file_descriptor.hpp"
 #include "files.hpp"
 #include "postmaster.hpp"
+#include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
 namespace {
 
-// 0: unknown.
-off_t our_namespace() noexcept {
+// Returns the number of the namespace to which a link such as /proc/1/ns/pid leads. 0: unknown.
+off_t namespace_at(const char* link) noexcept {
   struct stat info {};
-  return ::stat("/proc/self/ns/pid", &info) == 0 ? static_cast<off_t>(info.st_ino) : 0;
+  return ::stat(link, &info) == 0 ? static_cast<off_t>(info.st_ino) : 0;
+}
+
+off_t our_namespace() noexcept {
+  return namespace_at("/proc/self/ns/pid");
 }
 
 struct flock range(short type, off_t start, off_t length) noexcept {
@@ -83,9 +89,20 @@ bool has_foreign_server_lock(const std::string& data_dir) noexcept {
   return found;
 }
 
+bool has_server_in_container(const std::string& data_dir) {
+  guard::DirectoryId id;
+  const off_t ours = our_namespace();
+  if (ours == 0 || guard::directory_id(data_dir.c_str(), id) != 0) return false;
+  return std::ranges::any_of(names_in("/proc"), [&](const std::string& name) {
+    if (!guard::is_server_process(std::atoi(name.c_str()), id)) return false;
+    const off_t theirs = namespace_at(("/proc/" + name + "/ns/pid").c_str());
+    return theirs != 0 && theirs != ours;
+  });
+}
+
 bool has_invisible_server(const std::string& data_dir) {
   if (!exists(data_dir + "/postmaster.pid")) return false;
-  // If the agent can see the server, it must start, so that it can adopt or end that server.
+  // An agent that can see the server must start, and then adopt or end that server.
   if (may_be_server_process(guard::postmaster_pid(data_dir.c_str()))) return false;
   return (has_writer_in(data_dir + "/global") || has_writer_in(data_dir + "/pg_wal")) &&
          !guard::server_processes_exist(data_dir.c_str());

@@ -16,8 +16,13 @@ int open_server_lock(const std::string& data_dir) noexcept;
 // True if another PID namespace has such a lock on the directory.
 bool has_foreign_server_lock(const std::string& data_dir) noexcept;
 
-// True if a process has a WAL segment or a shared catalog open for writing, although postmaster.pid
-// seems stale. This finds a server that has no lock, because no agent has started it. It is also
+// True if a server in a child PID namespace uses the directory. The agent sees such a server, but can't
+// adopt it, because postmaster.pid has the container's process id. Killing the server does not help:
+// the container may be restarted.
+bool has_server_in_container(const std::string& data_dir);
+
+// True if postmaster.pid names no visible server, but a process has a WAL segment or a shared catalog
+// open for writing. This finds a server that has no lock, because no agent has started it. It is also
 // true for a moment after a server was killed.
 bool has_invisible_server(const std::string& data_dir);
 
