@@ -41,6 +41,11 @@ TEST_CASE("a server whose processes can't be seen is found by the files that it 
   REQUIRE(std::system(link.c_str()) == 0);
   std::ofstream(view + "/postmaster.pid") << "1\n";  // the first process of its container
   CHECK(node.observe_until([&](const NodeView&) { return pg::has_invisible_server(view); }));
+  {
+    // With the lock of this PID namespace, the writer is a program that our last server has left.
+    const pg::FileDescriptor inherited(pg::open_server_lock(view));
+    CHECK(!pg::has_invisible_server(view));
+  }
   REQUIRE_OK(node.stop());
   const std::ifstream backup_program(view + "/global/1262");
   REQUIRE(backup_program.is_open());

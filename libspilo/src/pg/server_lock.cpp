@@ -70,6 +70,11 @@ bool has_writer_in(const std::string& directory) {
   });
 }
 
+bool has_our_server_lock(const std::string& data_dir) noexcept {
+  const FileDescriptor directory(::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  return directory.get() >= 0 && is_locked(directory.get(), our_namespace(), 1);
+}
+
 }  // namespace
 
 int open_server_lock(const std::string& data_dir) noexcept {
@@ -104,6 +109,9 @@ bool has_invisible_server(const std::string& data_dir) {
   if (!exists(data_dir + "/postmaster.pid")) return false;
   // An agent that can see the server must start, and then adopt or end that server.
   if (may_be_server_process(guard::postmaster_pid(data_dir.c_str()))) return false;
+  // A program that our last server has started, such as a restore_command, inherits that server's lock
+  // and open files.
+  if (has_our_server_lock(data_dir)) return false;
   return (has_writer_in(data_dir + "/global") || has_writer_in(data_dir + "/pg_wal")) &&
          !guard::server_processes_exist(data_dir.c_str());
 }
