@@ -24,3 +24,15 @@ TEST_CASE("included configuration files are read in PostgreSQL's order") {
     CHECK(pg::read_conf_lines(dir / "main.conf", dir / "a=b/2.conf").complete);
   }
 }
+
+TEST_CASE("an include line needs no space, and an optional file may be a link without a target") {
+  TempDir dir;
+  std::filesystem::create_symlink(dir / "none", dir / "link");
+  write_text(dir / "main.conf", "include_if_exists 'link'\ninclude'other.conf'\n");
+  write_text(dir / "other.conf", "x'1'\n");
+  const auto read = pg::read_conf_lines(dir / "main.conf");
+  CHECK(read.complete);
+  REQUIRE(read.lines.size() == 1);
+  CHECK(read.lines[0].name == "x");
+  CHECK(read.lines[0].value == "1");
+}

@@ -1,5 +1,7 @@
 #include "conf_lines.hpp"
 
+#include <unistd.h>
+
 #include <cerrno>
 #include <iomanip>
 #include <set>
@@ -14,8 +16,9 @@ namespace {
 ConfLines::Line parse_conf_line(std::string text) {
   ConfLines::Line line;
   line.text = text;
-  if (const auto sign = text.find_first_of("='"); sign != text.npos && text[sign] == '=')
-    text[sign] = ' ';
+  // The equals sign is optional, and a value in quotes needs no space before it.
+  if (const auto sign = text.find_first_of("='"); sign != text.npos)
+    text.replace(sign, text[sign] == '=' ? 1 : 0, " ");
   std::istringstream(text) >> line.name >> std::quoted(line.value, '\'');
   line.name = lower_case(line.name);
   return line;
@@ -45,7 +48,8 @@ bool append_conf_lines(const std::filesystem::path& file,
       for (const auto& name : names)
         if (name.ends_with(".conf") && !name.starts_with('.')) included.insert(path / name);
     } else if (line.name == "include" || line.name == "include_if_exists") {
-      if (line.name == "include" || exists(path.string())) included.insert(path);
+      // PostgreSQL skips an optional file that it can't open, such as a link without a target.
+      if (line.name == "include" || ::access(path.c_str(), R_OK) == 0) included.insert(path);
     } else {
       out.lines.push_back(std::move(line));
     }
