@@ -63,6 +63,9 @@ TEST_CASE("config: each error has its cure") {
        "password_file)\n"},
       {replaced("name: n1", "name: '*'"),
        "node.yml:3: error: name: must not be \"*\", which PostgreSQL reads as any standby\n"},
+      {replaced("name: n1", R"(name: "n1\r")"),
+       "node.yml:3: error: name: must not contain the control character 0x0d; check for Windows "
+       "line ends if the name comes from a file of variables\n"},
       {replaced("name: n1", "name: a/b"),
        "node.yml:3: error: name: must not contain '/', but is \"a/b\"\n"},
       {replaced("listen: '127.0.0.1:8008'", "listen: 127.0.0.1"),

@@ -17,9 +17,16 @@ namespace {
 void check_name(const std::string& name, Reporter& report) {
   if (name.empty())
     return report.error("name", "is not set; it tells this node from the others of its cluster");
+  const auto control = std::ranges::find_if(
+      name, [](unsigned char letter) { return letter < ' ' || letter == 0x7f; });
+  if (control != name.end())
+    return report.error("name",
+                        fmt::format("must not contain the control character 0x{:02x}; check for "
+                                    "Windows line ends if the name comes from a file of variables",
+                                    int{*control}));
   // Refuse characters such as slashes, commas and quotes. The node's name becomes part of a key in
   // the store, and an item of comma-separated lists.
-  const auto bad = name.find_first_of("/,\"'\\\t\n");
+  const auto bad = name.find_first_of("/,\"'\\");
   if (bad != std::string::npos)
     report.error("name", fmt::format("must not contain '{}', but is \"{}\"", name[bad], name));
   // Even in quotes, this name in synchronous_standby_names lets every standby confirm commits.
