@@ -36,3 +36,14 @@ TEST_CASE("an include line needs no space, and an optional file may be a link wi
   CHECK(read.lines[0].name == "x");
   CHECK(read.lines[0].value == "1");
 }
+
+TEST_CASE("the name of an included file may have a quote, and include_dir skips directories") {
+  TempDir dir;
+  std::filesystem::create_directories(dir / "it's/old.conf");
+  write_text(dir / "main.conf", "include_dir 'it''s'\n");
+  write_text(dir / "it's/new.conf", "x = ''\n");
+  const auto read = pg::read_conf_lines(dir / "main.conf");
+  CHECK(read.complete);
+  REQUIRE(read.lines.size() == 1);
+  CHECK(read.lines[0].value.empty());
+}

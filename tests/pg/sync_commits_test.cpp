@@ -321,7 +321,7 @@ TEST_CASE("synchronous commits: an included file does not override the agent's n
   node.controller->configure(synchronous(false));
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   write_text(node.options.data_dir + "/tuning.conf",
-             "synchronous_standby_names = ''\nwork_mem = 7MB\n");
+             "synchronous_standby_names''\nwork_mem = 7MB\n");
   write_text(node.options.data_dir + "/postgresql.auto.conf", "include 'tuning.conf'\n");
   REQUIRE_OK(run(bench.io, node.controller->set_sync_names(one("n2"), bench.clock.now() + 50s)));
   CHECK(node.value("SHOW synchronous_standby_names") == "n2");

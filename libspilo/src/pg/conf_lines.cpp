@@ -19,6 +19,9 @@ ConfLines::Line parse_conf_line(std::string text) {
   // The equals sign is optional, and a value in quotes needs no space before it.
   if (const auto sign = text.find_first_of("='"); sign != text.npos)
     text.replace(sign, text[sign] == '=' ? 1 : 0, " ");
+  // PostgreSQL escapes a quote by doubling it, but std::quoted() expects a backslash.
+  if (const auto begin = text.find('\''); begin != text.npos)
+    for (auto at = begin + 1; (at = text.find("''", at)) != text.npos; at += 2) text[at] = '\\';
   std::istringstream(text) >> line.name >> std::quoted(line.value, '\'');
   line.name = lower_case(line.name);
   return line;
@@ -45,8 +48,11 @@ bool append_conf_lines(const std::filesystem::path& file,
     if (line.name == "include_dir") {
       const auto names = names_in(path.string());
       if (errno != 0) out.complete = false;
+      std::error_code unknown;
       for (const auto& name : names)
-        if (name.ends_with(".conf") && !name.starts_with('.')) included.insert(path / name);
+        if (name.ends_with(".conf") && !name.starts_with('.') &&
+            !std::filesystem::is_directory(path / name, unknown))
+          included.insert(path / name);
     } else if (line.name == "include" || line.name == "include_if_exists") {
       // PostgreSQL skips an optional file that it can't open, such as a link without a target.
       if (line.name == "include" || ::access(path.c_str(), R_OK) == 0) included.insert(path);

@@ -43,7 +43,7 @@ std::string value_in_file(const std::string& path, std::string_view name) {
   return out;
 }
 
-// Whether this line sets another recovery target than a standby has.
+// Whether this line sets a recovery target that differs from a standby's.
 bool sets_target(const ConfLines::Line& line) {
   for (const auto& [target, usual] : standby_targets())
     if (line.name == target && line.value != usual) return true;
@@ -241,12 +241,12 @@ Result<std::vector<NewFile>> Configuration::files_for(
   }
   const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
   if (auto present = read_file(auto_conf); present.has_value() && !keeps_recovery_conf_) {
-    // Included files override the agent's value, too. Copy their settings, as ALTER SYSTEM does.
+    // An included file can override the agent's value. So replace the include lines with the included settings, as ALTER SYSTEM does.
     const auto all = dynamic_.synchronous_mode ? read_conf_lines(auto_conf) : ConfLines{};
     if (all.complete && includes_sync_names(all)) {
       log_.warning(
-          "{} includes a file that sets {}: replacing the include lines with the other settings of "
-          "the included files",
+          "{} includes a file that sets {}: copying the included settings into this file, without "
+          "that parameter. Later changes of the included files have no effect",
           auto_conf,
           sync_parameter);
       present->clear();

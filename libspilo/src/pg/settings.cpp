@@ -411,7 +411,7 @@ std::string without_recovery_parameters(std::string_view auto_conf, std::string_
     const auto name =
         begin == std::string_view::npos
             ? std::string()
-            : lower_case(line.substr(begin, line.find_first_of(" \t=", begin) - begin));
+            : lower_case(line.substr(begin, line.find_first_of(" \t='", begin) - begin));
     if (is_recovery_parameter(name) || (!also.empty() && name == also)) continue;
     out += line;
     out += '\n';
