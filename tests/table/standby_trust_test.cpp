@@ -415,6 +415,19 @@ TEST_CASE("decide: while commits wait, the leader tells that the store takes no 
   CHECK(decision.summary.find("while writes to the store fail") != std::string::npos);
 }
 
+TEST_CASE("decide: a leader tells that its server ignores the standbys that the agent has set") {
+  auto c = healthy();
+  leads(c, "on", "", 0, "");
+  streams(c, "n2");
+  c.memory.sync_asked = parse_sync_names("n2");
+  const auto problem = [&] { return ha::decide(c.id, c.facts, c.memory).memory.sync_problem; };
+  CHECK(problem().empty());
+  c.memory.sync_names_failed = true;
+  CHECK(problem().starts_with("PostgreSQL keeps synchronous_standby_names = ''"));
+  c.node().sync_names = c.memory.sync_asked;
+  CHECK(problem().empty());
+}
+
 TEST_CASE("decide: a leader without WAL senders tells that its commits are not protected") {
   auto c = healthy();
   leads(c, "on", "2", 0, "n2");

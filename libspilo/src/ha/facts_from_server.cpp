@@ -369,6 +369,7 @@ void AddEvent::operator()(TaskDone& event) {
 void AddEvent::operator()(SyncNamesSet& event) {
   f_.in_flight.erase(InFlight::sync_names);
   m_.sync_names_unsure = !event.done;
+  m_.sync_names_failed = !event.done;
   f_.node_changed_at = f_.now;
   m_.sync_floor_due = true;
 }

@@ -202,6 +202,13 @@ bool has_no_wal_senders(const NodeView& node) {
   return change != nullptr && change->get_string("old_value") == "0";
 }
 
+// Whether the server keeps other standbys than those that the agent has tried to set. For example, another
+// configuration file overrides the agent's value, or has an error that prevents every reload.
+bool ignores_names(const Plan& plan) {
+  return plan.mem.sync_names_failed && plan.mem.sync_asked.count > 0 &&
+         plan.node->problem.empty() && !plan.node->sync_names.same(plan.mem.sync_asked);
+}
+
 // Without synchronous_mode the agent leaves synchronous_standby_names alone. An adopted server or a
 // backup can have a value with old names, but each member streams under its node's name.
 void watch_unmanaged_names(Plan& plan) {
@@ -258,6 +265,7 @@ void watch_standbys(Plan& plan) {
   if (plan.leader_other) plan.mem.other_wal.clear();  // this node may get that member's WAL now
   if (!has_standbys(plan)) {
     plan.mem.shared_names.clear();
+    plan.mem.sync_names_failed = false;
     return watch_unmanaged_names(plan);
   }
   find_shared_names(plan);
@@ -276,6 +284,12 @@ void watch_standbys(Plan& plan) {
         "Run `spiloctl restart`";
     return;
   }
+  if (ignores_names(plan))
+    plan.mem.sync_problem = fmt::format(
+        "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. Look "
+        "in pg_file_settings for an error, or for a file that overrides this value",
+        plan.node->sync_names_text,
+        to_text(plan.mem.sync_asked));
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";

@@ -129,6 +129,7 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
                                                TimePoint deadline) {
   constexpr int looks_needed = 3;
   int looks = 0;
+  bool has_other_names = false;
   const bool none = names.empty();
   const auto wanted = configuration_.sync_names();
   const auto begun = clock_.now();
@@ -153,6 +154,7 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
       if (none && !knows && clock_.now() >= begun + 200ms)
         for (const auto client : process_ids(rows->text(0, 2))) postmaster_.signal(client, SIGINT);
     }
+    if (rows.has_value()) has_other_names = rows->empty();
     const bool others_set = none && rows.has_value() && rows->empty();
     if (others_set && clock_.now() >= begun + 10s) co_return Result<void>{};
     const bool rests = knows && sleeps(postmaster_.pid());
@@ -164,6 +166,10 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
       checkpoints_.start("checkpoint for synchronous mode");
     co_await sleep_until(clock_, std::min(deadline, clock_.now() + pause));
   }
+  if (has_other_names)
+    co_return Error(errc::timed_out,
+                    "PostgreSQL keeps another value. Look in pg_file_settings for an error, or for "
+                    "a file that overrides the agent's value");
   co_return Error(errc::timed_out, "the checkpointer has not read its configuration again yet");
 }
 

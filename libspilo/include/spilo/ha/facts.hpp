@@ -526,6 +526,7 @@ struct SyncMemory {
   // The latest request to change synchronous_standby_names. It is repeated only after a while.
   SyncNames sync_asked;
   TimePoint sync_asked_at{};
+  bool sync_names_failed = false;  // the last request that has ended was not successful
   // If this node is a synchronous standby and is about to stop: since when it has been asking the
   // leader to remove it from the synchronous standbys. Otherwise commits would wait for it.
   TimePoint leaving_sync_since{};
