@@ -415,6 +415,26 @@ TEST_CASE("decide: while commits wait, the leader tells that the store takes no 
   CHECK(decision.summary.find("while writes to the store fail") != std::string::npos);
 }
 
+TEST_CASE("decide: commits wait again for a voter that can't be removed from `sync`") {
+  const auto sets_names = [](const ha::Decision& decision) {
+    return effect_of<ha::SetSyncNames>(decision) != nullptr;
+  };
+  auto c = healthy();
+  leads(c, "on", "2", 0, "");
+  c.facts.failed_writes[ha::InFlight::sync].in_a_row = 1;
+  CHECK(!sets_names(ha::decide(c.id, c.facts, c.memory)));  // n2 is lost
+  streams(c, "n2");
+  const auto first = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(sets_names(first));
+  CHECK(to_text(effect_of<ha::SetSyncNames>(first)->names) == "n2");
+
+  // The voter may lack the commits in between. So it still leaves `sync`.
+  c.node().sync_names = parse_sync_names("n2");
+  const auto next = texts(ha::decide(c.id, c.facts, first.memory));
+  CHECK(std::ranges::count(
+            next, R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)") == 1);
+}
+
 TEST_CASE("decide: a leader tells that its server ignores the standbys that the agent has set") {
   auto c = healthy();
   leads(c, "on", "", 0, "");
