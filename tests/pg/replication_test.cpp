@@ -182,6 +182,32 @@ TEST_CASE("the slot of a reader that is away keeps its WAL when the server becom
   CHECK(pair.a.value("SELECT xmin IS NULL" + slot) == "t");
 }
 
+TEST_CASE("a physical slot that was idle for too long is created again") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  if (std::stoi(node.value("SHOW server_version_num")) < 180000) {
+    MESSAGE("skipped: idle_replication_slot_timeout needs PostgreSQL 18");
+    return;
+  }
+  SlotPlan plan;
+  plan.wanted = {{"n2", true, Lsn{}}};
+  const auto sync = [&] {
+    return run(bench.io, node.controller->sync_slots(plan, bench.clock.now() + 60s));
+  };
+  const auto is_lost = [&](const NodeView&) {
+    REQUIRE_OK(node.sql("CHECKPOINT"));
+    return node.value("SELECT wal_status FROM pg_replication_slots") == "lost";
+  };
+  REQUIRE_OK(sync());
+  REQUIRE_OK(node.sql("ALTER SYSTEM SET idle_replication_slot_timeout = '1s'"));
+  REQUIRE_OK(node.sql("SELECT pg_reload_conf()"));
+  REQUIRE(node.observe_until(is_lost));
+  CHECK(node.observe().slots.at("n2") == Lsn{});
+  REQUIRE_OK(sync());
+  CHECK(node.observe().slots.at("n2") != Lsn{});
+}
+
 TEST_CASE("a replica without standby.signal stays one when the agent restarts it") {
   Bench bench;
   Pair pair(bench);

@@ -401,8 +401,7 @@ void keep_slots(Plan& plan) {
   };
   auto& last = plan.mem.slots_planned;
   const bool changed = !std::ranges::equal(next.wanted, last.wanted, same);
-  // A slot without a position has lost its WAL, because PostgreSQL has removed it. Such a slot
-  // keeps no WAL any more, so it is created again.
+  // PostgreSQL has invalidated a slot without a position. Such a slot keeps no WAL, so it is created again.
   const bool missing = std::ranges::any_of(next.wanted, [&](const auto& slot) {
     const auto here = plan.node->slots.find(slot.name);
     return here == plan.node->slots.end() || here->second == Lsn{};

@@ -31,6 +31,9 @@ namespace {
 // The settings include those that wait for a restart, with two exceptions. On a promoted server,
 // recovery settings can wait for a restart, but they no longer matter. And data_directory in a file
 // can name another node's directory, but the command line overrides it.
+//
+// An invalidated physical slot is reported without a position. PostgreSQL 18 keeps the position of a
+// slot that has exceeded idle_replication_slot_timeout.
 constexpr const char* observation = R"(
 SELECT r.rec,
   current_setting('server_version_num'),
@@ -64,7 +67,8 @@ SELECT r.rec,
       'r', replay_lsn, 'l', slot_name,
       'x', CASE WHEN r.rec THEN 0 ELSE (flush_lsn > pg_current_wal_flush_lsn())::int END))
     FROM pg_stat_replication w LEFT JOIN pg_replication_slots l ON l.active_pid = w.pid),
-  (SELECT json_object_agg(slot_name, CASE slot_type WHEN 'physical' THEN to_json(restart_lsn)
+  (SELECT json_object_agg(slot_name, CASE slot_type WHEN 'physical' THEN
+        to_json(CASE WHEN wal_status IS DISTINCT FROM 'lost' THEN restart_lsn END)
       ELSE json_build_array(database, plugin, confirmed_flush_lsn, to_json(s) -> 'synced',
         CASE WHEN wal_status = 'lost' THEN
           coalesce(to_json(s) ->> 'invalidation_reason', 'its WAL was removed') END,

@@ -45,7 +45,8 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
       drop.push_back({fmt::format("SELECT pg_drop_replication_slot({})", sql_literal(slot.name)),
                       fmt::format("Dropped replication slot '{}'", slot.name)});
     }
-    const bool lost = slot.restart == Lsn{};  // the new slot will begin later than the reader is
+    // The new slot will begin later than the reader is.
+    const bool lost = slot.lost || slot.restart == Lsn{};
     if (known && !wanted->read_here && !slot.active && !lost && wanted->position > slot.restart)
       move.push_back({fmt::format("SELECT pg_replication_slot_advance({}, {})",
                                   sql_literal(slot.name),
