@@ -177,6 +177,13 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
     CHECK(replica.slots.write(*copies).has_error());
   }
   CHECK_FALSE(fs::exists(place));  // PostgreSQL removes reader.tmp itself
+  // A restartpoint has removed the slot's WAL since the slot was read.
+  const auto wal = b.options.data_dir + "/pg_wal";
+  fs::rename(wal, wal + ".removed");
+  const auto too_late = replica.slots.write(*copies);
+  CHECK((too_late.has_error() && too_late.error().is(errc::not_found)));
+  CHECK_FALSE(fs::exists(place));
+  fs::rename(wal + ".removed", wal);
   REQUIRE_OK(replica.slots.write(*copies));
   // A new copy replaces the old one, so it needs none of the 10 slots to be free.
   for (int i = 0; i < 9; ++i) fs::create_directory(place + std::to_string(i));

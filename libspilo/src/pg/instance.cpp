@@ -371,8 +371,8 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   // writes a checkpoint before the stop, and still serves clients during that time.
   auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
-  if (const auto written = slot_files.write(slots); written.has_error())
-    log.warning("{}", written.error().text());
+  const auto written = slot_files.write(slots);
+  if (written.has_error()) log.warning("{}", written.error().text());
   if (co_await cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
   Result<void> started;
   if (standby)
@@ -385,6 +385,9 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     slot_files.remove(slots);
     started = co_await start_server(false, wanted, task.timeout);
   }
+  // After this error the agent tries again as soon as the slot's reader has reached newer WAL.
+  if (started.has_value() && written.has_error() && written.error().is(errc::not_found))
+    co_return written.error();
   co_return started;
 }
 

@@ -44,6 +44,11 @@ Lsn restart_of(std::string_view state) {
   return Lsn{in_state<std::uint64_t>(state, 96)};
 }
 
+std::string missing_wal(const std::string& slot, Lsn from) {
+  return fmt::format(
+      "slot {} needs WAL from {} on, which this replica no longer has", slot, to_text(from));
+}
+
 // PostgreSQL does not start if the directory of a slot has no file `state`. So first rename the
 // directory to NAME.tmp. If the removal is then interrupted, PostgreSQL removes the rest when it
 // starts.
@@ -90,8 +95,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     if (!has_wal(places_.data_dir(), from)) {
       // Skip this slot. Its reader could not continue on this server, and the copy would only keep
       // all new WAL on the disk.
-      problems += fmt::format(
-          "; slot {} needs WAL from {} on, which this replica no longer has", name, to_text(from));
+      problems += "; " + missing_wal(name, from);
       continue;
     }
     copy.snapshot_file = fmt::format(
@@ -125,7 +129,13 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
 Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
   remove(copies);
   const auto slots = places_.data_dir() + "/pg_replslot";
+  Result<void> out;
   for (const auto& copy : copies) {
+    // The server's stop makes a restartpoint, which can remove the WAL that read() has found.
+    if (const auto from = restart_of(copy.state); !has_wal(places_.data_dir(), from)) {
+      out = Error(errc::not_found, missing_wal(copy.name, from));
+      continue;
+    }
     if (!copy.snapshot.empty()) {
       auto written = write_file(places_.data_dir() + "/" + copy.snapshot_file, copy.snapshot, 0600);
       if (written.has_error()) return written;
@@ -144,7 +154,7 @@ Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
                    fmt::format("rename {}: {}", building, std::strerror(errno)));
     sync_directory(slots);
   }
-  return {};
+  return out;
 }
 
 void SlotFiles::remove(const std::vector<SlotCopy>& copies) const {
