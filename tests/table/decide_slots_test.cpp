@@ -561,3 +561,23 @@ TEST_CASE("decide: a primary that was not demoted yet keeps the slots for a prim
       R"({"standby_cluster":{"host":"10.9.9.9"},"slots":{"report":{"cluster_type":"primary"}}})"));
   CHECK(keeps_report(c));
 }
+
+TEST_CASE("decide: a node warns once of a configured or logical slot that can fill the disk") {
+  auto c = healthy();
+  crowds(c, "report");
+  SUBCASE("a physical slot on the leader") {
+    c.i_lead();
+    crowds(c, "report");
+    c.config().permanent_slots = {"report"};
+  }
+  SUBCASE("a copy that PostgreSQL no longer synchronises") {
+    c.node().slots.erase("report");
+    c.node().logical_slots = {{.name = "report", .confirmed = Lsn{400}, .synced = true}};
+  }
+  const auto first = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(effect_of<ha::Warn>(first) != nullptr);
+  CHECK(effect_of<ha::Warn>(first)->text.starts_with("the slot report keeps more WAL"));
+  CHECK(effect_of<ha::Warn>(ha::decide(c.id, c.facts, first.memory)) == nullptr);
+  c.node().wal_room = 600;
+  CHECK(effect_of<ha::Warn>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+}

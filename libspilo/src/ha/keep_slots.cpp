@@ -50,11 +50,36 @@ class Wanted {
 // Whether the WAL that only a slot keeps takes more of the disk than is still free. If an absent
 // member does not come back soon, this WAL fills the disk, and then the server ends. The WAL after
 // `redo` does not count: the server needs it for a recovery, with or without the slot.
+bool crowds_disk(const Plan& plan, Lsn kept) {
+  const auto redo = plan.node->redo;
+  return kept != Lsn{} && kept < redo && to_int(redo) - to_int(kept) > plan.node->wal_room;
+}
+
 bool crowds_disk(const Plan& plan, const std::string& slot) {
   const auto kept = plan.node->slots.find(slot);
-  const auto redo = plan.node->redo;
-  return kept != plan.node->slots.end() && kept->second != Lsn{} && kept->second < redo &&
-         to_int(redo) - to_int(kept->second) > plan.node->wal_room;
+  return kept != plan.node->slots.end() && crowds_disk(plan, kept->second);
+}
+
+// The agent takes no WAL from a configured, ignored or logical slot. So only a person can keep such a slot from filling the disk.
+void warn_of_crowding(Plan& plan) {
+  if (!plan.node->problem.empty()) return;  // the server has not listed its slots
+  const auto& config = plan.config;
+  std::vector<std::string> names;
+  for (const auto& [name, position] : plan.node->slots) {
+    const bool stays = !config.use_slots || config.ignore_all_slots ||
+                       std::ranges::count(config.permanent_slots, name) > 0 ||
+                       std::ranges::count(config.ignored_slots, name) > 0;
+    if (stays && crowds_disk(plan, position)) names.push_back(name);
+  }
+  for (const auto& slot : plan.node->logical_slots)
+    if (!slot.lost && crowds_disk(plan, slot.confirmed)) names.push_back(slot.name);
+  for (const auto& name : names)
+    if (std::ranges::count(plan.mem.slots_crowding, name) == 0)
+      plan.emit(Warn{fmt::format(
+          "the slot {} keeps more WAL than the disk has free space, and can fill the disk. Let its "
+          "reader catch up at the leader, drop the slot, or set max_slot_wal_keep_size",
+          name)});
+  plan.mem.slots_crowding = std::move(names);
 }
 
 // Whether a slot must give up its WAL before this WAL fills the disk. A slot that the cluster's
@@ -376,6 +401,7 @@ void remember_slots(Plan& plan) {
 
 void keep_slots(Plan& plan) {
   if (!plan.node->running() || plan.f.task) return;
+  warn_of_crowding(plan);
   // Without a leader the slots stay as they are: the next leader decides which member streams from
   // which.
   if (leader_of_slots(plan).empty() || plan.f.stop_requested) return;

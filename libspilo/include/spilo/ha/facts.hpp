@@ -558,6 +558,7 @@ struct SlotMemory {
   SlotPlan slots_planned;  // the last plan that was sent to the server
   TimePoint slots_at{};
   std::vector<std::string> slots_withheld;  // invalidated slots of which the agent has warned
+  std::vector<std::string> slots_crowding;  // slots of whose amount of WAL the agent has warned
   // Only for a leader: when it last saw the member to which each slot belongs. The slot is kept for
   // some time after the member has disappeared.
   std::map<std::string, TimePoint> slots_seen;
