@@ -126,6 +126,24 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "follow",
        {"start-task follow upstream=10.9.9.9"}},
+      {"the leader of a standby cluster looks for a primary soon after a failover at the other "
+       "site",
+       [](Case& c) {
+         i_lead_it(c);
+         c.node().upstream_is_standby = true;
+         compared(c, 5s);
+       },
+       "follow",
+       {"start-task follow upstream=10.9.9.9"}},
+      {"the leader of a standby cluster looks less often if the other site stays without a primary",
+       [](Case& c) {
+         i_lead_it(c);
+         c.node().upstream_is_standby = true;
+         c.memory.follows_standby_since = t0 - 30min;
+         compared(c, 4min);
+       },
+       "standby-leader",
+       {}},
       {"a leader that takes a standby cluster over from Patroni's nodes records that it follows an "
        "external server",
        [](Case& c) {

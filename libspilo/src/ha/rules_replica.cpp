@@ -230,7 +230,8 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
 // unused slot makes the external server keep all its WAL. So try from time to time to use the slot.
 //
 // If several hosts are configured and none accepted writes at that time, the chosen host might get
-// no new WAL. So look for a writable primary from time to time.
+// no new WAL. Also, the other site's commits may wait for this server, and our slot on that site's primary
+// stands still. So look for a writable primary again. A failover there takes only seconds, so the pause is short at first, and doubles.
 bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto& last = plan.f.last_task;
   const bool rejoined = last && last->task.kind == TaskKind::rejoin && !last->failure;
@@ -238,9 +239,14 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
   const bool may_lack_slot =
       !upstream.slot.empty() && plan.config.use_slots && (rejoined || plan.node->names_no_slot);
   const bool to_standby = plan.node->upstream_is_standby;
+  auto& since = plan.mem.follows_standby_since;
+  if (!to_standby) since = TimePoint{};
+  if (to_standby && since == TimePoint{}) since = plan.now;
   if (!upstream.remote || !(may_lack_slot || to_standby) || !plan.node->streaming || plan.paused)
     return false;
-  const auto at = (last ? last->finished : plan.mem.started_at) + follow_pause;
+  const auto tried = last ? last->finished : plan.mem.started_at;
+  const auto at =
+      tried + (to_standby ? std::clamp<Duration>(tried - since, 5s, follow_pause) : follow_pause);
   if (plan.now < at) {
     plan.wake_at(at);
     return false;

@@ -610,6 +610,8 @@ struct OutsideMemory {
   // Why this primary has refused to follow the external server. It does not try again until
   // standby_cluster changes.
   std::string demotion_refused;
+  // Since when this server follows a list of hosts of which none accepted writes. Zero: it does not.
+  TimePoint follows_standby_since{};
 
   bool operator==(const OutsideMemory&) const = default;
 };
