@@ -109,6 +109,13 @@ TEST_CASE("rejoin: an upstream that may lack our data") {
          f.from_before_loss = true;
        },
        RejoinStep::follow},
+      {"a copy without notes may be newer than a backup on which pg_resetwal has run",
+       [](RejoinFacts& f) {
+         as_standby(f, 0x1000);
+         f.losses = {{TimelineId{1}, Lsn{}}};
+         f.from_before_loss = true;
+       },
+       RejoinStep::keep},
       {"a backup has continued our timeline, and has passed the end of our WAL",
        [](RejoinFacts& f) {
          as_standby(f, 0x1000);

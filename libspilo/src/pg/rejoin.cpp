@@ -432,6 +432,23 @@ bool may_be_begun_twice(const RejoinFacts& facts) {
   return std::ranges::count(facts.losses, begin) > 0;
 }
 
+// True if the upstream began with data of one of our timelines on which pg_resetwal had run. The position
+// in `losses` is then 0, because the real end of those data is unknown. Our data can be newer, whatever
+// their position is.
+bool is_from_before_reset(const RejoinFacts& facts) {
+  const auto ours = local_end(facts).timeline;
+  const auto parted =
+      find_divergence(ours, facts.local_history, facts.upstream_timeline, facts.upstream_history);
+  return std::ranges::count(facts.losses, LogPosition{parted ? parted->timeline : ours, Lsn{}}) >
+             0 &&
+         !facts.is_backup && facts.local.backup_start == Lsn{};
+}
+
+// A copy of a member's data directory has no valid notes.
+bool may_be_old_member(const RejoinFacts& facts) {
+  return facts.was_member || is_from_before_reset(facts);
+}
+
 // True if the upstream has continued our timeline after a loss of the store, from a position before
 // the end of our WAL. A later position of the upstream does not show that it has our WAL.
 bool may_be_continued_twice(const RejoinFacts& facts) {
@@ -443,7 +460,7 @@ bool may_be_continued_twice(const RejoinFacts& facts) {
     if (lost.timeline == end.timeline) return lost.lsn < end.end || facts.end_unknown;
     return parted && parted->timeline == lost.timeline && lost.lsn < parted->at;
   };
-  return facts.from_before_loss && facts.was_member && !facts.same_log &&
+  return facts.from_before_loss && may_be_old_member(facts) && !facts.same_log &&
          std::ranges::any_of(facts.losses, [&](const LogPosition& lost) {
            return goes_past(lost) &&
                   std::ranges::none_of(facts.upstream_history, [&](const TimelineEnd& line) {
@@ -469,7 +486,8 @@ RejoinDecision decide_rejoin(const RejoinFacts& facts) {
   // A standby that connects writes the upstream's WAL over its own last segment.
   // The WAL of a backup can't be compared, and a cluster that was adopted has `losses` for ever.
   const bool connects = decision.step == RejoinStep::follow && facts.upstream_problem.empty() &&
-                        facts.was_member && !facts.is_backup && facts.local.backup_start == Lsn{};
+                        may_be_old_member(facts) && !facts.is_backup &&
+                        facts.local.backup_start == Lsn{};
   if (!(removes || connects) || facts.full_copy_wanted || facts.unfinished_rewind) return decision;
   if (!may_be_begun_twice(facts) && !may_be_continued_twice(facts)) return decision;
   if (connects && facts.end_unknown)
