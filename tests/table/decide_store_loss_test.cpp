@@ -299,10 +299,21 @@ TEST_CASE("decide: the next leader after a loss of the store") {
          c.node().role = NodeView::Role::primary;
          c.node().flushed = Lsn{1000};
          c.node().remembered.members = {NodeName("n2")};
+         c.node().remembered.newest_grant = 3;
          c.facts.guard_deadline = t0 + 5s;
        },
        "adopt-primary",
        {"acquire-lock term=0"}},
+      {"a primary is stopped if the deadline of its guard is from another scope",
+       [](Case& c) {
+         first_back(c);
+         c.node().role = NodeView::Role::primary;
+         c.node().flushed = Lsn{1000};
+         c.node().remembered = {.members = {NodeName("n2")}};
+         c.facts.guard_deadline = t0 + 5s;
+       },
+       "adopt-primary",
+       {"start-task stop"}},
   });
 }
 

@@ -220,8 +220,10 @@ bool adopt_primary(Plan& plan) {
       return plan.say("asking {} before taking the lock", probes.waiting_for.str());
     // Without a lease from the previous run of the agent, this might be an old primary that was
     // started by hand or at boot. Another member might then have newer data, so ask all members
-    // first.
-    const bool led = plan.f.guard_deadline != TimePoint{};
+    // first. The same applies if that lease is from another `scope` or `namespace`, whose members
+    // can still elect a leader. The notes in the data directory then show no grant.
+    const bool led =
+        plan.f.guard_deadline != TimePoint{} && plan.node->remembered.newest_grant != 0;
     if (led || !others_may_have_more(plan, plan.mem.started_at)) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here already");
