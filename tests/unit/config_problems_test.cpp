@@ -286,6 +286,9 @@ TEST_CASE("config: settings without an effect are warnings") {
       {replaced("scope: batman", "scope: batman\u00A0"),
        "node.yml:2: warning: scope: begins or ends with an invisible character (U+00A0), which "
        "belongs to the value: delete it\n"},
+      {replaced("scope: batman", R"(scope: "batman\r")"),
+       "node.yml:2: warning: scope: ends with a carriage return, which belongs to the value: check "
+       "for Windows line ends\n"},
       {replaced("name: n1", "name: node<NODE_ID>"),
        "node.yml:3: warning: name: still has the placeholder <NODE_ID>: write the real value "
        "there\n"},

@@ -49,6 +49,10 @@ void check_text(const std::string& text,
       break;
     }
   if (std::ranges::find(plain_keys, key) == plain_keys.end()) return;
+  if (ends("\r") && key != "name")  // read_identity() refuses such a name
+    report.warning(
+        path,
+        "ends with a carriage return, which belongs to the value: check for Windows line ends");
   if (begins("~/"))
     report.warning(path, "begins with ~, which is no home directory here: write the whole path");
   if (text == "None")
