@@ -60,15 +60,12 @@ TEST_CASE("an agent on the host finds a server that runs in a container") {
   CHECK(!pg::has_server_in_container(data_dir));
   REQUIRE_OK(node.stop());
   node.controller.reset();
-  Process container({"unshare",
-                     "--user",
-                     "--map-current-user",
-                     "--pid",
-                     "--fork",
-                     "--kill-child",
-                     programs_directory() + "/postgres",
-                     "-D",
-                     data_dir},
+  const auto in_container = [](std::vector<std::string> command) {
+    command.insert(command.begin(),
+                   {"unshare", "--user", "--map-current-user", "--pid", "--fork", "--kill-child"});
+    return command;
+  };
+  Process container(in_container({programs_directory() + "/postgres", "-D", data_dir}),
                     bench.directory / "container.log");
   REQUIRE(wait_until([&] { return !container.running() || node.session().has_value(); },
                      std::chrono::minutes(2)));
@@ -79,4 +76,10 @@ TEST_CASE("an agent on the host finds a server that runs in a container") {
   CHECK(pg::has_server_in_container(data_dir));
   CHECK(!pg::has_server_in_container(bench.directory.path()));
   end_postgres(data_dir);
+
+  const auto script =
+      stand_in(bench, "postgres_backup.sh", "cd " + data_dir + "; echo ready; tail -f /dev/null\n");
+  const Process sidecar(in_container({script}), bench.directory / "sidecar.log");
+  REQUIRE(wait_until([&] { return sidecar.log().starts_with("ready"); }, std::chrono::minutes(2)));
+  CHECK(!pg::has_server_in_container(data_dir));
 }

@@ -100,6 +100,9 @@ bool has_server_in_container(const std::string& data_dir) {
   if (ours == 0 || guard::directory_id(data_dir.c_str(), id) != 0) return false;
   return std::ranges::any_of(names_in("/proc"), [&](const std::string& name) {
     if (!guard::is_server_process(std::atoi(name.c_str()), id)) return false;
+    // A script such as postgres_backup.sh also passes that check. Only a postmaster's children have this title.
+    const auto title = read_file("/proc/" + name + "/cmdline");
+    if (title.has_error() || !title->starts_with("postgres: ")) return false;
     const off_t theirs = namespace_at(("/proc/" + name + "/ns/pid").c_str());
     return theirs != 0 && theirs != ours;
   });

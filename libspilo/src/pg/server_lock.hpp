@@ -17,8 +17,8 @@ int open_server_lock(const std::string& data_dir) noexcept;
 bool has_foreign_server_lock(const std::string& data_dir) noexcept;
 
 // True if a server in a child PID namespace uses the directory. The agent sees such a server, but can't
-// adopt it, because postmaster.pid has the container's process id. Killing the server does not help:
-// the container may be restarted.
+// adopt it, because postmaster.pid has the container's process id. The agent must not kill that server,
+// because a restart policy would start it again.
 bool has_server_in_container(const std::string& data_dir);
 
 // True if postmaster.pid names no visible server, but a process has a WAL segment or a shared catalog
