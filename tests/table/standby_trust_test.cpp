@@ -429,7 +429,12 @@ TEST_CASE("decide: commits wait again for a voter that can't be removed from `sy
   CHECK(to_text(effect_of<ha::SetSyncNames>(first)->names) == "n2");
 
   // The voter may lack the commits in between. So it still leaves `sync`.
-  c.node().sync_names = parse_sync_names("n2");
+  SUBCASE("PostgreSQL has taken the names") {
+    c.node().sync_names = parse_sync_names("n2");
+  }
+  SUBCASE("PostgreSQL ignores the names") {
+    c.facts.in_flight.insert(ha::InFlight::sync_names);
+  }
   const auto next = texts(ha::decide(c.id, c.facts, first.memory));
   CHECK(std::ranges::count(
             next, R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)") == 1);

@@ -303,22 +303,21 @@ const WalSender* sender_of(const Plan& plan, const NodeName& standby) {
   return found == senders.end() ? nullptr : &*found;
 }
 
-// Handles voters that can't be removed from `sync`, although commits wait for no standby. For example,
-// synchronous_mode was switched off and on while the store took no writes. Such a voter could be
-// elected without the next commits, so commits wait for the voters again. But a person may have
-// removed the names because a voter is lost, so all voters must stream.
-bool waits_for_outdated_voters(Plan& plan, const Voters& voters) {
+// `sync` names voters, but commits wait for none, and the store takes no writes. For example,
+// synchronous_mode was switched off and on. A voter could then be elected without the next commits, so
+// let commits wait for the voters again. Do so only if all of them stream: a person may have cleared
+// the names because one of them is lost.
+void wait_for_outdated_voters(Plan& plan, const Voters& voters) {
   if (!plan.f.failed_writes.contains(InFlight::sync) || !voters.useful() ||
       !plan.node->problem.empty() || plan.node->sync_names.count > 0)
-    return false;
+    return;
   const auto streams = [&](const NodeName& name) {
     const auto* sender = sender_of(plan, name);
     return sender != nullptr && sender->state == "streaming" && !is_silent(plan, *sender);
   };
-  if (!std::ranges::all_of(voters.names, streams)) return false;
+  if (!std::ranges::all_of(voters.names, streams)) return;
   plan.mem.sync_outdated = plan.cluster->sync.version;
   set_names(plan, names_for(plan, voters));
-  return true;
 }
 
 // Returns the member that confirms commits under the name of `voter`. PostgreSQL ignores case, so this
@@ -540,7 +539,12 @@ void keep_sync(Plan& plan) {
   }
   // The voters of another leader say nothing about our commits.
   const auto now = voters_of(stored.leader == plan.id.node ? stored : SyncState{});
-  if (waits_for_outdated_voters(plan, now)) return;
+  wait_for_outdated_voters(plan, now);
+  // Remove outdated voters even while the names are being set: PostgreSQL may never take these names.
+  if (!now.names.empty() && stored.version == plan.mem.sync_outdated) {
+    if (plan.may_send(InFlight::sync)) write_voters(plan, {});
+    return;
+  }
   if (!plan.may_send(InFlight::sync) || plan.busy(InFlight::sync_names)) return;
   // If the server refuses the agent's login, it is unknown which standbys it has. So change nothing
   // as long as enough of the named standbys are running to confirm commits.
@@ -552,8 +556,7 @@ void keep_sync(Plan& plan) {
   // own steps never lead to this state. Possible causes: an operator has changed what commits wait
   // for, the server started when the agent knew too little, or the store was restored from a
   // backup.
-  const bool outdated = !now.names.empty() && stored.version == plan.mem.sync_outdated;
-  if (outdated || may_lack(now.names, names) > now.quorum) return write_voters(plan, {});
+  if (may_lack(now.names, names) > now.quorum) return write_voters(plan, {});
   // If the stored value is not from the latest write of this agent, write it again. This changes
   // the key's version. So an earlier write whose answer was lost, perhaps in the previous run of
   // the agent, can't take effect later.

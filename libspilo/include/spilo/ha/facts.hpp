@@ -503,7 +503,7 @@ struct SyncMemory {
   // Version of the key `sync` after our last write. Earlier writes that got no answer can't take
   // effect any more, because they required an older version.
   dcs::Version sync_written;
-  // A version of `sync` whose voters may lack commits, although commits wait for these voters again.
+  // The voters in this version of `sync` may lack commits, and must be removed.
   dcs::Version sync_outdated;
   // Commits before this position might not have waited for the current synchronous standbys. So a
   // standby counts as complete only if it has the WAL up to this position.
