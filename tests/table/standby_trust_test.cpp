@@ -449,6 +449,7 @@ TEST_CASE("decide: a leader tells that its server ignores the standbys that the 
   CHECK(problem().empty());
   c.memory.sync_names_failed = true;
   CHECK(problem().starts_with("PostgreSQL keeps synchronous_standby_names = ''"));
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary == problem());
   c.node().sync_names = c.memory.sync_asked;
   CHECK(problem().empty());
 }

@@ -285,11 +285,14 @@ void watch_standbys(Plan& plan) {
     return;
   }
   if (ignores_names(plan))
-    plan.mem.sync_problem = fmt::format(
-        "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. Look "
-        "in pg_file_settings for an error, or for a file that overrides this value",
-        plan.node->sync_names_text,
-        to_text(plan.mem.sync_asked));
+    plan.mem.sync_problem +=
+        (plan.mem.sync_problem.empty() ? "" : "; ") +
+        fmt::format(
+            "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. "
+            "Look "
+            "in pg_file_settings for an error, or for a file that overrides this value",
+            plan.node->sync_names_text,
+            to_text(plan.mem.sync_asked));
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
