@@ -155,6 +155,8 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
   REQUIRE(b.observe_until(Node::streams));
   REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
   REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS i"));
+  CHECK(to_text(a.observe().logical_slots.at(0).restart) ==
+        a.value("SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'reader'"));
   const auto end = a.observe().flushed;
   REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
   REQUIRE_OK(b.stop());

@@ -570,9 +570,9 @@ TEST_CASE("decide: a node warns once of a configured or logical slot that can fi
     crowds(c, "report");
     c.config().permanent_slots = {"report"};
   }
-  SUBCASE("a copy that PostgreSQL no longer synchronises") {
+  SUBCASE("a logical slot that an open transaction holds back") {
     c.node().slots.erase("report");
-    c.node().logical_slots = {{.name = "report", .confirmed = Lsn{400}, .synced = true}};
+    c.node().logical_slots = {{.name = "report", .confirmed = Lsn{1000}, .restart = Lsn{400}}};
   }
   const auto first = ha::decide(c.id, c.facts, c.memory);
   REQUIRE(effect_of<ha::Warn>(first) != nullptr);

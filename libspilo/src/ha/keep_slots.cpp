@@ -60,7 +60,7 @@ bool crowds_disk(const Plan& plan, const std::string& slot) {
   return kept != plan.node->slots.end() && crowds_disk(plan, kept->second);
 }
 
-// The agent takes no WAL from a configured, ignored or logical slot. So only a person can keep such a slot from filling the disk.
+// The agent never makes a configured, ignored or logical slot give up its WAL. So only a person can keep such a slot from filling the disk.
 void warn_of_crowding(Plan& plan) {
   if (!plan.node->problem.empty()) return;  // the server has not listed its slots
   const auto& config = plan.config;
@@ -72,12 +72,13 @@ void warn_of_crowding(Plan& plan) {
     if (stays && crowds_disk(plan, position)) names.push_back(name);
   }
   for (const auto& slot : plan.node->logical_slots)
-    if (!slot.lost && crowds_disk(plan, slot.confirmed)) names.push_back(slot.name);
+    if (!slot.lost && crowds_disk(plan, slot.restart)) names.push_back(slot.name);
   for (const auto& name : names)
     if (std::ranges::count(plan.mem.slots_crowding, name) == 0)
       plan.emit(Warn{fmt::format(
           "the slot {} keeps more WAL than the disk has free space, and can fill the disk. Let its "
-          "reader catch up at the leader, drop the slot, or set max_slot_wal_keep_size",
+          "reader catch up at the leader, end old transactions, drop the slot, or set "
+          "max_slot_wal_keep_size",
           name)});
   plan.mem.slots_crowding = std::move(names);
 }
@@ -427,7 +428,7 @@ void keep_slots(Plan& plan) {
   };
   auto& last = plan.mem.slots_planned;
   const bool changed = !std::ranges::equal(next.wanted, last.wanted, same);
-  // PostgreSQL has invalidated a slot without a position. Such a slot keeps no WAL, so it is created again.
+  // A slot has no position if PostgreSQL has invalidated it. Such a slot keeps no WAL, so it is created again.
   const bool missing = std::ranges::any_of(next.wanted, [&](const auto& slot) {
     const auto here = plan.node->slots.find(slot.name);
     return here == plan.node->slots.end() || here->second == Lsn{};

@@ -45,7 +45,7 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
       drop.push_back({fmt::format("SELECT pg_drop_replication_slot({})", sql_literal(slot.name)),
                       fmt::format("Dropped replication slot '{}'", slot.name)});
     }
-    // The new slot will begin later than the reader is.
+    // Do not advance a lost slot: its replacement begins after the reader's position.
     const bool lost = slot.lost || slot.restart == Lsn{};
     if (known && !wanted->read_here && !slot.active && !lost && wanted->position > slot.restart)
       move.push_back({fmt::format("SELECT pg_replication_slot_advance({}, {})",

@@ -30,6 +30,7 @@ struct LogicalSlot {
   Lsn confirmed{};
   bool synced = false;  // PostgreSQL (17 or later) keeps this copy up to date by itself
   bool lost = false;    // invalidated: its reader cannot continue
+  Lsn restart{};        // the slot keeps the WAL from here on; an open transaction holds it back
   bool operator==(const LogicalSlot&) const = default;
 };
 
