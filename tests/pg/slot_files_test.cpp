@@ -70,6 +70,27 @@ TEST_CASE("slot files: a rewound server has the logical slots from its start") {
         "reader");
 }
 
+TEST_CASE("slot files: a restart that copies only some slots reports this") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  use_logical_wal(b, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  ha::Task task;
+  task.kind = ha::TaskKind::restart;
+  task.upstream = a.as_upstream();
+  task.copy_slots = {"other", "reader"};
+  const auto restarted = b.perform(task);
+  CHECK((restarted.has_error() && restarted.error().is(errc::not_found)));
+  CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
+}
+
 TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   Bench bench;
   Node a(bench, "n1");

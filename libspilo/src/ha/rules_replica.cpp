@@ -463,7 +463,7 @@ bool copy_slots(Plan& plan) {
   if (missing.empty()) since = TimePoint{};
   if (missing.empty()) return false;
   if (since == TimePoint{}) since = plan.now;
-  const bool failed = std::ranges::any_of(missing, [&](const std::string& name) {
+  const bool failed = std::ranges::all_of(missing, [&](const std::string& name) {
     return std::ranges::count(plan.mem.slots_tried, name) > 0;
   });
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}

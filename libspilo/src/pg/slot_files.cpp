@@ -121,6 +121,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     out.push_back(std::move(copy));
   }
   if (out.empty()) co_return Error(errc::not_found, "no logical slot can be copied" + problems);
+  if (!problems.empty()) log_.warning("not all logical slots can be copied{}", problems);
   co_return out;
 }
 
