@@ -18,6 +18,7 @@ TEST_CASE("decide: an empty data directory") {
     empty(c);
     c.cluster().leader.reset();
     c.cluster().initialize.reset();
+    c.cluster().status = {};
     c.memory.unlocked_since = t0 - 11s;
     c.facts.last_primary_asked_at = t0 - 100ms;
     for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
@@ -73,10 +74,20 @@ TEST_CASE("decide: an empty data directory") {
          empty(c);
          c.cluster().leader.reset();
          c.cluster().initialize.reset();
+         c.cluster().status = {};
          for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
        },
        "claim-cluster",
        {"write initialize="}},
+      {"an empty node creates no cluster if only `initialize` was deleted",
+       [&](Case& c) {
+         empty(c);
+         c.cluster().leader.reset();
+         c.cluster().initialize.reset();
+         for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
+       },
+       "claim-cluster",
+       {}},
       {"an empty node asks the server of a lost creator before it claims the cluster",
        [&](Case& c) {
          creator_lost(c);

@@ -405,19 +405,6 @@ TEST_CASE("decide: a leader with the data of a backup writes where its timeline 
     c.node().history.clear();  // from initdb
     CHECK(losses().empty());
   }
-  SUBCASE("the creator of a new cluster after only `initialize` was deleted") {
-    c.node().role = NodeView::Role::primary;
-    c.node().flushed = Lsn{1000};
-    c.memory.bootstrapped_here = true;
-    c.memory.claim_session = c.facts.session;
-    c.cluster().initialize = "";
-    c.cluster().term = healthy().cluster().term;
-    c.cluster().term.released = true;
-    c.cluster().term.origin = "old";
-    CHECK(losses() == std::vector{branch});
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    CHECK(effect_of<ha::AcquireLock>(decision)->next.origin != "old");
-  }
 }
 
 TEST_CASE("decide: timeline numbers that a store may have forgotten are left out") {

@@ -400,8 +400,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   const bool continues = writable && mem.was_primary && !before.empty();
   order.losses = losses_with_our_grant(*this);
   // A backup from before a loss has the same origin as the data that were not compared since.
-  const bool has_origin =
-      !term.origin.empty() && !(order.losses && (restored || replaces_cluster(*this)));
+  const bool has_origin = !term.origin.empty() && !(restored && order.losses);
   order.next.origin = has_origin ? term.origin : continues ? before : f.session.str();
   auto& election = order.next.election;
   // While the lock is held, a write of its holder can be missing in our last read.

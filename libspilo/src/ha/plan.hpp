@@ -518,10 +518,6 @@ std::vector<LogPosition> losses_before_leader(const Plan& plan);
 // Called on a node that keeps commits which the leader lacks: writes those positions to the store,
 // so that an operator may name this node.
 void tell_losses(Plan& plan);
-// Whether this node is to begin a new cluster in a store that still has the grants of an old one,
-// because only `initialize` was deleted. The data may be a backup of the old cluster. So the old
-// members need the same protection as after a loss of the store.
-bool replaces_cluster(const Plan& plan);
 // The value of `losses` that is written with our grant of the lock; nothing: the key stays as it
 // is.
 std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan);

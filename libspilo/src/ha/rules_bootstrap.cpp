@@ -162,6 +162,14 @@ bool claim_cluster(Plan& plan) {
         "new cluster, restart this agent",
         member->name.str(),
         member->role);
+  // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
+  // look like an ordinary failover, and the old members would be rewound to it.
+  if (plan.standby == nullptr && plan.cluster->status.optime != Lsn{})
+    return plan.say(
+        "not creating a cluster: the key `initialize` is missing, but the store has other keys of "
+        "an earlier cluster. Start a node that has its data. For a new cluster, run `spiloctl "
+        "remove {}`",
+        plan.id.scope.str());
   if (creator_may_write(plan)) return true;
   constexpr Duration pace = 200ms;
   if (plan.mem.claim_failed_at != TimePoint{} && plan.now < plan.mem.claim_failed_at + pace) {

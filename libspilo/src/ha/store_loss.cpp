@@ -122,18 +122,7 @@ bool has_timeline_by_hand(Plan& plan) {
          (plan.node->role == NodeView::Role::primary || has_left_leader(plan));
 }
 
-bool remembers_cluster(const Plan& plan) {
-  return plan.mem.shared_history || plan.mem.remembered.newest_grant != 0;
-}
-
 }  // namespace
-
-bool replaces_cluster(const Plan& plan) {
-  const auto& initialize = plan.cluster->initialize;
-  const bool identified = initialize && is_valid(SystemId(*initialize));
-  return plan.standby == nullptr && plan.cluster->term.has_grant() && !identified &&
-         !plan.lock_mine && !remembers_cluster(plan) && plan.node->remembered.newest_grant == 0;
-}
 
 bool needs_leader_to_compare(const Plan& plan) {
   const auto& origin = plan.mem.remembered.origin;
@@ -190,7 +179,7 @@ void remember_cluster(Plan& plan) {
   seen.erase(plan.id.node);
   auto losses = plan.cluster->losses;
   // A backup from before a loss lacks the position that protects the data of absent members.
-  if (plan.store_is_blank() || plan.restored || replaces_cluster(plan)) {
+  if (plan.store_is_blank() || plan.restored) {
     unite(losses, plan.mem.remembered.losses);
     unite(losses, kept.losses);
   }
@@ -426,7 +415,7 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) 
   // A primary that led until the store lost its keys has the newest data, so its grant adds nothing
   // to `losses`.
   const bool led_until_then = plan.writable && plan.mem.was_primary;
-  const bool remembers = remembers_cluster(plan);
+  const bool remembers = plan.mem.shared_history || plan.mem.remembered.newest_grant != 0;
   // A standby cluster may have been promoted while this member was away.
   // A new standby cluster may replace a site that has lost its store. The old members of that site
   // may have commits that the external server lacks.
@@ -435,8 +424,8 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) 
   // The first holder of the lock after the loss may have failed before it wrote its position.
   const bool none_has_led = plan.standby == nullptr && !plan.cluster->losses.empty() &&
                             plan.cluster->status.optime == Lsn{};
-  if ((plan.store_is_blank() || none_has_led || replaces_cluster(plan)) && !plan.lock_mine &&
-      may_lack_data && !led_until_then) {
+  if ((plan.store_is_blank() || none_has_led) && !plan.lock_mine && may_lack_data &&
+      !led_until_then) {
     // If this node does not remember the cluster, its data may be from a backup. A recovery may have
     // begun any of its timelines, because it follows those of earlier attempts in the archive. So
     // other members may have newer data on each earlier timeline.

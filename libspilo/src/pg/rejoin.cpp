@@ -432,7 +432,7 @@ bool may_be_begun_twice(const RejoinFacts& facts) {
   return std::ranges::count(facts.losses, begin) > 0;
 }
 
-// True if the upstream began with data of one of our timelines on which pg_resetwal had run. The position
+// True if the upstream began from a backup of one of our timelines, after pg_resetwal. The position
 // in `losses` is then 0, because the real end of those data is unknown. Our data can be newer, whatever
 // their position is.
 bool is_from_before_reset(const RejoinFacts& facts) {
@@ -444,7 +444,7 @@ bool is_from_before_reset(const RejoinFacts& facts) {
          !facts.is_backup && facts.local.backup_start == Lsn{};
 }
 
-// A copy of a member's data directory has no valid notes.
+// The notes show a former member. A file copy has no valid notes, so after pg_resetwal all older data count as a member's.
 bool may_be_old_member(const RejoinFacts& facts) {
   return facts.was_member || is_from_before_reset(facts);
 }
