@@ -86,11 +86,7 @@ TEST_CASE("decide: logical slots outlive a failover") {
          c.memory.slots_tried = {"feed"};
          c.memory.copied_slots_at = t0 - 70s;
          c.memory.copies_missing_since = t0 - 80s;
-         c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
-                                              .task = {.copy_slots = {"feed"}},
-                                              .started = t0 - 70s,
-                                              .finished = t0 - 70s,
-                                              .failure = Error(errc::not_found)};
+         c.memory.slots_failure = Error(errc::not_found);
        },
        "secondary",
        {}},
@@ -104,11 +100,7 @@ TEST_CASE("decide: logical slots outlive a failover") {
          c.memory.slots_tried = {"feed"};
          c.memory.copied_slots_at = t0 - 70s;
          c.memory.copies_missing_since = t0 - 80s;
-         c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
-                                              .task = {.copy_slots = {"feed"}},
-                                              .started = t0 - 70s,
-                                              .finished = t0 - 70s,
-                                              .failure = Error(errc::not_found)};
+         c.memory.slots_failure = Error(errc::not_found);
        },
        "copy-slots",
        {"start-task restart upstream=n2 slots=feed"}},
@@ -196,11 +188,7 @@ TEST_CASE("decide: the pause after a refused copy of a logical slot grows to fiv
     c.memory.slots_tried = {"feed"};
     c.memory.copied_slots_at = t0 - waited;
     c.memory.copies_missing_since = t0 - waited - failing_for;
-    c.facts.last_task = ha::FinishedTask{.id = ha::TaskId{6},
-                                         .task = {.copy_slots = {"feed"}},
-                                         .started = t0 - waited,
-                                         .finished = t0 - waited,
-                                         .failure = Error(errc::unavailable)};
+    c.memory.slots_failure = Error(errc::unavailable);
     return ha::decide(c.id, c.facts, c.memory).rule == "copy-slots";
   };
   CHECK(!tries_again(0s, 14s));
@@ -360,4 +348,21 @@ TEST_CASE("decide: the next primary keeps its logical slots, whichever node it f
   CHECK(decision.rule == "promote");
   CHECK(decision.memory.slots_planned.retired.empty());
   REQUIRE(decision.memory.slots_planned.logical.size() == 1);
+}
+
+TEST_CASE("machine: a reload does not hide that a copy of logical slots has failed") {
+  const auto c = healthy();
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  const auto finish = [&](ha::Task task, std::optional<Error> failure) {
+    const ha::TaskId id{99};
+    const_cast<ha::Facts&>(machine.facts()).task =
+        ha::RunningTask{.id = id, .task = std::move(task)};
+    machine.step(t0, {}, ha::TaskDone{id, std::move(failure)});
+  };
+  finish({.kind = ha::TaskKind::restart, .copy_slots = {"feed"}}, Error(errc::not_found));
+  finish({.kind = ha::TaskKind::reload}, {});
+  CHECK(machine.memory().slots_failure.has_value());
+  finish({.kind = ha::TaskKind::restart, .copy_slots = {"feed"}}, {});
+  CHECK(!machine.memory().slots_failure.has_value());
 }

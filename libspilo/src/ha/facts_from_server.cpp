@@ -321,6 +321,7 @@ void AddEvent::operator()(TaskDone& event) {
                               .failure = std::move(event.failure)};
   f_.task.reset();
   f_.node_changed_at = f_.now;
+  if (!f_.last_task->task.copy_slots.empty()) m_.slots_failure = f_.last_task->failure;
   if (kind == TaskKind::restart || kind == TaskKind::rejoin || kind == TaskKind::clone)
     m_.leaving_sync_since = TimePoint{};
   // A copy that was cancelled for another task has no result to report.

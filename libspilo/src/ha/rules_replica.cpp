@@ -437,10 +437,10 @@ int turn_of(const Plan& plan) {
 
 // Returns the time between the last attempt to copy these slots and the next one.
 Duration pause_after_copy(const Plan& plan, const std::vector<std::string>& slots) {
-  const auto& last = plan.f.last_task;
-  if (!last || last->task.copy_slots.empty() || !last->failure) return copy_pause;
+  const auto& failure = plan.mem.slots_failure;
+  if (!failure) return copy_pause;
   // The leader may have refused only one connection. So the pause is short at first, and doubles.
-  if (!last->failure->is(errc::not_found))
+  if (!failure->is(errc::not_found))
     return std::clamp<Duration>(
         plan.mem.copied_slots_at - plan.mem.copies_missing_since, 15s, copy_pause);
   // This replica lacked the WAL of a slot. A new attempt will probably succeed once the slot's
