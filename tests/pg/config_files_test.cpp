@@ -89,6 +89,17 @@ TEST_CASE("configuration files: a command of several lines reaches PostgreSQL as
   });
 }
 
+TEST_CASE("configuration files: a name that would be a syntax error is left out") {
+  Files files;
+  files.options.parameters = json::Value::object();
+  for (const char* name : {"app.settings.secret", "1a", "a.", ".a", "a$", "app.secret"})
+    files.options.parameters.set(name, "x");
+  files.agent([&](Parts& parts) {
+    REQUIRE_OK(files.write(parts));
+    CHECK(files.in_files(parts, "app.secret") == "x");
+  });
+}
+
 TEST_CASE("configuration files: a refused value is replaced, and reported until it is corrected") {
   Files files;
   write_text(files.options.data_dir + "/spilo.accepted.json",

@@ -154,6 +154,10 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
       {R"({"postgresql":{"parameters":{"wal_level":"minimal"}}})",
        "postgresql.parameters.wal_level",
        "is the text \"minimal\"; replica is used"},
+      {R"({"postgresql":{"parameters":{"app.settings.secret":"x","app.secret":"x"}}})",
+       "postgresql.parameters.app.settings.secret",
+       "is not used: postgresql.conf accepts only names such as work_mem or "
+       "auto_explain.log_analyze. Set other names with ALTER DATABASE or ALTER ROLE"},
       {R"({"postgresql":{"parameters":{"port":5433}}})",
        "postgresql.parameters.port",
        "is not used: postgresql.listen of each node decides it"},

@@ -250,7 +250,9 @@ void check_parameters(const json::Value& document, Reporter& report) {
     const auto name = lower_case(given);  // as PostgreSQL reads it
     if (value.is_array() || value.is_object())
       report.error(path, fmt::format("must be one value, but {}", described(value)));
-    if (name == "listen_addresses" || name == "port")
+    if (!is_parameter_name(name))
+      report.warning(path, fmt::format("has no effect; {}", parameter_name_advice));
+    else if (name == "listen_addresses" || name == "port")
       report.warning(path, "has no effect; set postgresql.listen");
     else if (is_dynamic_config_key(name) || std::ranges::count(postgresql_keys, name) > 0)
       report.warning(path, right_place(name, Document::node));

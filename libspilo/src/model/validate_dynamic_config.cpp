@@ -292,10 +292,13 @@ std::vector<Violation> adjusted_settings(const json::Value& document) {
   const auto* parameters = document.find_path("postgresql.parameters");
   const auto* members = parameters == nullptr ? nullptr : parameters->as_object();
   if (members == nullptr) return out;
-  for (const auto& [name, value] : *members)
-    if (const auto* own = node_parameter(lower_case(name)); own != nullptr && !value.is_null())
-      out.push_back(
-          {"postgresql.parameters." + name, fmt::format("is not used: {}", own->instead)});
+  for (const auto& [name, value] : *members) {
+    const auto* own = node_parameter(lower_case(name));
+    if (value.is_null() || (own == nullptr && is_parameter_name(name))) continue;
+    out.push_back(
+        {"postgresql.parameters." + name,
+         fmt::format("is not used: {}", own != nullptr ? own->instead : parameter_name_advice)});
+  }
   return out;
 }
 

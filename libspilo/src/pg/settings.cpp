@@ -36,12 +36,6 @@ constexpr std::array<std::string_view, 14> recovery_parameters = {"archive_clean
 constexpr std::array<std::string_view, 3> gone_recovery_parameters = {
     "standby_mode", "trigger_file", "promote_trigger_file"};
 
-bool is_parameter_name(std::string_view name) noexcept {
-  return !name.empty() && std::all_of(name.begin(), name.end(), [](unsigned char c) {
-    return std::isalnum(c) != 0 || c == '_' || c == '.' || c == '$';
-  });
-}
-
 template <class Range>
 bool contains(const Range& range, std::string_view name) noexcept {
   return std::find(range.begin(), range.end(), name) != range.end();
@@ -75,7 +69,7 @@ void add_layer(Layers& into, const Layer& layer, std::vector<std::string>& warni
           fmt::format("postgresql.{}.{} of {} is not used: {}", layer.section, given, origin, why));
     };
     if (!is_parameter_name(name)) {
-      drop("that is no parameter name");
+      drop(parameter_name_advice);
     } else if (const auto* own = node_parameter(name);
                own != nullptr && !(layer.local && own->counts_in_file)) {
       drop(own->instead);

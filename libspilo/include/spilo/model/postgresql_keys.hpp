@@ -82,4 +82,22 @@ constexpr const NodeParameter* node_parameter(std::string_view name) noexcept {
   return found == node_parameters.end() ? nullptr : &*found;
 }
 
+// Whether postgresql.conf accepts this name: `word` or `word.word`. SET also accepts names with more dots,
+// but in a file they are a syntax error.
+constexpr bool is_parameter_name(std::string_view name) noexcept {
+  const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
+  const auto is_letter = [](char c) {
+    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
+  };
+  const auto is_word = [&](std::string_view word) {
+    return !word.empty() && is_letter(word.front()) &&
+           std::ranges::all_of(word, [&](char c) { return is_letter(c) || is_digit(c); });
+  };
+  const auto dot = name.find('.');
+  return is_word(name.substr(0, dot)) && (dot == name.npos || is_word(name.substr(dot + 1)));
+}
+inline constexpr std::string_view parameter_name_advice =
+    "postgresql.conf accepts only names such as work_mem or auto_explain.log_analyze. Set other "
+    "names with ALTER DATABASE or ALTER ROLE";
+
 }  // namespace spilo
