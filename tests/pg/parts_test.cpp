@@ -74,6 +74,19 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   CHECK(parts.postmaster.pid() == 0);
 }
 
+TEST_CASE("parts: a syntax error in postgresql.conf does not remove the lines after it") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  Parts parts(bench, node.options);
+  parts.use_programs();
+  parts.adopt();
+  const auto file = node.options.data_dir + "/postgresql.conf";
+  std::ofstream(file, std::ios::app) << "a.b.c = 1\nsynchronous_standby_names = 'n2'\n";
+  REQUIRE_OK(run(parts.io, parts.configuration.load_files(parts.postmaster.pid(), parts.soon())));
+  CHECK(slurp(file).ends_with("synchronous_standby_names = 'n2'\n"));
+}
+
 TEST_CASE("parts: a failure of pg_waldump is logged") {
   Bench bench;
   Node node(bench, "n1");

@@ -158,6 +158,10 @@ Async<void> Configuration::leave_out_refused(TimePoint deadline) {
   left_out_ = refused ? answer->text(0, 1) : "";
   if (left_out_.empty()) co_return Result<void>{};
   tell_refused(left_out_);
+  // pg_file_settings shows no line of a file after its first syntax error. So a file that is built from
+  // this view would lack the upstream and the synchronous standbys.
+  if (left_out_.find(fmt::format(" of {}: syntax error", answer->text(0, 3))) != left_out_.npos)
+    co_return Result<void>{};
   std::string text(written_by_agent);
   // A refused line may have been a wrong change of a parameter. So the accepted values come first.
   const auto accepted = accepted_.parameters();
