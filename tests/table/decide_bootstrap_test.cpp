@@ -17,8 +17,7 @@ TEST_CASE("decide: an empty data directory") {
   const auto creator_lost = [&](Case& c) {
     empty(c);
     c.cluster().leader.reset();
-    c.cluster().initialize.reset();
-    c.cluster().status = {};
+    c.wiped();
     c.memory.unlocked_since = t0 - 11s;
     c.facts.last_primary_asked_at = t0 - 100ms;
     for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
@@ -73,8 +72,7 @@ TEST_CASE("decide: an empty data directory") {
        [&](Case& c) {
          empty(c);
          c.cluster().leader.reset();
-         c.cluster().initialize.reset();
-         c.cluster().status = {};
+         c.wiped();
          for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
        },
        "claim-cluster",
@@ -85,6 +83,28 @@ TEST_CASE("decide: an empty data directory") {
          c.cluster().leader.reset();
          c.cluster().initialize.reset();
          for (auto& [name, member] : c.facts.known_members) member.role = "uninitialized";
+       },
+       "claim-cluster",
+       {}},
+      {"an empty node creates no cluster if only `initialize` and `status` were deleted",
+       [&](Case& c) {
+         creator_lost(c);
+         c.cluster().term = healthy().cluster().term;
+         c.cluster().config_version = {3, 3};
+       },
+       "claim-cluster",
+       {}},
+      {"an empty node claims the cluster if a creator has failed right after its grant",
+       [&](Case& c) {
+         creator_lost(c);
+         c.cluster().term = healthy().cluster().term;
+       },
+       "claim-cluster",
+       {"write initialize="}},
+      {"an empty node creates no cluster with the configuration of a removed one",
+       [&](Case& c) {
+         creator_lost(c);
+         c.cluster().config = parse_dynamic_config(json::Value::object().set("ttl", 10)).value();
        },
        "claim-cluster",
        {}},

@@ -164,12 +164,22 @@ bool claim_cluster(Plan& plan) {
         member->role);
   // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
   // look like an ordinary failover, and the old members would be rewound to it.
-  if (plan.standby == nullptr && plan.cluster->status.optime != Lsn{})
+  // A grant alone does not show such a cluster: a creator may have failed right after its grant.
+  const auto& cluster = *plan.cluster;
+  const bool configured = cluster.config_version != dcs::Version{};
+  if (plan.standby == nullptr &&
+      (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant())))
     return plan.say(
         "not creating a cluster: the key `initialize` is missing, but the store has other keys of "
-        "an earlier cluster. Start a node that has its data. For a new cluster, run `spiloctl "
-        "remove {}`",
+        "an earlier cluster. Start a node that has its data. For a new cluster, stop the agents, "
+        "run `spiloctl remove {}`, and start the agents",
         plan.id.scope.str());
+  // The last configuration stays in force if the store loses it, and would replace `bootstrap.dcs`.
+  if (!configured && cluster.config && cluster.config->document.is_object())
+    return plan.say(
+        "not creating a cluster: the store was emptied, but this agent still has the configuration "
+        "of the earlier cluster. Start a node that has its data. For a new cluster, restart this "
+        "agent");
   if (creator_may_write(plan)) return true;
   constexpr Duration pace = 200ms;
   if (plan.mem.claim_failed_at != TimePoint{} && plan.now < plan.mem.claim_failed_at + pace) {
