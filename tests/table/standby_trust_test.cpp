@@ -413,6 +413,9 @@ TEST_CASE("decide: while commits wait, the leader tells that the store takes no 
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.rule == "unconfirmed");
   CHECK(decision.summary.find("while writes to the store fail") != std::string::npos);
+  c.memory.sync_asked = parse_sync_names("n3");
+  c.memory.sync_names_failed = true;
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("PostgreSQL keeps") != std::string::npos);
 }
 
 TEST_CASE("decide: commits wait again for a voter that can't be removed from `sync`") {

@@ -303,7 +303,7 @@ const WalSender* sender_of(const Plan& plan, const NodeName& standby) {
   return found == senders.end() ? nullptr : &*found;
 }
 
-// `sync` names voters, but commits wait for none, and the store takes no writes. For example,
+// `sync` names voters, but commits wait for no standby, and the store takes no writes. For example,
 // synchronous_mode was switched off and on. A voter could then be elected without the next commits, so
 // let commits wait for the voters again. Do so only if all of them stream: a person may have cleared
 // the names because one of them is lost.
@@ -540,7 +540,7 @@ void keep_sync(Plan& plan) {
   // The voters of another leader say nothing about our commits.
   const auto now = voters_of(stored.leader == plan.id.node ? stored : SyncState{});
   wait_for_outdated_voters(plan, now);
-  // Remove outdated voters even while the names are being set: PostgreSQL may never take these names.
+  // Remove outdated voters even while the names are being set: PostgreSQL might ignore the new names.
   if (!now.names.empty() && stored.version == plan.mem.sync_outdated) {
     if (plan.may_send(InFlight::sync)) write_voters(plan, {});
     return;

@@ -295,10 +295,12 @@ void watch_standbys(Plan& plan) {
             to_text(plan.mem.sync_asked));
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
+    const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
     const auto failed = plan.f.failed_writes.find(InFlight::sync);
     if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
       plan.mem.sync_problem += ", and no other one can replace it while writes to the store fail";
+    plan.mem.sync_problem += cause;
     return;
   }
   const auto silent = missing_confirmations(plan);
