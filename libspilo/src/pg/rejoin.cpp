@@ -444,7 +444,8 @@ bool is_from_before_reset(const RejoinFacts& facts) {
          !facts.is_backup && facts.local.backup_start == Lsn{};
 }
 
-// The notes show a former member. A file copy has no valid notes, so after pg_resetwal all older data count as a member's.
+// True if the notes show a former member. A file copy has no valid notes, so this is also true for any
+// data from before pg_resetwal.
 bool may_be_old_member(const RejoinFacts& facts) {
   return facts.was_member || is_from_before_reset(facts);
 }
