@@ -293,24 +293,23 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        },
        "adopt-primary",
        {"acquire-lock term=0"}},
-      {"in an emptied store a primary takes the lock if the guard still has a deadline for it",
+      {"in an empty store a primary waits for its members while its old lease lasts",
        [](Case& c) {
          first_back(c);
          c.node().role = NodeView::Role::primary;
          c.node().flushed = Lsn{1000};
          c.node().remembered.members = {NodeName("n2")};
-         c.node().remembered.newest_grant = 3;
          c.facts.guard_deadline = t0 + 5s;
        },
        "adopt-primary",
-       {"acquire-lock term=0"}},
-      {"a primary is stopped if the deadline of its guard is from another scope",
+       {}},
+      {"in an empty store a primary stops in order if its members have not reported in time",
        [](Case& c) {
          first_back(c);
          c.node().role = NodeView::Role::primary;
          c.node().flushed = Lsn{1000};
-         c.node().remembered = {.members = {NodeName("n2")}};
-         c.facts.guard_deadline = t0 + 5s;
+         c.node().remembered.members = {NodeName("n2")};
+         c.facts.guard_deadline = t0 + 900ms;
        },
        "adopt-primary",
        {"start-task stop"}},

@@ -144,9 +144,6 @@ TEST_CASE("facts about the cluster count only in the directory that they were wr
   options.scope = Scope("dmeo");
   CHECK(read_cluster_memory(options) == ClusterMemory{.members = memory.members});
   options.scope = Scope("demo");
-  options.name_space = "other";
-  CHECK(read_cluster_memory(options) == ClusterMemory{.members = memory.members});
-  options.name_space.clear();
   options.name = NodeName("n2");
   CHECK(read_cluster_memory(options) == ClusterMemory{.members = {NodeName("n3")}});
   // A backup was restored into the same directory. Its members may not even exist any more.

@@ -74,7 +74,6 @@ Loaded load(const std::vector<std::string>& paths,
     config.store = read_store(config.document, true, report, own_stores);
     config.restapi = read_rest(config.document, report);
     config.postgresql = read_postgresql(config.document, report);
-    config.postgresql.name_space = config.store.name_space;
     config.identity = read_identity(config.document, config.postgresql, config.restapi, report);
     config.postgresql.nosync = config.identity.tags.nosync || config.identity.tags.nostream;
     config.postgresql.nostream = config.identity.tags.nostream;

@@ -218,15 +218,20 @@ bool adopt_primary(Plan& plan) {
       }
     if (!probes.waiting_for.empty())
       return plan.say("asking {} before taking the lock", probes.waiting_for.str());
-    // Without a lease from the previous run of the agent, this might be an old primary that was
-    // started by hand or at boot. Another member might then have newer data, so ask all members
-    // first. The same applies if that lease is from another `scope` or `namespace`, whose members
-    // can still elect a leader. The notes in the data directory then show no grant.
-    const bool led =
-        plan.f.guard_deadline != TimePoint{} && plan.node->remembered.newest_grant != 0;
-    if (led || !others_may_have_more(plan, plan.mem.started_at)) {
+    // This might be an old primary that was started by hand or at boot, and another member might have
+    // newer data. Or the members still use another store or `scope`, and can elect a leader there. So
+    // they must first report to this store.
+    if (!others_may_have_more(plan, plan.mem.started_at)) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here already");
+    }
+    // The lease of the agent's previous run still protects this server.
+    if (const auto until = plan.f.guard_deadline - times::orderly_stop(plan.t.ttl);
+        plan.now < until) {
+      plan.wake_at(until);
+      return plan.say(
+          "not taking the lock: the store does not know this cluster, and not all members have "
+          "reported. Check `scope`, `namespace` and the store's address");
     }
   }
   // If the last grant of the lock was ours, no other node has led since, so this server should have

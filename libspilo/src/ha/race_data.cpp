@@ -285,8 +285,9 @@ bool race_missing(Plan& plan) {
   plan.wake_at(round_began(plan) + round_of(plan));
   return plan.say(
       "not racing: the store has lost everything, or `scope` has changed here. {} may have newer "
-      "data than this node, but has not reported its WAL position. Check that the member runs, "
-      "is reachable, and has the same `scope`. If it is gone for good, let this node lead: "
+      "data than this node, but did not report a WAL position. Check that each member runs, "
+      "is reachable, and has the same `scope`, `namespace` and store. If a member is gone for "
+      "good, let this node lead: "
       "`spiloctl failover --candidate {}`",
       missing,
       plan.id.node.str());

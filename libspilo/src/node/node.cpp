@@ -200,7 +200,6 @@ void Node::Impl::apply(config::Config next) {
   know_cluster(next.identity);
   next.postgresql.name = config.postgresql.name;
   next.postgresql.scope = config.postgresql.scope;
-  next.postgresql.name_space = config.postgresql.name_space;
   next.postgresql.data_dir = config.postgresql.data_dir;
   next.postgresql.config_dir = config.postgresql.config_dir;
   next.store = config.store;

@@ -39,10 +39,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
     return out;
   out.members = read_node_names(document->find("members"));
   out.members.erase(options.name);
-  // Earlier versions did not record the namespace.
-  const bool moved = document->find("namespace") != nullptr &&
-                     document->get_string("namespace") != options.name_space;
-  if (moved || document->get_string("scope") != options.scope.str() ||
+  if (document->get_string("scope") != options.scope.str() ||
       document->get_string("name") != options.name.str())
     return out;
   if (const auto* losses = document->find("losses"))
@@ -85,7 +82,6 @@ void forget_cluster_memory(const std::string& data_dir) {
 NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memory) {
   auto document = json::Value::object();
   document.set("scope", options.scope.str());
-  document.set("namespace", options.name_space);
   document.set("name", options.name.str());
   document.set("directory", identity_of(options.data_dir));
   document.set("members", list_node_names(memory.members));

@@ -348,7 +348,6 @@ void PgController::reconfigure(PgOptions options) {
   options.data_dir = impl_->local.data_dir;
   options.name = impl_->local.name;
   options.scope = impl_->local.scope;
-  options.name_space = impl_->local.name_space;
   impl_->local = std::move(options);
   impl_->use_options();
 }

@@ -99,9 +99,6 @@ struct PgOptions {
   // The file in which a backup program reports its work, as a JSON object. Empty: none.
   std::string backup_status;
 
-  // The store's namespace. The notes in the data directory apply only to one scope in one namespace.
-  std::string name_space;
-
   bool operator==(const PgOptions&) const = default;
 };
 
