@@ -12,6 +12,7 @@
 #include <csignal>
 #include <cstdint>
 #include <cstdlib>
+#include <filesystem>
 
 #include "file_descriptor.hpp"
 #include "files.hpp"
@@ -100,9 +101,13 @@ bool has_server_in_container(const std::string& data_dir) {
   if (ours == 0 || guard::directory_id(data_dir.c_str(), id) != 0) return false;
   return std::ranges::any_of(names_in("/proc"), [&](const std::string& name) {
     if (!guard::is_server_process(std::atoi(name.c_str()), id)) return false;
-    // A script such as postgres_backup.sh also passes that check. Only a postmaster's children have this title.
-    const auto title = read_file("/proc/" + name + "/cmdline");
-    if (title.has_error() || !title->starts_with("postgres: ")) return false;
+    // A script such as postgres_backup.sh also passes that check. So look at the first word of the command line.
+    const auto line = read_file("/proc/" + name + "/cmdline");
+    if (line.has_error()) return false;
+    const auto program =
+        std::filesystem::path(line->substr(0, line->find_first_of(std::string_view(":\0", 2))))
+            .filename();
+    if (program != "postgres") return false;
     const off_t theirs = namespace_at(("/proc/" + name + "/ns/pid").c_str());
     return theirs != 0 && theirs != ours;
   });
