@@ -94,6 +94,14 @@ TEST_CASE("decide: an empty data directory") {
        },
        "claim-cluster",
        {}},
+      {"an empty node creates no standby cluster if only `initialize` was deleted",
+       [&](Case& c) {
+         creator_lost(c);
+         c.cluster().status.optime = Lsn{1000};
+         c.id.bootstrap_dcs = *json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})");
+       },
+       "claim-cluster",
+       {}},
       {"an empty node claims the cluster if a creator has failed right after its grant",
        [&](Case& c) {
          creator_lost(c);

@@ -167,8 +167,7 @@ bool claim_cluster(Plan& plan) {
   // A grant alone does not show such a cluster: a creator may have failed right after its grant.
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
-  if (plan.standby == nullptr &&
-      (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant())))
+  if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))
     return plan.say(
         "not creating a cluster: the key `initialize` is missing, but the store has other keys of "
         "an earlier cluster. Start a node that has its data. For a new cluster, stop the agents, "
@@ -216,7 +215,8 @@ bool wait_for_leader(Plan& plan) {
   return plan.say("waiting for {} to bootstrap{}",
                   plan.standby != nullptr ? "standby_leader" : "leader",
                   plan.cluster->initialize && !plan.cluster->initialize->empty()
-                      ? ": the cluster exists, but no node leads it now"
+                      ? ": the cluster exists, but no node leads it now. If all its data are lost, "
+                        "stop the agents and run `spiloctl remove`"
                       : "");
 }
 
