@@ -385,12 +385,12 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     slot_files.remove(slots);
     started = co_await start_server(false, wanted, task.timeout);
   }
-  // After this error the next attempt waits only a minute, if the slot's reader has reached newer WAL.
+  // With this error, the agent tries again after a minute if the slot's reader has reached newer WAL.
   const bool incomplete = (standby && slots.size() < task.copy_slots.size()) ||
                           (written.has_error() && written.error().is(errc::not_found));
   if (started.has_value() && incomplete)
     co_return Error(errc::not_found,
-                    "PostgreSQL has restarted, but without a copy of each logical slot");
+                    "PostgreSQL runs again, but some logical slots were not copied");
   co_return started;
 }
 
