@@ -439,3 +439,18 @@ TEST_CASE(
   // end the replica's server if the session were lost.
   CHECK(ha::guard_deadline(machine.identity(), machine.facts(), machine.memory()) == TimePoint{});
 }
+
+TEST_CASE("decide: the advice for a site without data names `standby_cluster`") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node() = NodeView{};
+  c.node().observed_at = t0;
+  const auto advises = [&](std::string_view text) {
+    return ha::decide(c.id, c.facts, c.memory).summary.find(text) != std::string::npos;
+  };
+  CHECK(!advises("spiloctl remove"));  // other members have data
+  c.facts.known_members.clear();
+  CHECK(advises("stop all agents, run `spiloctl remove batman`"));
+  c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));
+  CHECK(advises("check that `bootstrap.dcs` has `standby_cluster`"));
+}

@@ -142,6 +142,15 @@ bool bootstrap(Plan& plan) {
   return plan.say("trying to bootstrap a new cluster");
 }
 
+// An agent that keeps running keeps the old configuration. The file of a demoted site has no
+// `standby_cluster`, so a new cluster there would get a primary.
+std::string new_cluster_advice(const Plan& plan) {
+  return fmt::format(
+      "stop all agents, {}run `spiloctl remove {}`, and start the agents",
+      plan.config.standby_cluster ? "check that `bootstrap.dcs` has `standby_cluster`, " : "",
+      plan.id.scope.str());
+}
+
 bool claim_cluster(Plan& plan) {
   if (!empty(plan) || !plan.unlocked || plan.cluster->initialize) return false;
   if (!plan.id.can_bootstrap)
@@ -159,26 +168,26 @@ bool claim_cluster(Plan& plan) {
         "not creating a cluster: the store does not know one, but {0} has data of one (role "
         "{1}). A running primary writes the keys again by itself. If there is none, choose a "
         "leader: `spiloctl failover --candidate NAME`. If {0} is gone for good and you want a "
-        "new cluster, restart this agent",
+        "new cluster, {2}",
         member->name.str(),
-        member->role);
+        member->role,
+        new_cluster_advice(plan));
   // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
   // look like an ordinary failover, and the old members would be rewound to it.
-  // A grant alone does not show such a cluster: a creator may have failed right after its grant.
+  // A grant without `config` may come from a creator that has failed.
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
   if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))
     return plan.say(
         "not creating a cluster: the key `initialize` is missing, but the store has other keys of "
-        "an earlier cluster. Start a node that has its data. For a new cluster, stop the agents, "
-        "run `spiloctl remove {}`, and start the agents",
-        plan.id.scope.str());
+        "an earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
+        new_cluster_advice(plan));
   // The last configuration stays in force if the store loses it, and would replace `bootstrap.dcs`.
   if (!configured && cluster.config && cluster.config->document.is_object())
     return plan.say(
         "not creating a cluster: the store was emptied, but this agent still has the configuration "
-        "of the earlier cluster. Start a node that has its data. For a new cluster, restart this "
-        "agent");
+        "of the earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
+        new_cluster_advice(plan));
   if (creator_may_write(plan)) return true;
   constexpr Duration pace = 200ms;
   if (plan.mem.claim_failed_at != TimePoint{} && plan.now < plan.mem.claim_failed_at + pace) {
@@ -212,12 +221,13 @@ bool copy_without_leader(Plan& plan) {
 
 bool wait_for_leader(Plan& plan) {
   if (!empty(plan)) return false;
+  const bool exists = plan.cluster->initialize && !plan.cluster->initialize->empty();
+  std::string detail = exists ? ": the cluster exists, but no node leads it now" : "";
+  if (exists && member_with_data(plan) == nullptr)
+    detail += ". If no node has the cluster's data, " + new_cluster_advice(plan);
   return plan.say("waiting for {} to bootstrap{}",
                   plan.standby != nullptr ? "standby_leader" : "leader",
-                  plan.cluster->initialize && !plan.cluster->initialize->empty()
-                      ? ": the cluster exists, but no node leads it now. If all its data are lost, "
-                        "stop the agents and run `spiloctl remove`"
-                      : "");
+                  detail);
 }
 
 bool claim_for_data(Plan& plan) {
