@@ -454,3 +454,20 @@ TEST_CASE("decide: the advice for a site without data names `standby_cluster`") 
   c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));
   CHECK(advises("check that `bootstrap.dcs` has `standby_cluster`"));
 }
+
+TEST_CASE("machine: a node without data does not take a new cluster for a restored store") {
+  auto c = healthy();
+  c.node() = NodeView{};
+  c.cluster().leader.reset();
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  look(machine, c, t0 + 1s);
+  auto first_grant = c.cluster().term;
+  REQUIRE(first_grant.number > 1);
+  first_grant.number = 1;
+  c.wiped();
+  look(machine, c, t0 + 2s);
+  c.cluster().term = first_grant;
+  look(machine, c, t0 + 3s);
+  CHECK(machine.memory().restored_at == TimePoint{});
+}

@@ -188,6 +188,15 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.term_before_loss = f_.cluster->term;
     m_.status_before_loss = f_.cluster->status;
   }
+  // Another node may create a new cluster in this store, and its grants begin with 1. A node without data
+  // must not take that for a restore. It then knows no more than an agent that has just started.
+  const bool no_data =
+      f_.node && f_.node->data_dir == NodeView::DataDir::empty && m_.remembered.newest_grant == 0;
+  if (no_data && !view.term.has_grant()) {
+    m_.newest_grant = 0;
+    m_.term_before_loss = {};
+    m_.status_before_loss = {};
+  }
   const bool restored = note_restored(view);
   keep_configuration(view, restored);
   hear_of_restore(view);
