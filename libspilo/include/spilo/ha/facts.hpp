@@ -566,7 +566,7 @@ struct SlotMemory {
   TimePoint copies_missing_since{};      // since when a replica lacks logical slots; zero: none
   TimePoint copied_slots_at{};           // last attempt to copy logical slots
   std::vector<std::string> slots_tried;  // the logical slots in the last attempt to copy
-  std::optional<Error> slots_failure;    // of that attempt; a later task replaces Facts::last_task
+  std::optional<Error> slots_failure;    // why that attempt failed; none: it succeeded
 
   bool operator==(const SlotMemory&) const = default;
 };
