@@ -145,10 +145,12 @@ bool bootstrap(Plan& plan) {
 // An agent that keeps running keeps the old configuration. The file of a demoted site has no
 // `standby_cluster`, so a new cluster there would get a primary.
 std::string new_cluster_advice(const Plan& plan) {
-  return fmt::format(
-      "stop all agents, {}run `spiloctl remove {}`, and start the agents",
-      plan.config.standby_cluster ? "check that `bootstrap.dcs` has `standby_cluster`, " : "",
-      plan.id.scope.str());
+  const auto& cluster = *plan.cluster;
+  std::string text = "stop all agents, ";
+  if (plan.config.standby_cluster) text += "check that `bootstrap.dcs` has `standby_cluster`, ";
+  if (cluster.initialize || cluster.term.has_grant() || cluster.status.optime != Lsn{})
+    text += fmt::format("run `spiloctl remove {}`, ", plan.id.scope.str());
+  return text + "and then start the agents";
 }
 
 bool claim_cluster(Plan& plan) {
