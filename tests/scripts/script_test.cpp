@@ -135,6 +135,7 @@ class Script {
     }
     if (a.has("initialize")) {
       view.initialize.reset();
+      view.term = {};  // no node has led yet
       if (a.text("initialize") != "-") view.initialize = a.text("initialize");
       if (a.text("initialize").empty()) view.initialize_session = machine_.facts().session;
     }
@@ -159,7 +160,7 @@ class Script {
     }
     view.config->primary_start_timeout = std::chrono::seconds(a.number("start-timeout", 300));
     view.config->pause = a.has("paused");
-    view.status.optime = Lsn{a.number("optime", 1000)};
+    view.status.optime = Lsn{a.number("optime", view.term.has_grant() ? 1000 : 0)};
     return view;
   }
 
