@@ -303,6 +303,21 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        },
        "adopt-primary",
        {}},
+      {"in an empty store a primary asks a member again whose server was still starting",
+       [](Case& c) {
+         first_back(c);
+         c.node().role = NodeView::Role::primary;
+         c.node().flushed = Lsn{1000};
+         c.node().remembered.members = {NodeName("n2")};
+         c.facts.guard_deadline = t0 + 5s;
+         is_back(c, "n2");
+         c.answered("n2", 900);
+         auto& answer = c.facts.peers.at(NodeName("n2"));
+         answer.reachable = false;
+         answer.asked_at = t0 - 1s;
+       },
+       "adopt-primary",
+       {"probe n2"}},
       {"in an empty store a primary stops in order if its members have not reported in time",
        [](Case& c) {
          first_back(c);

@@ -218,9 +218,8 @@ bool adopt_primary(Plan& plan) {
       }
     if (!probes.waiting_for.empty())
       return plan.say("asking {} before taking the lock", probes.waiting_for.str());
-    // This might be an old primary that was started by hand or at boot, and another member might have
-    // newer data. Or the members still use another store or `scope`, and can elect a leader there. So
-    // they must first report to this store.
+    // All members must first report to this store. One of them may have newer data, if this is an old
+    // primary that was started by hand or at boot. Or they may still use another store or `scope`.
     if (!others_may_have_more(plan, plan.mem.started_at)) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here already");
@@ -229,9 +228,12 @@ bool adopt_primary(Plan& plan) {
     if (const auto until = plan.f.guard_deadline - times::orderly_stop(plan.t.ttl);
         plan.now < until) {
       plan.wake_at(until);
+      // A member whose server was still starting has not told its position.
+      ask_again(plan, NodeName(), times::observe_changes);
       return plan.say(
-          "not taking the lock: the store does not know this cluster, and not all members have "
-          "reported. Check `scope`, `namespace` and the store's address");
+          "not taking the lock: the store does not know this cluster, and a member has not "
+          "reported, or has newer "
+          "data. Check `scope`, `namespace` and the store's address");
     }
   }
   // If the last grant of the lock was ours, no other node has led since, so this server should have

@@ -420,7 +420,8 @@ constexpr std::array lock_table = {
               Outcome::varies},
     RuleEntry{"adopt-primary",
               "A primary found without a lock is adopted if it is the only history, else stopped.",
-              adopt_primary},
+              adopt_primary,
+              Outcome::varies},
 };
 
 }  // namespace
