@@ -328,6 +328,17 @@ TEST_CASE("synchronous commits: an included file does not override the agent's n
   CHECK(node.value("SHOW work_mem") == "7MB");
 }
 
+TEST_CASE("synchronous commits: a syntax error does not hide an unknown parameter before it") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.controller->configure(synchronous(false));
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  write_text(node.options.data_dir + "/postgresql.base.conf",
+             "work_mme = 7MB\nthis is no setting\n");
+  REQUIRE_OK(run(bench.io, node.controller->set_sync_names(one("n2"), bench.clock.now() + 50s)));
+  CHECK(node.value("SHOW synchronous_standby_names") == "n2");
+}
+
 TEST_CASE("synchronous commits: a file standby.signal does not remove the names of a primary") {
   Bench bench;
   Node node(bench, "n1");

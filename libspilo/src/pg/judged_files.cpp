@@ -198,13 +198,19 @@ Async<void> Configuration::load_files(pid_t server, TimePoint deadline) {
     const auto text = read_file(places_.data_dir() + "/postgresql.auto.conf");
     return text.has_value() ? *text : std::string();
   };
-  for (int round = 0; round < 4; ++round) {
+  std::string first;  // the refused lines in files that the agent does not correct
+  for (int round = 0; round < 5; ++round) {
     const auto before = auto_conf();
     const auto checked = co_await leave_out_refused(soon);
     if (checked.has_error())
       log_.debug("check the configuration files: {}", checked.error().text());
-    if (checked.has_error() || auto_conf() == before) break;
+    if (checked.has_error() || left_out_.empty()) break;
+    if (auto_conf() != before) continue;
+    if (!first.empty()) break;
+    // After a syntax error PostgreSQL does not look for unknown parameters. So check the new file, too.
+    first = left_out_;
   }
+  if (!first.empty()) left_out_ = first;
   if (!postmaster_.signal(server, SIGHUP))
     co_return Error(errc::unavailable, "the postmaster is gone");
   co_return Result<void>{};
