@@ -293,9 +293,9 @@ void watch_standbys(Plan& plan) {
             "in pg_file_settings for an error, or for a file that overrides this value",
             plan.node->sync_names_text,
             to_text(plan.mem.sync_asked));
+  const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
   if (lost_all_standbys(plan)) {
     plan.mem.unconfirmed = true;
-    const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
     const auto failed = plan.f.failed_writes.find(InFlight::sync);
     if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
@@ -308,8 +308,10 @@ void watch_standbys(Plan& plan) {
   plan.mem.unconfirmed = std::ranges::none_of(plan.node->wal_senders, [&](const auto& sender) {
     return sender.state == "streaming" && !is_silent(plan, sender);
   });
-  plan.mem.sync_problem = fmt::format(
-      "commits wait: {} confirmed nothing for {:.0f}s", silent, in_seconds(patience(plan)));
+  plan.mem.sync_problem = fmt::format("commits wait: {} confirmed nothing for {:.0f}s{}",
+                                      silent,
+                                      in_seconds(patience(plan)),
+                                      cause);
 }
 
 // If another server uses the name of a standby, keep_sync() removes the standby from `sync`. While
