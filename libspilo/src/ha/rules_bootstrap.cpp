@@ -142,8 +142,8 @@ bool bootstrap(Plan& plan) {
   return plan.say("trying to bootstrap a new cluster");
 }
 
-// An agent that keeps running keeps the old configuration. The file of a demoted site has no
-// `standby_cluster`, so a new cluster there would get a primary.
+// A running agent keeps the old configuration, so all agents must stop. At a demoted site,
+// `bootstrap.dcs` may lack `standby_cluster`, and a new cluster would then get a primary.
 std::string new_cluster_advice(const Plan& plan) {
   const auto& cluster = *plan.cluster;
   std::string text = "stop all agents, ";
@@ -176,7 +176,7 @@ bool claim_cluster(Plan& plan) {
         new_cluster_advice(plan));
   // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
   // look like an ordinary failover, and the old members would be rewound to it.
-  // A grant without `config` may come from a creator that has failed.
+  // A grant without `config` may come from a creator that has failed, so it does not block the creation.
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
   if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))

@@ -207,7 +207,7 @@ Async<void> Configuration::load_files(pid_t server, TimePoint deadline) {
     if (checked.has_error() || left_out_.empty()) break;
     if (auto_conf() != before) continue;
     if (!first.empty()) break;
-    // After a syntax error PostgreSQL does not look for unknown parameters. So check the new file, too.
+    // After a syntax error PostgreSQL does not look for unknown parameters. So check the rewritten postgresql.conf, too.
     first = left_out_;
   }
   if (!first.empty()) left_out_ = first;
