@@ -24,6 +24,15 @@ void first_back(Case& c) {
   c.node().observed_at = t0;
 }
 
+// A restarted agent finds its primary and an empty store. The data directory remembers n2.
+void primary_with_old_lease(Case& c, Duration left) {
+  first_back(c);
+  c.node().role = NodeView::Role::primary;
+  c.node().flushed = Lsn{1000};
+  c.node().remembered.members = {NodeName("n2")};
+  c.facts.guard_deadline = t0 + left;
+}
+
 void is_back(Case& c, const char* name) {
   Member member;
   member.name = NodeName(name);
@@ -294,22 +303,12 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        "adopt-primary",
        {"acquire-lock term=0"}},
       {"in an empty store a primary waits for its members while its old lease lasts",
-       [](Case& c) {
-         first_back(c);
-         c.node().role = NodeView::Role::primary;
-         c.node().flushed = Lsn{1000};
-         c.node().remembered.members = {NodeName("n2")};
-         c.facts.guard_deadline = t0 + 5s;
-       },
+       [](Case& c) { primary_with_old_lease(c, 5s); },
        "adopt-primary",
        {}},
       {"in an empty store a primary asks a member again whose server was still starting",
        [](Case& c) {
-         first_back(c);
-         c.node().role = NodeView::Role::primary;
-         c.node().flushed = Lsn{1000};
-         c.node().remembered.members = {NodeName("n2")};
-         c.facts.guard_deadline = t0 + 5s;
+         primary_with_old_lease(c, 5s);
          is_back(c, "n2");
          c.answered("n2", 900);
          auto& answer = c.facts.peers.at(NodeName("n2"));
@@ -319,13 +318,7 @@ TEST_CASE("decide: the next leader after a loss of the store") {
        "adopt-primary",
        {"probe n2"}},
       {"in an empty store a primary stops in order if its members have not reported in time",
-       [](Case& c) {
-         first_back(c);
-         c.node().role = NodeView::Role::primary;
-         c.node().flushed = Lsn{1000};
-         c.node().remembered.members = {NodeName("n2")};
-         c.facts.guard_deadline = t0 + 900ms;
-       },
+       [](Case& c) { primary_with_old_lease(c, 900ms); },
        "adopt-primary",
        {"start-task stop"}},
   });
