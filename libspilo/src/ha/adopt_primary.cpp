@@ -218,8 +218,9 @@ bool adopt_primary(Plan& plan) {
       }
     if (!probes.waiting_for.empty())
       return plan.say("asking {} before taking the lock", probes.waiting_for.str());
-    // All members must first report to this store. One of them may have newer data, if this is an old
-    // primary that was started by hand or at boot. Or they may still use another store or `scope`.
+    // All members must first report to this store. This server may be an old primary that was started
+    // by hand or at boot, and a member may have newer data. The members may also still use another store
+    // or `scope`, and elect a leader there.
     if (!others_may_have_more(plan, plan.mem.started_at)) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here already");
@@ -232,8 +233,7 @@ bool adopt_primary(Plan& plan) {
       ask_again(plan, NodeName(), times::observe_changes);
       return plan.say(
           "not taking the lock: the store does not know this cluster, and a member has not "
-          "reported, or has newer "
-          "data. Check `scope`, `namespace` and the store's address");
+          "reported, or has newer data. Check `scope`, `namespace` and the store's address");
     }
   }
   // If the last grant of the lock was ours, no other node has led since, so this server should have

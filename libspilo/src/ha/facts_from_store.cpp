@@ -189,7 +189,7 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.status_before_loss = f_.cluster->status;
   }
   // Another node may create a new cluster in this store, and its grants begin with 1. A node without data
-  // must not take that for a restore. So it forgets the old grants.
+  // must not take these grants for a restore. So this node forgets the old grants.
   const bool no_data =
       f_.node && f_.node->data_dir == NodeView::DataDir::empty && m_.remembered.newest_grant == 0;
   if (no_data && !view.term.has_grant()) {

@@ -287,8 +287,7 @@ bool race_missing(Plan& plan) {
       "not racing: the store has lost everything, or `scope` has changed here. {} may have newer "
       "data than this node, but did not report a WAL position. Check that each member runs, "
       "is reachable, and has the same `scope`, `namespace` and store. If a member is gone for "
-      "good, let this node lead: "
-      "`spiloctl failover --candidate {}`",
+      "good, let this node lead: `spiloctl failover --candidate {}`",
       missing,
       plan.id.node.str());
 }

@@ -176,7 +176,7 @@ bool claim_cluster(Plan& plan) {
         new_cluster_advice(plan));
   // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
   // look like an ordinary failover, and the old members would be rewound to it.
-  // A grant without `config` may come from a creator that has failed, so it does not block the creation.
+  // A grant without `config` may come from a creator that has failed, so such a grant does not block the creation.
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
   if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))

@@ -231,7 +231,8 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
 //
 // If several hosts are configured and none accepted writes at that time, the chosen host might get
 // no new WAL. Also, the other site's commits may wait for this server, and our slot on that site's primary
-// stands still. So look for a writable primary again. A failover there takes only seconds, so the pause is short at first, and doubles.
+// stands still.
+// So look for a writable primary again. A failover there takes only seconds, so the pause is short at first, and doubles.
 bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto& last = plan.f.last_task;
   const bool rejoined = last && last->task.kind == TaskKind::rejoin && !last->failure;

@@ -289,8 +289,7 @@ void watch_standbys(Plan& plan) {
         (plan.mem.sync_problem.empty() ? "" : "; ") +
         fmt::format(
             "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. "
-            "Look "
-            "in pg_file_settings for an error, or for a file that overrides this value",
+            "Look in pg_file_settings for an error, or for a file that overrides this value",
             plan.node->sync_names_text,
             to_text(plan.mem.sync_asked));
   const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();

@@ -40,7 +40,7 @@ char process_state(pid_t pid);
 // The time at which the process was started. The latest possible time: there is no such process.
 TimePoint start_of(pid_t pid);
 std::vector<pid_t> children_of(pid_t pid);
-// True if the process belongs to a server in any directory, or if the kernel hides its directory.
+// True if the process belongs to a server in any directory, or if the kernel hides the process's directory.
 bool may_be_server_process(pid_t pid);
 
 // One of the processes of a server.

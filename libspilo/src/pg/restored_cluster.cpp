@@ -184,7 +184,8 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     const auto control = read_control_file(options.data_dir);
     if (control.has_value() && wal_was_reset(*control)) {
       // pg_resetwal skips WAL positions, so a former member with newer data can seem to lag. The real end
-      // of the backup is unknown. So note position 0: all data on this timeline then count as newer. The first leader adds this note to the key `losses`.
+      // of the backup is unknown. So note position 0: all data on this timeline then count as newer.
+      // The first leader adds this note to the key `losses`.
       ClusterMemory memory;
       memory.losses.push_back({control->timeline, Lsn{}});
       const auto notes = cluster_memory_file(options, memory);

@@ -558,7 +558,7 @@ struct SlotMemory {
   SlotPlan slots_planned;  // the last plan that was sent to the server
   TimePoint slots_at{};
   std::vector<std::string> slots_withheld;  // invalidated slots of which the agent has warned
-  std::vector<std::string> slots_crowding;  // slots of whose amount of WAL the agent has warned
+  std::vector<std::string> slots_crowding;  // the agent has warned that these can fill the disk
   // Only for a leader: when it last saw the member to which each slot belongs. The slot is kept for
   // some time after the member has disappeared.
   std::map<std::string, TimePoint> slots_seen;
@@ -611,7 +611,8 @@ struct OutsideMemory {
   // Why this primary has refused to follow the external server. It does not try again until
   // standby_cluster changes.
   std::string demotion_refused;
-  // Since when this server follows a list of hosts of which none accepted writes. Zero: it does not.
+  // Since when this server follows a list of hosts of which none accepted writes. Zero: this
+  // server follows a primary.
   TimePoint follows_standby_since{};
 
   bool operator==(const OutsideMemory&) const = default;
