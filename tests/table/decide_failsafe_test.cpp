@@ -131,6 +131,25 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        },
        "race-promised",
        {"start-task rejoin upstream=n2"}},
+      {"a replica with the tag replicatefrom does not follow a leader without the store",
+       [](Case& c) {
+         c.nobody_leads();
+         follows_no_server(c);
+         c.id.tags.replicatefrom = NodeName("n3");
+       },
+       "race-promised",
+       {}},
+      {"a synchronous standby with the tag replicatefrom follows a leader without the store",
+       [](Case& c) {
+         c.nobody_leads();
+         follows_no_server(c);
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.cluster().sync.voters = {NodeName("n1")};
+       },
+       "race-promised",
+       {"start-task rejoin upstream=n2"}},
       {"a replica that has also lost the store follows a leader without the store",
        [](Case& c) {
          c.nobody_leads();

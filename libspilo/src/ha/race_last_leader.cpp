@@ -181,8 +181,11 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
     return false;
   // The task compares the histories, and needs the end of this server's log for that.
   const bool knows_end = node.running() && node.problem.empty() && !node.replays;
-  if (node.role != NodeView::Role::replica || !knows_end || node.streaming ||
-      !upstream_of(plan).conn_url.empty() || follows(plan, upstream))
+  // A synchronous standby ignores its tag replicatefrom: the leader can't choose another standby now.
+  const bool is_voter = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  const bool has_source = !is_voter && !upstream_of(plan).conn_url.empty();
+  if (node.role != NodeView::Role::replica || !knows_end || node.streaming || has_source ||
+      follows(plan, upstream))
     return false;
   const auto& last = plan.f.last_task;
   const auto again = last && last->task.unchanged && last->failure
