@@ -33,6 +33,7 @@ inline void i_lead_it(Case& c) {
   c.cluster().history = std::vector<HistoryLine>{};
   c.cluster().history->push_back({.timeline = TimelineId{1}, .switch_lsn = Lsn{900}});
   c.node().history = *c.cluster().history;
+  c.cluster().status.timeline = c.node().timeline;
   c.memory.status_written = c.cluster().status;
   c.memory.status_written.slots = {{"n1", Lsn{1000}}, {"n2", Lsn{1000}}, {"n3", Lsn{1000}}};
   c.memory.status_written.retain_slots = {"n1", "n2", "n3"};

@@ -345,3 +345,36 @@ TEST_CASE("machine: a standby leader notices that any host of a list has less WA
   machine.step(t0 + 1s, WallTime{}, ha::PostgresObserved{c.node()});
   CHECK(machine.memory().ahead_of_primary);
 }
+
+TEST_CASE("decide: a copy of a restored external server does not lead a standby cluster") {
+  // The last leader was at 9000 on timeline 2. The timeline 3 of `copy` began at `began`.
+  const auto copied = [](Case& c, const char* copy, std::uint64_t began) {
+    c.nobody_leads();
+    c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
+    c.config().maximum_lag_on_failover = 1000;
+    c.cluster().term.follows_outside = true;
+    c.cluster().status.optime = c.node().replayed = c.node().received = Lsn{9000};
+    c.cluster().status.timeline = TimelineId{2};
+    c.answered("n2", 9000);
+    c.answered("n3", 9000);
+    if (NodeName(copy) == c.id.node) {
+      c.node().timeline = TimelineId{3};
+      c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{100}},
+                          {.timeline = TimelineId{2}, .switch_lsn = Lsn{began}}};
+      return;
+    }
+    c.answered(copy, 20000);
+    auto& member = c.facts.known_members[NodeName(copy)];
+    c.facts.peers[member.name].timeline = member.timeline = TimelineId{3};
+    member.timeline_began = Lsn{began};
+  };
+  const auto takes_lock = [&](const char* copy, std::uint64_t began) {
+    auto c = healthy();
+    copied(c, copy, began);
+    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("taking the lock");
+  };
+  CHECK_FALSE(takes_lock("n1", 7999));
+  CHECK(takes_lock("n1", 8000));  // an ordinary failover at the other site
+  CHECK(takes_lock("n3", 7999));
+  CHECK_FALSE(takes_lock("n3", 8000));
+}

@@ -145,6 +145,18 @@ bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const
          timeline > node->timeline && timeline_began(member, timeline) < node->replayed;
 }
 
+bool Plan::branched_early(const NodeName& member, TimelineId timeline) const {
+  const auto& status = cluster->status;
+  if (standby == nullptr || cluster->term.own_history || status.timeline == TimelineId{} ||
+      timeline <= status.timeline)
+    return false;
+  auto left_at = timeline_began(member, timeline);
+  if (member == id.node)
+    for (const auto& line : node->history)
+      if (line.timeline <= status.timeline) left_at = line.switch_lsn;
+  return left_at != Lsn{} && left_at < within_lag_of(status.optime);
+}
+
 bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
   const auto& term = cluster->term;
   if (term.followed == TimelineId{}) return false;

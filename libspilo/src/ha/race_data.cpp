@@ -310,11 +310,11 @@ bool race_behind(Plan& plan) {
             "of this site. If no member takes the lock, stop this agent, and name the last "
             "primary: `spiloctl failover --candidate NAME`",
             member.name.str());
-  if (is_outdated_backup(plan))
+  if (is_outdated_backup(plan) || plan.branched_early(plan.id.node, plan.node->timeline))
     return plan.say(
-        "not racing: the data of this node are from a backup, and lack WAL of the last leader. If "
-        "no "
-        "member with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
+        "not racing: the data of this node are from a backup, and lack WAL of the last leader. "
+        "If no member with newer data comes back, let this node lead: "
+        "`spiloctl failover --candidate {}`",
         plan.id.node.str());
   if (plan.timeline_too_old())
     return plan.say(

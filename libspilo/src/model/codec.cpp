@@ -311,6 +311,7 @@ ClusterStatus parse_status(std::string_view text) {
   }
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
+  out.timeline = timeline_of(data.find("timeline"));
   if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
     for (const auto& [name, timeline] : *lost->as_object())
       out.lost_slots[name] = timeline_of(&timeline);
@@ -334,6 +335,7 @@ std::string dump_status(const ClusterStatus& status) {
   }
   if (!status.replayed.empty()) out.set("replayed", dump_positions(status.replayed));
   if (!status.paused.empty()) out.set("paused", status.paused.str());
+  if (status.timeline != TimelineId{}) out.set("timeline", number(status.timeline));
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();
     for (const auto& [name, timeline] : status.lost_slots) lost.set(name, number(timeline));
