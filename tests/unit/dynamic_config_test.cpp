@@ -158,7 +158,15 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
        "postgresql.parameters.app.settings.secret",
        "is not used: postgresql.conf accepts only names such as work_mem or "
        "auto_explain.log_analyze. Set other names with ALTER DATABASE or ALTER ROLE"},
-      {R"({"postgresql":{"parameters":{"port":5433}}})",
+      {R"({"postgresql":{"parameters_primary":{"port":5433}}})",
+       "postgresql.parameters_primary.port",
+       "is not used: postgresql.listen of each node decides it"},
+      {R"({"synchronous_mode":true,"postgresql":{"parameters":{"synchronous_commit":"Local"},)"
+       R"("parameters_replica":{"synchronous_commit":false}}})",
+       "postgresql.parameters.synchronous_commit",
+       "lets commits return before a standby has them, so a failover can lose them despite "
+       "synchronous_mode. Use on or remote_apply"},
+      {R"({"postgresql":{"parameters":{"port":5433,"synchronous_commit":false}}})",
        "postgresql.parameters.port",
        "is not used: postgresql.listen of each node decides it"},
   };

@@ -275,6 +275,33 @@ Checker checked(const json::Value& document) {
   return check;
 }
 
+// Reports the parameters in `section` that the nodes leave out, or that defeat synchronous_mode.
+void add_ineffective(const json::Value& document,
+                     const std::string& section,
+                     std::vector<Violation>& out) {
+  const auto* parameters = document.find_path(section);
+  const auto* members = parameters == nullptr ? nullptr : parameters->as_object();
+  if (members == nullptr) return;
+  const bool on_primary = section.ends_with("parameters") || section.ends_with("_primary");
+  const bool synchronous =
+      parse_dynamic_config(document).value_or(DynamicConfig()).synchronous_mode;
+  for (const auto& [name, value] : *members) {
+    if (value.is_null()) continue;
+    const auto path = fmt::format("{}.{}", section, name);
+    const auto* own = node_parameter(lower_case(name));
+    const bool is_local =
+        parse_switch(value) == false || lower_case(value.scalar_text()) == "local";
+    if (own != nullptr || !is_parameter_name(name))
+      out.push_back(
+          {path,
+           fmt::format("is not used: {}", own != nullptr ? own->instead : parameter_name_advice)});
+    else if (lower_case(name) == "synchronous_commit" && is_local && synchronous && on_primary)
+      out.push_back({path,
+                     "lets commits return before a standby has them, so a failover can lose them "
+                     "despite synchronous_mode. Use on or remote_apply"});
+  }
+}
+
 }  // namespace
 
 bool is_dynamic_config_key(std::string_view key) noexcept {
@@ -289,16 +316,8 @@ std::vector<Violation> adjusted_settings(const json::Value& document) {
     for (const auto& [name, value] : *tags->as_object())
       if (auto place = right_place(name, Document::cluster); !place.empty() && !value.is_null())
         out.push_back({"tags." + name, std::move(place)});
-  const auto* parameters = document.find_path("postgresql.parameters");
-  const auto* members = parameters == nullptr ? nullptr : parameters->as_object();
-  if (members == nullptr) return out;
-  for (const auto& [name, value] : *members) {
-    const auto* own = node_parameter(lower_case(name));
-    if (value.is_null() || (own == nullptr && is_parameter_name(name))) continue;
-    out.push_back(
-        {"postgresql.parameters." + name,
-         fmt::format("is not used: {}", own != nullptr ? own->instead : parameter_name_advice)});
-  }
+  for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
+    add_ineffective(document, fmt::format("postgresql.parameters{}", role), out);
   return out;
 }
 

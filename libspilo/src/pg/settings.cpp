@@ -325,7 +325,7 @@ Settings effective_settings(const PgOptions& options,
     }
   // Leave out warnings about parameters, because those were added above.
   for (const auto& adjusted : adjusted_settings(dynamic.document))
-    if (!adjusted.path.starts_with("postgresql.parameters."))
+    if (!adjusted.path.starts_with("postgresql.parameters"))
       out.warnings.push_back(fmt::format("{}: {}", adjusted.path, adjusted.message));
   const auto* standby = dynamic.standby_cluster ? &*dynamic.standby_cluster : nullptr;
   out.depends_on_role = out.depends_on_role || copies_age ||
