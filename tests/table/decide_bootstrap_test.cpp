@@ -455,7 +455,7 @@ TEST_CASE("decide: the advice for a site without data names `standby_cluster`") 
   CHECK(advises("check that `bootstrap.dcs` has `standby_cluster`"));
 }
 
-TEST_CASE("machine: a node without data does not take a new cluster for a restored store") {
+TEST_CASE("machine: a node without data tells a new cluster from a restored store") {
   auto c = healthy();
   c.node() = NodeView{};
   c.cluster().leader.reset();
@@ -467,7 +467,14 @@ TEST_CASE("machine: a node without data does not take a new cluster for a restor
   first_grant.number = 1;
   c.wiped();
   look(machine, c, t0 + 2s);
+  bool created = false;
+  SUBCASE("the empty store gets its backup") {}
+  SUBCASE("another node creates a cluster") {
+    created = true;
+    c.cluster().initialize = "";
+    look(machine, c, t0 + 2500ms);
+  }
   c.cluster().term = first_grant;
   look(machine, c, t0 + 3s);
-  CHECK(machine.memory().restored_at == TimePoint{});
+  CHECK((machine.memory().restored_at == TimePoint{}) == created);
 }

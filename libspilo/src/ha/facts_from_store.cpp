@@ -188,11 +188,11 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.term_before_loss = f_.cluster->term;
     m_.status_before_loss = f_.cluster->status;
   }
-  // Another node may create a new cluster in this store, and its grants begin with 1. A node without data
-  // must not take these grants for a restore. So this node forgets the old grants.
+  // The grants of a new cluster begin with 1. A node without data must not take them for a restore, so it
+  // forgets the old grants. Only a creator's claim shows a new cluster: an empty store may still get its backup.
   const bool no_data =
       f_.node && f_.node->data_dir == NodeView::DataDir::empty && m_.remembered.newest_grant == 0;
-  if (no_data && !view.term.has_grant()) {
+  if (no_data && !view.term.has_grant() && view.initialize && view.initialize->empty()) {
     m_.newest_grant = 0;
     m_.term_before_loss = {};
     m_.status_before_loss = {};
