@@ -449,7 +449,9 @@ TEST_CASE("decide: the advice for a site without data names `standby_cluster`") 
     return ha::decide(c.id, c.facts, c.memory).summary.find(text) != std::string::npos;
   };
   CHECK(!advises("spiloctl remove"));  // other members have data
-  c.facts.known_members.clear();
+  c.cluster().members.clear();
+  c.cluster().term.holder = NodeName("n2");
+  CHECK(advises("Check whether n2, the last leader, runs"));
   CHECK(advises("stop all agents, run `spiloctl remove batman`"));
   c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));
   CHECK(advises("check that `bootstrap.dcs` has `standby_cluster`"));

@@ -561,6 +561,7 @@ Upstream leader_of(const Plan& plan);  // another node; empty if there is none, 
 // In synchronous mode, asks the leader whether it runs as a primary. Its member key can't show this
 // while the store takes no writes, and commits may wait for this standby.
 bool answers_as_primary(Plan& plan, const Member& leader);
+bool has_data(const Member& member);               // according to its member key
 const Member* member_with_data(const Plan& plan);  // another member that has reported data, or null
 // Writes this node's system identifier to `initialize`, once the store shows that this node has data.
 // `data` describes these data in the summary. Returns true, like Plan::say().

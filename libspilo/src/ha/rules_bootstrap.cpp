@@ -223,10 +223,17 @@ bool copy_without_leader(Plan& plan) {
 
 bool wait_for_leader(Plan& plan) {
   if (!empty(plan)) return false;
-  const bool exists = plan.cluster->initialize && !plan.cluster->initialize->empty();
+  const auto& cluster = *plan.cluster;
+  const bool exists = cluster.initialize && !cluster.initialize->empty();
   std::string detail = exists ? ": the cluster exists, but no node leads it now" : "";
-  if (exists && member_with_data(plan) == nullptr)
+  if (exists && std::ranges::none_of(cluster.members, [&](const Member& member) {
+        return member.name != plan.id.node && has_data(member);
+      })) {
+    if (const auto& last = cluster.term.holder; !last.empty() && last != plan.id.node)
+      detail += fmt::format(". Check whether {}, the last leader, runs and reaches the store",
+                            last.str());
     detail += ". If no node has the cluster's data, " + new_cluster_advice(plan);
+  }
   return plan.say("waiting for {} to bootstrap{}",
                   plan.standby != nullptr ? "standby_leader" : "leader",
                   detail);
@@ -287,10 +294,13 @@ constexpr std::array bootstrap_table = {
 
 }  // namespace
 
+bool has_data(const Member& member) {
+  return !member.role.empty() && member.role != "uninitialized";
+}
+
 const Member* member_with_data(const Plan& plan) {
   for (const auto& [name, member] : plan.f.known_members)
-    if (name != plan.id.node && !member.role.empty() && member.role != "uninitialized")
-      return &member;
+    if (name != plan.id.node && has_data(member)) return &member;
   return nullptr;
 }
 

@@ -13,10 +13,6 @@ namespace {
 // session writes its key again within one or two heartbeats.
 constexpr Duration forgotten_after = 1min;
 
-bool has_data(const Member& member) {
-  return !member.role.empty() && member.role != "uninitialized";
-}
-
 // A synchronous standby stores the version of the key `status` this often, see note_status(). Each
 // time the disk writes a small file.
 constexpr Duration status_noted_every = 10min;
