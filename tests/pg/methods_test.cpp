@@ -291,10 +291,13 @@ TEST_CASE("a promotion applies the settings for the new role") {
   Bench bench;
   Source source(bench);
   Node b(bench, "n2");
-  b.options.local_document = *json::parse(
-      R"({"parameters_primary":{"work_mem":"7MB"},"parameters_replica":{"work_mem":"3MB"}})");
+  b.options.local_document =
+      *json::parse(R"({"parameters_primary":{"work_mem":"7MB"},"parameters_replica":)"
+                   R"({"work_mem":"3MB","synchronous_commit":"local"}})");
   b.agent();
   REQUIRE_OK(b.perform(ha::TaskKind::clone, source.a));
+  // The first commit after the promotion must already wait for a standby.
+  CHECK(b.value("SHOW synchronous_commit") == "on");
   CHECK(b.value("SHOW work_mem") == "3MB");
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   CHECK(b.observe_until([&](const NodeView&) { return b.value("SHOW work_mem") == "7MB"; }));

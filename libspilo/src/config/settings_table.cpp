@@ -151,7 +151,11 @@ constexpr Key postgresql[] = {
     {"use_unix_socket_repl", Kind::boolean},
     {"krbsrvname", Kind::text, "", "Kerberos service name"},
     {"parameters", Kind::object, "", "PostgreSQL's parameters of this node"},
-    {"parameters_primary", Kind::object, "", "parameters that count only in that role"},
+    {"parameters_primary",
+     Kind::object,
+     "",
+     "parameters that count only in that role; `synchronous_commit` always has the primary's "
+     "value"},
     {"parameters_replica", Kind::object},
     {"parameters_standby_leader", Kind::object},
     {"pg_hba", Kind::lines, "", "the lines of `pg_hba.conf` and `pg_ident.conf`"},

@@ -287,6 +287,14 @@ Settings effective_settings(const PgOptions& options,
                             Layer{in_role, in_store(in_role)},
                             Layer{in_role, options.local_document.find(in_role), true}})
     add_layer(layers, layer, out.warnings);
+  // A promoted server accepts commits before it has loaded the primary's parameters. So a standby
+  // already has the primary's synchronous_commit, which has no effect during recovery.
+  if (role != "primary") {
+    const auto primary = effective_settings(options, dynamic, major, "primary");
+    layers.plain.erase("synchronous_commit");
+    if (const auto* value = primary.parameter("synchronous_commit"))
+      layers.plain["synchronous_commit"] = *value;
+  }
   // A replica that has lost its upstream tries to connect again at this interval. PostgreSQL's
   // default is 5 s.
   layers.plain.emplace("wal_retrieve_retry_interval", "500ms");
