@@ -9,7 +9,10 @@ using namespace spilo::tables;
 
 TEST_CASE("decide: logical slots outlive a failover") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
-  const auto wanted = [&](Case& c) { c.config().logical_slots = {feed}; };
+  const auto wanted = [&](Case& c) {
+    c.config().logical_slots = {feed};
+    c.memory.status_written.timeline = c.node().timeline;
+  };
   check({
       {"a primary creates the configured logical slots",
        [&](Case& c) {
@@ -365,4 +368,24 @@ TEST_CASE("machine: a reload does not hide that a copy of logical slots has fail
   CHECK(machine.memory().slots_failure.has_value());
   finish({.kind = ha::TaskKind::restart, .copy_slots = {"feed"}}, {});
   CHECK(!machine.memory().slots_failure.has_value());
+}
+
+TEST_CASE("decide: a replica moves a logical slot only on the timeline of the slot's position") {
+  auto c = healthy();
+  c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+  c.node().logical_slots = c.config().logical_slots;
+  c.memory.slots_at = t0 - 10s;
+  c.cluster().status.slots["feed"] = Lsn{1500};
+  c.cluster().status.timeline = c.node().timeline;
+  const auto target = [&] {
+    const auto planned = ha::decide(c.id, c.facts, c.memory).memory.slots_planned.logical;
+    REQUIRE(planned.size() == 1);
+    return planned[0].confirmed;
+  };
+  CHECK(target() == c.node().replayed);
+  c.node().replayed = c.node().received = Lsn{2000};
+  CHECK(target() == Lsn{1500});
+  c.node().history = {{.timeline = c.node().timeline, .switch_lsn = Lsn{1200}}};
+  c.node().timeline = TimelineId{3};
+  CHECK(target() == Lsn{1200});
 }

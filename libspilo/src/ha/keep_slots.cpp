@@ -245,6 +245,19 @@ void warn_of_withheld(Plan& plan) {
   plan.mem.slots_withheld = std::move(names);
 }
 
+// Returns how far a replica may move its copy of a slot that `status` shows at `published`. That position
+// can lie beyond the end of its timeline. On a later timeline the reader has not seen the WAL there.
+Lsn target_of_copy(const Plan& plan, Lsn published) {
+  const auto timeline = plan.cluster->status.timeline;
+  if (timeline == TimelineId{}) return published;
+  // The server can change its timeline right after the last observation.
+  if (plan.node->timeline <= timeline) return std::min(published, plan.node->replayed);
+  Lsn left_at{};
+  for (const auto& line : plan.node->history)
+    if (line.timeline <= timeline) left_at = line.switch_lsn;
+  return std::min(published, left_at);
+}
+
 // Plans which logical slots the server should have. The primary creates missing slots. A replica
 // moves its copies to the positions of the slots' readers. Returns true if there is something to
 // do.
@@ -255,7 +268,8 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
     for (auto slot : permanent_logical(plan)) {
       if (is_withheld(plan, slot)) continue;
       const auto at = plan.cluster->status.slots.find(slot.name);
-      if (!primary && at != plan.cluster->status.slots.end()) slot.confirmed = at->second;
+      if (!primary && at != plan.cluster->status.slots.end())
+        slot.confirmed = target_of_copy(plan, at->second);
       const auto* here = present(plan, slot);
       behind = behind ||
                (primary ? here == nullptr

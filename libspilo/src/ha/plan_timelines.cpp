@@ -147,8 +147,8 @@ bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const
 
 bool Plan::branched_early(const NodeName& member, TimelineId timeline) const {
   const auto& status = cluster->status;
-  if (standby == nullptr || cluster->term.own_history || status.timeline == TimelineId{} ||
-      timeline <= status.timeline)
+  if (standby == nullptr || restored || cluster->term.own_history ||
+      status.timeline == TimelineId{} || timeline <= status.timeline)
     return false;
   auto left_at = timeline_began(member, timeline);
   if (member == id.node)

@@ -151,7 +151,7 @@ struct ClusterStatus {  // key `status`
   // The configured logical slots that PostgreSQL has invalidated, or whose plugin or database is not
   // the configured one, each with the timeline of the last primary that had the slot. libspilo only.
   std::map<std::string, TimelineId> lost_slots;
-  // The timeline of `optime` if a standby leader wrote this key, otherwise 0. libspilo only.
+  // The timeline of `optime` and `slots`, in a standby cluster or with logical slots. Otherwise 0. libspilo only.
   TimelineId timeline{};
   bool operator==(const ClusterStatus&) const = default;
 };
