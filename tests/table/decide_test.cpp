@@ -410,6 +410,28 @@ TEST_CASE("state: a new machine with the last leader's name does not publish its
   CHECK(ha::conn_url(c.id, c.facts) == c.id.conn_url);
 }
 
+TEST_CASE("state: a node keeps the address of its running server if the store loses it") {
+  auto c = healthy();
+  const std::string before = c.id.conn_url;
+  ha::Machine machine(c.id);
+  auto moved = c.id;
+  SUBCASE("the agent has seen the server at the old address") {
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    moved.conn_url = "postgres://10.0.0.7:5433/postgres";
+  }
+  SUBCASE("the agent has started after the change") {
+    moved.conn_url = "postgres://10.0.0.1:5433/postgres";
+  }
+  machine.step(t0 + 1s, WallTime{}, ha::IdentityChanged{moved});
+  c.node().observed_at = t0 + 2s;
+  c.node().pending_restart_reason =
+      *json::parse(R"({"port":{"old_value":"5432","new_value":"5433"}})");
+  machine.step(t0 + 2s, WallTime{}, ha::PostgresObserved{c.node()});
+  c.cluster().members.clear();
+  machine.step(t0 + 2s, WallTime{}, ha::ClusterRead{c.cluster()});
+  CHECK(ha::conn_url(machine.identity(), machine.facts()) == before);
+}
+
 TEST_CASE("state: a node publishes its new address once its server has been restarted") {
   auto c = healthy();
   const std::string before = c.id.conn_url;

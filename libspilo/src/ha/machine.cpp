@@ -12,6 +12,7 @@ Decision Machine::step(TimePoint now, WallTime wall, Event event) {
   facts_.wall = wall;
   if (memory_.started_at == TimePoint{}) memory_.started_at = now;
   std::visit(AddEvent(identity_, facts_, memory_), event);
+  note_server_url(identity_, facts_);
   if (facts_.guard_deadline != TimePoint{} && guard_deadline(identity_, facts_, memory_))
     facts_.guard_deadline = TimePoint{};
   auto decision = decide(identity_, facts_, memory_);

@@ -1,7 +1,7 @@
 // The address that this node publishes for its server. A changed address in the configuration
 // applies only after the server's next restart.
+#include "plan.hpp"
 #include "spilo/core/json.hpp"
-#include "spilo/ha/machine.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -16,7 +16,24 @@ bool has_moved(const Facts& facts) {
   return pending.find("port") == nullptr && pending.find("listen_addresses") == nullptr;
 }
 
+// Returns the address of a server that has not moved yet, if the store has lost that address.
+std::string running_address(const Identity& identity, const Facts& facts) {
+  if (!facts.server_url.empty()) return facts.server_url;
+  // This agent has started after the change.
+  auto url = identity.conn_url;
+  const auto* port = facts.node->pending_restart_reason.find("port");
+  if (port == nullptr) return url;
+  const auto next = fmt::format(":{}/", port->get_string("new_value"));
+  if (const auto at = url.rfind(next); at != std::string::npos)
+    url.replace(at, next.size(), fmt::format(":{}/", port->get_string("old_value")));
+  return url;
+}
+
 }  // namespace
+
+void note_server_url(const Identity& identity, Facts& facts) {
+  if (facts.node && has_moved(facts)) facts.server_url = identity.conn_url;
+}
 
 std::string conn_url(const Identity& identity, const Facts& facts) {
   if (!facts.node || !facts.cluster || has_moved(facts)) return identity.conn_url;
@@ -29,8 +46,8 @@ std::string conn_url(const Identity& identity, const Facts& facts) {
   const bool has_led = facts.lock_granted != dcs::Version{} ||
                        (node.accepts_writes() && node.problem.empty() && !node.never_led &&
                         !node.remembered.led_server.empty());
-  return has_led && term.holder == identity.node && !term.conn_url.empty() ? term.conn_url
-                                                                           : identity.conn_url;
+  if (has_led && term.holder == identity.node && !term.conn_url.empty()) return term.conn_url;
+  return running_address(identity, facts);
 }
 
 }  // namespace spilo::ha

@@ -490,6 +490,10 @@ bool give_lock_up(Plan& plan, const std::string& why);
 // Passes the configuration to the Postgres port. Call this before a rule can start the server.
 void configure_late_data(Plan& plan);
 
+// ---- the address of this node's server (own_address.cpp) ----
+// Keeps Facts::server_url up to date.
+void note_server_url(const Identity& identity, Facts& facts);
+
 // ---- a store that has lost all its data (store_loss.cpp) ----
 // Collects what the data directory keeps about the cluster.
 void remember_cluster(Plan& plan);

@@ -214,6 +214,8 @@ struct ServerFacts {
   TimePoint observation_asked_at{};
   std::optional<RunningTask> task;
   std::optional<FinishedTask> last_task;
+  // The configured address when the server was last down or known to listen there. Empty: unknown.
+  std::string server_url;
 
   bool node_current() const noexcept { return node && node->observed_at >= node_changed_at; }
   bool operator==(const ServerFacts&) const = default;
