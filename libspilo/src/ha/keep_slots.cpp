@@ -252,10 +252,7 @@ Lsn target_of_copy(const Plan& plan, Lsn published) {
   if (timeline == TimelineId{}) return published;
   // The server can change its timeline right after the last observation.
   if (plan.node->timeline <= timeline) return std::min(published, plan.node->replayed);
-  Lsn left_at{};
-  for (const auto& line : plan.node->history)
-    if (line.timeline <= timeline) left_at = line.switch_lsn;
-  return std::min(published, left_at);
+  return std::min(published, left_at(plan.node->history, timeline));
 }
 
 // Plans which logical slots the server should have. The primary creates missing slots. A replica

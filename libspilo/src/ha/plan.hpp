@@ -356,6 +356,8 @@ bool has_resumed(const ClusterView& cluster, const NodeName& member);
 
 // Whether `position` is after the point at which `history` has left the timeline of that position.
 bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosition& position);
+// Returns the position at which `history` leaves the timelines up to `timeline`. 0: it does not.
+Lsn left_at(const std::vector<HistoryLine>& history, TimelineId timeline) noexcept;
 
 // The ttl, or less if the store has granted less.
 Duration length_of_lease(const Identity& identity, const Facts& facts) noexcept;

@@ -9,6 +9,13 @@ bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosi
   });
 }
 
+Lsn left_at(const std::vector<HistoryLine>& history, TimelineId timeline) noexcept {
+  Lsn out{};
+  for (const auto& line : history)
+    if (line.timeline <= timeline) out = line.switch_lsn;
+  return out;
+}
+
 TimelineId Plan::cluster_timeline() const {
   if (cluster == nullptr) return TimelineId{};
   auto newest = cluster->newest_timeline();
@@ -150,11 +157,9 @@ bool Plan::branched_early(const NodeName& member, TimelineId timeline) const {
   if (standby == nullptr || restored || cluster->term.own_history ||
       status.timeline == TimelineId{} || timeline <= status.timeline)
     return false;
-  auto left_at = timeline_began(member, timeline);
-  if (member == id.node)
-    for (const auto& line : node->history)
-      if (line.timeline <= status.timeline) left_at = line.switch_lsn;
-  return left_at != Lsn{} && left_at < within_lag_of(status.optime);
+  const auto branch = member == id.node ? left_at(node->history, status.timeline)
+                                        : timeline_began(member, timeline);
+  return branch != Lsn{} && branch < within_lag_of(status.optime);
 }
 
 bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {

@@ -271,10 +271,8 @@ bool is_outdated_backup(const Plan& plan) {
       !(may_be_backup(plan) || led_last || uncompared) || !plan.is_forgotten(plan.node->timeline))
     return false;
   const auto last = std::max(plan.cluster->newest_timeline(), TimelineId{1});
-  Lsn left_at;
-  for (const auto& line : plan.node->history)
-    if (line.timeline <= last) left_at = line.switch_lsn;
-  return left_at != Lsn{} && left_at < plan.cluster->status.optime;
+  const auto branch = left_at(plan.node->history, last);
+  return branch != Lsn{} && branch < plan.cluster->status.optime;
 }
 
 bool may_be_backup(const Plan& plan) {
