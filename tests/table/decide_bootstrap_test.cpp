@@ -461,6 +461,7 @@ TEST_CASE("machine: a node without data tells a new cluster from a restored stor
   auto c = healthy();
   c.node() = NodeView{};
   c.cluster().leader.reset();
+  c.cluster().term.system_id = system_id;
   ha::Machine machine(c.id);
   look(machine, c, t0);
   look(machine, c, t0 + 1s);
@@ -471,10 +472,22 @@ TEST_CASE("machine: a node without data tells a new cluster from a restored stor
   look(machine, c, t0 + 2s);
   bool created = false;
   SUBCASE("the empty store gets its backup") {}
-  SUBCASE("another node creates a cluster") {
-    created = true;
+  const auto claim = [&] {
     c.cluster().initialize = "";
+    c.cluster().initialize_session = SessionId("creator");
     look(machine, c, t0 + 2500ms);
+  };
+  SUBCASE("the store gets its backup after a creation has failed") {
+    claim();
+  }
+  SUBCASE("another node creates a cluster from a backup") {
+    created = true;
+    claim();
+    first_grant.election.session = "creator";
+  }
+  SUBCASE("another node creates a cluster with initdb, and this node misses the claim") {
+    created = true;
+    first_grant.system_id = SystemId("7000000000000000099");
   }
   c.cluster().term = first_grant;
   look(machine, c, t0 + 3s);

@@ -99,6 +99,7 @@ class AddEvent {
   bool promoted_by_hand(const NodeView& view) const;
 
   // These functions are defined in facts_of_restore.cpp.
+  void forget_removed_cluster(const ClusterView& view);
   bool note_restored(const ClusterView& view);
   void hear_of_restore(const ClusterView& view);
   void keep_configuration(ClusterView& view, bool restored_now) const;

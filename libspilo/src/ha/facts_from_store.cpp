@@ -188,15 +188,7 @@ void AddEvent::operator()(ClusterRead& event) {
     m_.term_before_loss = f_.cluster->term;
     m_.status_before_loss = f_.cluster->status;
   }
-  // The grants of a new cluster begin with 1. A node without data must not take them for a restore, so it
-  // forgets the old grants. Only a creator's claim shows a new cluster: an empty store may still get its backup.
-  const bool no_data =
-      f_.node && f_.node->data_dir == NodeView::DataDir::empty && m_.remembered.newest_grant == 0;
-  if (no_data && !view.term.has_grant() && view.initialize && view.initialize->empty()) {
-    m_.newest_grant = 0;
-    m_.term_before_loss = {};
-    m_.status_before_loss = {};
-  }
+  forget_removed_cluster(view);
   const bool restored = note_restored(view);
   keep_configuration(view, restored);
   hear_of_restore(view);

@@ -290,4 +290,26 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   m_.restored_config = led_by_patroni(view) ? dcs::Version{} : view.config_version;
 }
 
+// The grants of a new cluster begin with 1. A node without data must not take them for a restore, so it
+// forgets the old grants. An empty store or a claim does not show a new cluster: the creation can fail, and
+// the store may still get its backup.
+void AddEvent::forget_removed_cluster(const ClusterView& view) {
+  const bool claimed = view.initialize && view.initialize->empty();
+  if (claimed && !view.term.has_grant()) m_.creator_session = view.initialize_session;
+  const bool created =
+      !m_.creator_session.empty() && view.term.election.session == m_.creator_session.str();
+  if (view.term.has_grant()) m_.creator_session = SessionId{};
+  // This node may have missed the claim, but initdb gives a new cluster another system identifier.
+  const bool was_emptied = !f_.cluster || !f_.cluster->term.has_grant();
+  const auto before = (was_emptied ? m_.term_before_loss : f_.cluster->term).system_id;
+  const bool other_id =
+      is_valid(before) && is_valid(view.term.system_id) && view.term.system_id != before;
+  const bool no_data =
+      f_.node && f_.node->data_dir == NodeView::DataDir::empty && m_.remembered.newest_grant == 0;
+  if (!no_data || !(created || other_id)) return;
+  m_.newest_grant = 0;
+  m_.term_before_loss = {};
+  m_.status_before_loss = {};
+}
+
 }  // namespace spilo::ha

@@ -634,6 +634,7 @@ struct LockDoubtMemory {
   // The keys `term` and `status` at the last read before the store was empty.
   Term term_before_loss;
   ClusterStatus status_before_loss;
+  SessionId creator_session;  // holds the claim on `initialize` in a store without a grant
   // The longest ttl that this node has read before the restore. A leader that the store has
   // forgotten may have a lease of this length.
   Duration ttl_before_restore{};
