@@ -157,6 +157,14 @@ TEST_CASE("decide: the leader of a standby cluster copies the external server an
        },
        "older-data",
        {"release-lock ", "sync-slots 2"}},
+      {"a copy of a restored server does not keep the standby leader from its promotion",
+       [&](Case& c) {
+         behind_n2(c);
+         for (auto& member : c.cluster().members)
+           member.branched_early = member.name == NodeName("n2");
+       },
+       "promote",
+       {"acquire-lock rebind term=3 follows-outside", "sync-slots 2"}},
       {"a longer log on a discarded timeline does not keep the standby leader from its promotion",
        [&](Case& c) {
          behind_n2(c);
@@ -366,7 +374,7 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
     c.answered(copy, 20000);
     auto& member = c.facts.known_members[NodeName(copy)];
     c.facts.peers[member.name].timeline = member.timeline = TimelineId{3};
-    member.timeline_began = Lsn{began};
+    member.branched_early = began < 8000;
   };
   const auto takes_lock = [&](const char* copy, std::uint64_t began) {
     auto c = healthy();
@@ -377,4 +385,11 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
   CHECK(takes_lock("n1", 8000));  // an ordinary failover at the other site
   CHECK(takes_lock("n3", 7999));
   CHECK_FALSE(takes_lock("n3", 8000));
+
+  auto c = healthy();
+  copied(c, "n1", 7999);
+  c.config().standby_cluster.reset();  // promote-cluster
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary.starts_with("not racing: the data of this node are from a backup"));
+  CHECK(decision.memory.published.branched_early);
 }

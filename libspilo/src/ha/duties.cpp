@@ -113,6 +113,7 @@ Member member_of(const Plan& plan) {
   me.pending_restart_reason = node.pending_restart_reason;
   me.timeline = node.timeline;
   me.home = node.home;
+  me.branched_early = plan.cluster != nullptr && plan.branched_early();
   me.data_unusable = node.data_dir == NodeView::DataDir::unusable || node.volume_missing;
   if (plan.id.plant.no_volume_check) me.data_unusable = false;
   me.disk_low = node.disk_low;

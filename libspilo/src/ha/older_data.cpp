@@ -73,7 +73,8 @@ const Member* ahead_of_standby_leader(const Plan& plan) {
   // record that the member has replayed counts. The member's received WAL can end with an incomplete record.
   const bool at_end = !node.streaming && !node.replays_own_log;
   const auto has_more = [&](const Member& member) {
-    if (plan.lacks_kept_commits(member.name, member.timeline)) return false;
+    if (member.branched_early || plan.lacks_kept_commits(member.name, member.timeline))
+      return false;
     // A restored store may have forgotten a promotion of this site. This leader can then have a higher
     // position from the other site, and still lack the commits on the member's timeline.
     if (member.timeline > node.timeline && !plan.cluster->term.own_history) return true;

@@ -200,9 +200,9 @@ struct Plan {
   // Whether the WAL of `member`, which ends at `end` on `timeline`, belongs to a history that a
   // demotion has discarded. Such a log can be the longest, and still lack acknowledged commits.
   bool is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const;
-  // Whether `member`, which is on `timeline`, has left the last standby leader's timeline more than
-  // maximum_lag_on_failover before that leader's position. Its data may be from a restored server.
-  bool branched_early(const NodeName& member, TimelineId timeline) const;
+  // Whether this server has left the standby leader's timeline more than maximum_lag_on_failover
+  // before that leader's position. Its data may be from an external server that was restored.
+  bool branched_early() const;
   // The external server of this standby cluster lacks commits of this node.
   bool keeps_from_outside() const;
   // The external server has just answered that it leads, while this cluster has no primary.

@@ -152,13 +152,13 @@ bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const
          timeline > node->timeline && timeline_began(member, timeline) < node->replayed;
 }
 
-bool Plan::branched_early(const NodeName& member, TimelineId timeline) const {
+bool Plan::branched_early() const {
   const auto& status = cluster->status;
-  if (standby == nullptr || restored || cluster->term.own_history ||
-      status.timeline == TimelineId{} || timeline <= status.timeline)
+  const auto& term = cluster->term;
+  if (!term.follows_outside || term.own_history || restored || lock_mine ||
+      status.timeline == TimelineId{} || node->timeline <= status.timeline)
     return false;
-  const auto branch = member == id.node ? left_at(node->history, status.timeline)
-                                        : timeline_began(member, timeline);
+  const auto branch = left_at(node->history, status.timeline);
   return branch != Lsn{} && branch < within_lag_of(status.optime);
 }
 

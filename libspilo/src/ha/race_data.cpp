@@ -310,7 +310,7 @@ bool race_behind(Plan& plan) {
             "of this site. If no member takes the lock, stop this agent, and name the last "
             "primary: `spiloctl failover --candidate NAME`",
             member.name.str());
-  if (is_outdated_backup(plan) || plan.branched_early(plan.id.node, plan.node->timeline))
+  if (is_outdated_backup(plan) || plan.branched_early())
     return plan.say(
         "not racing: the data of this node are from a backup, and lack WAL of the last leader. "
         "If no member with newer data comes back, let this node lead: "

@@ -392,9 +392,8 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   // Ignore a timeline that a person has begun, not a leader.
   if (by_hand && plan.is_forgotten(peer.timeline)) return false;
   // Ignore a member with data that the last leader lacked: its position is of another history.
-  if (keeps || plan.is_given_up(peer.node, peer.timeline, peer.lsn) ||
-      plan.branched_early(peer.node, peer.timeline))
-    return false;
+  if (keeps || plan.is_given_up(peer.node, peer.timeline, peer.lsn)) return false;
+  if (known != plan.f.known_members.end() && known->second.branched_early) return false;
   // In a standby cluster, ignore the leader that has handed over. It is often ahead of this node,
   // because it still receives WAL from the external server. A Patroni node, whose `home` is empty,
   // leaves the lock to the others whenever a request names it as the leader.

@@ -92,6 +92,9 @@ struct Member {
   dcs::Version key_version;  // tells two writes of the same value apart
   // True if a restored store has `standby_cluster`, and this member removes it again. libspilo only.
   bool repeats_promotion = false;
+  // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
+  // WAL. It does not take the lock. libspilo only.
+  bool branched_early = false;
   bool operator==(const Member&) const = default;
 };
 
