@@ -91,6 +91,30 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
 }
 
+TEST_CASE("slot files: a replica copies no slot whose reader is ahead of its WAL") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  use_logical_wal(b, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(a.sql("CREATE TABLE begins_a_segment ()"));
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  REQUIRE_OK(b.perform(ha::TaskKind::follow));  // without an upstream
+  REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming; }));
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+  ha::Task task;
+  task.kind = ha::TaskKind::restart;
+  task.upstream = a.as_upstream();
+  task.copy_slots = {"reader"};
+  const auto restarted = b.perform(task);
+  CHECK((restarted.has_error() && restarted.error().is(errc::timed_out)));
+  CHECK(b.value("SELECT count(*) FROM pg_replication_slots") == "0");
+}
+
 TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   Bench bench;
   Node a(bench, "n1");

@@ -149,6 +149,8 @@ struct PgController::Impl {
   // ---- demotion.cpp ----
   Async<void> stop(ha::Task task);
   Async<void> archive_shutdown_checkpoint();
+  Async<bool> has_received(Lsn position, TimePoint deadline);
+  Async<void> reach_readers(std::vector<SlotCopy> copies);
 
   // ---- rest_of_site.cpp ----
   Async<bool> receive_rest(ha::Task task);

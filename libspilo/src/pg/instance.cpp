@@ -344,6 +344,36 @@ Async<void> PgController::Impl::stop_in_order(ha::Task task) {
   co_return stopped;
 }
 
+Async<bool> PgController::Impl::has_received(Lsn position, TimePoint deadline) {
+  const auto question =
+      fmt::format("SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '{}'",
+                  to_text(position));
+  const auto answer = co_await session.ask(question, deadline);
+  if (answer.has_error()) co_return answer.error();
+  co_return answer->is_true(0, 0);
+}
+
+// Waits until this standby has the WAL that the slots' readers have read. If it were promoted without that
+// WAL, the readers would skip its first changes.
+Async<void> PgController::Impl::reach_readers(std::vector<SlotCopy> copies) {
+  const auto limit = answer_due(5s);
+  for (const auto& copy : copies) {
+    for (;;) {
+      const auto reached = co_await has_received(copy.confirmed, answer_due(5s));
+      if (reached.has_error()) co_return reached.error();
+      if (*reached) break;
+      if (clock.now() >= limit)
+        co_return Error(errc::timed_out,
+                        fmt::format("logical slot {} is not copied: its reader is at {}, and this "
+                                    "server has not received that WAL yet",
+                                    copy.name,
+                                    to_text(copy.confirmed)));
+      if (!co_await sleep_until(clock, clock.now() + 20ms)) co_return Error(errc::cancelled);
+    }
+  }
+  co_return Result<void>{};
+}
+
 Async<void> PgController::Impl::restart(ha::Task task) {
   NodeView view;
   look_at_control_file(view);
@@ -366,6 +396,8 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     auto states = co_await slot_files.read(task.upstream, task.copy_slots);
     if (states.has_error()) co_return states.error();  // the server was not stopped yet
     slots = std::move(*states);
+    const auto reached = co_await reach_readers(slots);
+    if (reached.has_error()) co_return reached.error();
   }
   // The operator's time limit applies only to the start. The stop has its usual limit: the server
   // writes a checkpoint before the stop, and still serves clients during that time.

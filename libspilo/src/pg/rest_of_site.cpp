@@ -22,14 +22,11 @@ Async<bool> PgController::Impl::receive_rest(ha::Task task) {
   if (state.has_error()) co_return state.error();
   if (state->system_id != seen_system_id)
     co_return Error(errc::conflict, "it has another cluster's data");
-  const auto question =
-      fmt::format("SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) >= '{}'",
-                  to_text(state->flush));
   const auto limit = answer_due(5s);
   for (bool asked = false;; asked = true) {
-    const auto complete = co_await session.ask(question, limit);
+    const auto complete = co_await has_received(state->flush, limit);
     if (complete.has_error()) co_return complete.error();
-    if (complete->is_true(0, 0)) co_return !state->in_recovery;
+    if (*complete) co_return !state->in_recovery;
     if (!asked) {
       const auto followed = co_await follow(task);
       if (followed.has_error()) co_return followed.error();

@@ -74,8 +74,9 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
   std::string problems;
   for (const auto& name : names) {
     const auto statement = fmt::format(
-        "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex') "
-        "FROM pg_replication_slots WHERE slot_name = {} AND slot_type = 'logical'",
+        "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex'), "
+        "confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = {} AND slot_type = "
+        "'logical'",
         sql_literal(name));
     const auto state = co_await connection->query(statement, deadline);
     if (state.has_error())
@@ -87,6 +88,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     SlotCopy copy;
     copy.name = name;
     copy.state = bytes_of(state->text(0, 0));
+    copy.confirmed = parse_lsn(state->text(0, 1)).value_or(Lsn{});
     const auto from = restart_of(copy.state);
     if (from == Lsn{}) {
       problems += fmt::format("; PostgreSQL has invalidated slot {} on the leader", name);

@@ -15,6 +15,7 @@ namespace spilo::pg {
 struct SlotCopy {
   std::string name;
   std::string state;
+  Lsn confirmed{};  // the reader's position
   // Lists the transactions that were running at the position where the slot's reader resumes.
   // Without this file, the reader would miss the first transactions. Empty: the primary has no such
   // file either.
