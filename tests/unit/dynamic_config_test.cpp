@@ -163,9 +163,12 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
        "is not used: postgresql.listen of each node decides it"},
       {R"({"synchronous_mode":true,"postgresql":{"parameters":{"synchronous_commit":"Local"},)"
        R"("parameters_replica":{"synchronous_commit":false}}})",
-       "postgresql.parameters.synchronous_commit",
-       "lets commits return before a standby has them, so a failover can lose them despite "
-       "synchronous_mode. Use on or remote_apply"},
+       "synchronous_mode",
+       "does not protect commits while synchronous_commit is local. Set it to on or remote_apply"},
+      {R"({"synchronous_mode":true,"postgresql":{"parameters":{"synchronous_commit":"off"},)"
+       R"("parameters_primary":{"synchronous_commit":"on","port":1}}})",
+       "postgresql.parameters_primary.port",
+       "is not used: postgresql.listen of each node decides it"},
       {R"({"postgresql":{"parameters":{"port":5433,"synchronous_commit":false}}})",
        "postgresql.parameters.port",
        "is not used: postgresql.listen of each node decides it"},

@@ -275,31 +275,34 @@ Checker checked(const json::Value& document) {
   return check;
 }
 
-// Reports the parameters in `section` that the nodes leave out, or that defeat synchronous_mode.
-void add_ineffective(const json::Value& document,
-                     const std::string& section,
-                     std::vector<Violation>& out) {
+// Reports the parameters in `section` that the nodes leave out.
+void add_unused(const json::Value& document,
+                const std::string& section,
+                std::vector<Violation>& out) {
   const auto* parameters = document.find_path(section);
   const auto* members = parameters == nullptr ? nullptr : parameters->as_object();
   if (members == nullptr) return;
-  const bool on_primary = section.ends_with("parameters") || section.ends_with("_primary");
-  const bool synchronous =
-      parse_dynamic_config(document).value_or(DynamicConfig()).synchronous_mode;
   for (const auto& [name, value] : *members) {
-    if (value.is_null()) continue;
-    const auto path = fmt::format("{}.{}", section, name);
     const auto* own = node_parameter(lower_case(name));
-    const bool is_local =
-        parse_switch(value) == false || lower_case(value.scalar_text()) == "local";
-    if (own != nullptr || !is_parameter_name(name))
-      out.push_back(
-          {path,
-           fmt::format("is not used: {}", own != nullptr ? own->instead : parameter_name_advice)});
-    else if (lower_case(name) == "synchronous_commit" && is_local && synchronous && on_primary)
-      out.push_back({path,
-                     "lets commits return before a standby has them, so a failover can lose them "
-                     "despite synchronous_mode. Use on or remote_apply"});
+    if (value.is_null() || (own == nullptr && is_parameter_name(name))) continue;
+    out.push_back(
+        {fmt::format("{}.{}", section, name),
+         fmt::format("is not used: {}", own != nullptr ? own->instead : parameter_name_advice)});
   }
+}
+
+// Returns the primary's synchronous_commit if it lets a commit return before a standby has stored it.
+// Otherwise returns an empty text.
+std::string weak_commit_level(const json::Value& document) {
+  std::string level;
+  for (const char* section : {"postgresql.parameters", "postgresql.parameters_primary"}) {
+    const auto* parameters = document.find_path(section);
+    if (parameters == nullptr || !parameters->is_object()) continue;
+    for (const auto& [name, value] : *parameters->as_object())
+      if (lower_case(name) == "synchronous_commit" && !value.is_null())
+        level = parse_switch(value) == false ? "off" : lower_case(value.scalar_text());
+  }
+  return level == "off" || level == "local" || level == "remote_write" ? level : "";
 }
 
 }  // namespace
@@ -317,7 +320,13 @@ std::vector<Violation> adjusted_settings(const json::Value& document) {
       if (auto place = right_place(name, Document::cluster); !place.empty() && !value.is_null())
         out.push_back({"tags." + name, std::move(place)});
   for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
-    add_ineffective(document, fmt::format("postgresql.parameters{}", role), out);
+    add_unused(document, fmt::format("postgresql.parameters{}", role), out);
+  const auto level = weak_commit_level(document);
+  if (!level.empty() && parse_dynamic_config(document).value_or(DynamicConfig()).synchronous_mode)
+    out.push_back({"synchronous_mode",
+                   fmt::format("does not protect commits while synchronous_commit is {}. Set it to "
+                               "on or remote_apply",
+                               level)});
   return out;
 }
 
