@@ -389,6 +389,10 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
   auto c = healthy();
   copied(c, "n1", 7999);
   c.config().standby_cluster.reset();  // promote-cluster
+  SUBCASE("the last leader has not seen the restored server") {}
+  SUBCASE("the last leader has kept its commits from the restored server") {
+    c.cluster().term.own_history = true;
+  }
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.starts_with("not racing: the data of this node are from a backup"));
   CHECK(decision.memory.published.branched_early);

@@ -85,7 +85,8 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   if (named && member != nullptr && !member->own_history.empty()) return {};
   if (!named && plan.is_given_up(peer.node, peer.timeline, peer.lsn))
     return fmt::format("{} has WAL that this cluster has given up", peer.node.str());
-  if (!named && plan.lacks_kept_commits(peer.node, peer.timeline))
+  const bool branched_early = member != nullptr && member->branched_early;
+  if (!named && (branched_early || plan.lacks_kept_commits(peer.node, peer.timeline)))
     return fmt::format("{} lacks commits that only this site has", peer.node.str());
   if (peer.lsn < required)
     return fmt::format("{} has WAL up to {}, and needs {} more bytes to lead",

@@ -154,9 +154,8 @@ bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const
 
 bool Plan::branched_early() const {
   const auto& status = cluster->status;
-  const auto& term = cluster->term;
-  if (!term.follows_outside || term.own_history || restored || lock_mine ||
-      status.timeline == TimelineId{} || node->timeline <= status.timeline)
+  if (!cluster->term.follows_outside || restored || lock_mine || status.timeline == TimelineId{} ||
+      node->timeline <= status.timeline)
     return false;
   const auto branch = left_at(node->history, status.timeline);
   return branch != Lsn{} && branch < within_lag_of(status.optime);
