@@ -475,3 +475,22 @@ TEST_CASE("decide: a leader that stops without the store names the member that g
   CHECK(
       ha::decide(c.id, c.facts, c.memory).summary.ends_with(". n3 gives no failsafe promise: 403"));
 }
+
+TEST_CASE("machine: a failure to follow a leader without the store delays no later repair") {
+  auto c = healthy();
+  c.nobody_leads();
+  follows_no_server(c);
+  c.cluster().term.timeline = c.node().timeline;
+  ha::Machine machine(c.id);
+  machine.step(t0, {}, ha::GuardReady{.ready = true});
+  look(machine, c, t0);
+  const auto url = c.memory.promises.at(NodeName("n2")).conn_url;
+  machine.step(t0, {}, ha::FailsafeHeard{{.leader = NodeName("n2"), .ttl = 60s, .conn_url = url}});
+  c.node().observed_at = t0 + 1s;
+  const auto decision = machine.step(t0 + 1s, {}, ha::PostgresObserved{c.node()});
+  REQUIRE_MESSAGE((machine.facts().task && machine.facts().task->task.unchanged), decision.summary);
+  machine.step(t0 + 2s,
+               {},
+               ha::TaskDone{.id = machine.facts().task->id, .failure = Error(errc::unavailable)});
+  CHECK(machine.memory().attempt_failures == 0);
+}

@@ -358,7 +358,10 @@ void AddEvent::operator()(TaskDone& event) {
                                 .compared_at = f_.now,
                                 .outside = f_.last_task->task.upstream.remote};
   if (joined || (!f_.last_task->failure && kind == TaskKind::promote)) m_.own_history.reset();
-  if (f_.last_task->failure && !kept && (attempt || kind == TaskKind::bootstrap)) {
+  // follow_without_lock() has its own pause. Its failures must not delay the repair under the next leader.
+  const bool only_compared = f_.last_task->task.unchanged && f_.node && f_.node->running();
+  if (f_.last_task->failure && !kept && !only_compared &&
+      (attempt || kind == TaskKind::bootstrap)) {
     m_.attempt_failures = std::min(m_.attempt_failures + 1, 6);
     m_.attempt_not_before = f_.now + std::chrono::seconds(1) * (1 << (m_.attempt_failures - 1));
   }
