@@ -494,3 +494,25 @@ TEST_CASE("machine: a failure to follow a leader without the store delays no lat
                ha::TaskDone{.id = machine.facts().task->id, .failure = Error(errc::unavailable)});
   CHECK(machine.memory().attempt_failures == 0);
 }
+
+TEST_CASE("machine: a replica follows a leader whose server has moved during an outage") {
+  auto c = healthy();
+  c.cluster().term.holder = NodeName("n2");
+  c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  ha::Machine machine(c.id);
+  machine.step(t0, {}, ha::GuardReady{.ready = true});
+  look(machine, c, t0);
+  const auto ask = [&](std::uint64_t term) {
+    machine.step(t0 + 1s,
+                 {},
+                 ha::FailsafeHeard{{.leader = NodeName("n2"),
+                                    .ttl = 60s,
+                                    .term = term,
+                                    .conn_url = "postgres://10.0.0.2:5433/postgres"}});
+  };
+  ask(c.cluster().term.number - 1);  // a late question from an earlier grant
+  CHECK(!machine.facts().task);
+  ask(c.cluster().term.number);
+  REQUIRE(machine.facts().task);
+  CHECK(machine.facts().task->task.upstream.conn_url == "postgres://10.0.0.2:5433/postgres");
+}

@@ -30,6 +30,11 @@ void AddEvent::operator()(FailsafeHeard& event) {
       for (const auto& [name, at] : event.question.slots) cluster.status.slots[name] = at;
       note_position();
     }
+    if (event.question.leader == cluster.term.holder &&
+        event.question.term >= cluster.term.number) {
+      m_.address_heard = event.question.conn_url;
+      m_.address_heard_in = cluster.term.version;
+    }
   }
   f_.failsafe_questions.push_back(std::move(event.question));
 }

@@ -564,6 +564,9 @@ bool has_passed_timeline_end(const Plan& plan);
 const Member* member_as_outside(const Plan& plan);
 Upstream remote_of(const StandbyCluster& standby);
 Upstream leader_of(const Plan& plan);  // another node; empty if there is none, or it has no address
+// The address to which the server of `leader` has moved while that node could not tell the store.
+// Empty: it has not moved.
+std::string moved_address(const Plan& plan, const NodeName& leader);
 // In synchronous mode, asks the leader whether it runs as a primary. Its member key can't show this
 // while the store takes no writes, and commits may wait for this standby.
 bool answers_as_primary(Plan& plan, const Member& leader);

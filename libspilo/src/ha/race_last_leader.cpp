@@ -62,6 +62,7 @@ std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   AskLastPrimary question{.member = last};
   const auto* key = key_of_last_leader(plan);
   if (key != nullptr) question.conn_url = key->conn_url;
+  if (auto moved = moved_address(plan, last); !moved.empty()) question.conn_url = std::move(moved);
   // An agent that started after the loss of the last leader has never seen that leader's member
   // key. So use the address in `term`.
   if (question.conn_url.empty() && term.holder == last) question.conn_url = term.conn_url;

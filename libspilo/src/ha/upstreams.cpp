@@ -48,8 +48,18 @@ bool has_passed_timeline_end(const Plan& plan) {
   return is_past_timeline_end(*history, {node.timeline, node.replayed});
 }
 
+std::string moved_address(const Plan& plan, const NodeName& leader) {
+  const auto& term = plan.cluster->term;
+  const bool current = term.holder == leader && term.version == plan.mem.address_heard_in;
+  return current && plan.mem.address_heard != term.conn_url ? plan.mem.address_heard : "";
+}
+
 Upstream leader_of(const Plan& plan) {
-  return at(plan.leader_other ? plan.leader_member() : nullptr);
+  auto leader = at(plan.leader_other ? plan.leader_member() : nullptr);
+  if (leader.name.empty()) return leader;
+  if (auto moved = moved_address(plan, leader.name); !moved.empty())
+    leader.conn_url = std::move(moved);
+  return leader;
 }
 
 bool answers_as_primary(Plan& plan, const Member& leader) {

@@ -378,6 +378,9 @@ struct LockMemory {
   // the store has lost since. Zero: `status` is newer.
   Lsn optime_heard{};
   std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
+  // The server's address in the leader's last request for a promise, and the version of `term` then.
+  std::string address_heard;
+  dcs::Version address_heard_in;
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
