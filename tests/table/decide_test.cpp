@@ -432,6 +432,20 @@ TEST_CASE("state: a node keeps the address of its running server if the store lo
   CHECK(ha::conn_url(machine.identity(), machine.facts()) == before);
 }
 
+TEST_CASE("state: a node publishes a new host at once if its server already listens there") {
+  const auto publishes = [](const char* listening) {
+    auto c = healthy();
+    c.id.conn_url = "postgres://10.0.0.7:5432/postgres";
+    c.node().pending_restart_reason = json::Value::object().set(
+        "listen_addresses", json::Value::object().set("old_value", listening));
+    return ha::conn_url(c.id, c.facts) == c.id.conn_url;
+  };
+  CHECK(publishes("*"));
+  CHECK(publishes("0.0.0.0"));
+  CHECK(publishes("localhost, 10.0.0.7"));
+  CHECK_FALSE(publishes("localhost,10.0.0.1"));
+}
+
 TEST_CASE("state: a node publishes its new address once its server has been restarted") {
   auto c = healthy();
   const std::string before = c.id.conn_url;

@@ -1,19 +1,33 @@
 // The address that this node publishes for its server. A changed address in the configuration
 // applies only after the server's next restart.
+#include "../core/comma_list.hpp"
 #include "plan.hpp"
 #include "spilo/core/json.hpp"
+#include "spilo/model/codec.hpp"
 
 namespace spilo::ha {
 namespace {
 
+// Whether a server with these `listen_addresses` accepts connections for the host in `url`.
+bool listens_at(std::string_view addresses, const std::string& url) {
+  const auto at = codec::parse_conn_url(url);
+  return at && std::ranges::any_of(split_list(addresses), [&](const std::string& address) {
+           const bool is_v6 = at->host.find(':') != std::string::npos;
+           return address == at->host || address == "*" || address == (is_v6 ? "::" : "0.0.0.0") ||
+                  (address == "localhost" && at->host == "127.0.0.1");
+         });
+}
+
 // Whether the server listens at the address in the configuration. A running server that does not
 // report its settings might still listen at its old address.
-bool has_moved(const Facts& facts) {
+bool has_moved(const Identity& identity, const Facts& facts) {
   const auto& node = *facts.node;
   if (node.down()) return true;
   if (!facts.node_current() || !node.running() || !node.problem.empty()) return false;
   const auto& pending = node.pending_restart_reason;
-  return pending.find("port") == nullptr && pending.find("listen_addresses") == nullptr;
+  const auto* hosts = pending.find("listen_addresses");
+  return pending.find("port") == nullptr &&
+         (hosts == nullptr || listens_at(hosts->get_string("old_value"), identity.conn_url));
 }
 
 // Returns the address of a server that has not moved yet, if the store has lost that address.
@@ -32,11 +46,11 @@ std::string running_address(const Identity& identity, const Facts& facts) {
 }  // namespace
 
 void note_server_url(const Identity& identity, Facts& facts) {
-  if (facts.node && has_moved(facts)) facts.server_url = identity.conn_url;
+  if (facts.node && has_moved(identity, facts)) facts.server_url = identity.conn_url;
 }
 
 std::string conn_url(const Identity& identity, const Facts& facts) {
-  if (!facts.node || !facts.cluster || has_moved(facts)) return identity.conn_url;
+  if (!facts.node || !facts.cluster || has_moved(identity, facts)) return identity.conn_url;
   const auto* published = facts.cluster->member(identity.node);
   if (published != nullptr && !published->conn_url.empty()) return published->conn_url;
   const auto& term = facts.cluster->term;
