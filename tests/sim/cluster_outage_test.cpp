@@ -68,6 +68,20 @@ TEST_CASE("cluster: a node without the right to write can still give up the lock
   check_clean(cluster);
 }
 
+TEST_CASE("cluster: an agent warns once if it can't read the store for a ttl") {
+  HealthyCluster cluster(options(9));
+  const auto replica = (*cluster.leader() + 1) % cluster.size();
+  int warnings = 0;
+  cluster.world().trace_to([&](std::string_view line) {
+    if (line.find("has not been able to read the store") != std::string_view::npos) ++warnings;
+  });
+  cluster.dcs().link(cluster.node(replica)).cut = true;
+  cluster.world().run_for(5s);
+  CHECK(warnings == 0);
+  cluster.world().run_for(2min);
+  CHECK(warnings == 1);
+}
+
 TEST_CASE("cluster: an agent does not call a store readable while its read gets no answer") {
   HealthyCluster cluster(options(9));
   const auto replica = (*cluster.leader() + 1) % cluster.size();

@@ -18,12 +18,25 @@ void StoreEffects::perform(const ha::ReadCluster&) {
 awaitable<void> StoreEffects::read_cluster(TimePoint deadline) {
   auto view = co_await cluster_store_.load(dcs::Freshness::linearizable, deadline);
   if (view.has_value()) {
+    warn_of_reads_at_ = TimePoint{};
     watch_from_ = view->index;
     watch_ready_.notify();
     post(ha::ClusterRead{std::move(*view)});
   } else {
+    warn_if_unreadable(view.error());
     post(ha::ReadFailed{view.error()});
   }
+}
+
+// In failsafe mode the cluster works on without the store, so nothing else would show a lasting outage.
+void StoreEffects::warn_if_unreadable(const Error& error) {
+  const auto now = ports.clock.now();
+  if (warn_of_reads_at_ == TimePoint{})
+    warn_of_reads_at_ = now + ha::timing(machine.identity(), machine.facts()).ttl;
+  if (now < warn_of_reads_at_) return;
+  warn_of_reads_at_ = now + 10min;
+  logger.warning("This node has not been able to read the store for a ttl or longer: {}",
+                 error.text());
 }
 
 // If the session is lost, renews it now, which opens a new session. The next regular renewal might

@@ -38,6 +38,7 @@ class StoreEffects : SupervisorContext {
   boost::asio::awaitable<void> write_key(ha::WriteKey order, TimePoint deadline);
   boost::asio::awaitable<void> erase_key(ha::EraseKey order, TimePoint deadline);
   void ask_if_lost(const Error& error);
+  void warn_if_unreadable(const Error& error);
   void warn_if_refused(const Error& error);
 
   ClusterStore cluster_store_;
@@ -47,6 +48,8 @@ class StoreEffects : SupervisorContext {
   TimePoint warn_again_{};  // earliest time of the next warning about refused writes
   int lock_refusals_ = 0;   // in a row, because of the store and not of another node
   TimePoint write_failed_at_{};
+  TimePoint
+      warn_of_reads_at_{};  // earliest time of the next warning about failed reads; zero: the last read succeeded
 };
 
 }  // namespace spilo
