@@ -470,6 +470,8 @@ TEST_CASE("state: a node publishes its new address once its server has been rest
           node.problem = "it refuses our login";
         }) == before);
   CHECK(address_after([](NodeView& node) { node.problem.clear(); }) == moved.conn_url);
+  // The store has missed the move, and still has the old address.
+  CHECK(address_after([](NodeView& node) { node.problem = "it hangs"; }) == moved.conn_url);
 }
 
 TEST_CASE("books: the keys that a leader writes beside its lock") {

@@ -30,10 +30,8 @@ bool has_moved(const Identity& identity, const Facts& facts) {
          (hosts == nullptr || listens_at(hosts->get_string("old_value"), identity.conn_url));
 }
 
-// Returns the address of a server that has not moved yet, if the store has lost that address.
-std::string running_address(const Identity& identity, const Facts& facts) {
-  if (!facts.server_url.empty()) return facts.server_url;
-  // This agent has started after the change.
+// Returns the configured address, with the server's present port if a change of that port is pending.
+std::string with_running_port(const Identity& identity, const Facts& facts) {
   auto url = identity.conn_url;
   const auto* port = facts.node->pending_restart_reason.find("port");
   if (port == nullptr) return url;
@@ -51,6 +49,8 @@ void note_server_url(const Identity& identity, Facts& facts) {
 
 std::string conn_url(const Identity& identity, const Facts& facts) {
   if (!facts.node || !facts.cluster || has_moved(identity, facts)) return identity.conn_url;
+  // The store may have lost this address, or may have an older one.
+  if (!facts.server_url.empty()) return facts.server_url;
   const auto* published = facts.cluster->member(identity.node);
   if (published != nullptr && !published->conn_url.empty()) return published->conn_url;
   const auto& term = facts.cluster->term;
@@ -61,7 +61,7 @@ std::string conn_url(const Identity& identity, const Facts& facts) {
                        (node.accepts_writes() && node.problem.empty() && !node.never_led &&
                         !node.remembered.led_server.empty());
   if (has_led && term.holder == identity.node && !term.conn_url.empty()) return term.conn_url;
-  return running_address(identity, facts);
+  return with_running_port(identity, facts);
 }
 
 }  // namespace spilo::ha
