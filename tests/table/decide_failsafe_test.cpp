@@ -499,6 +499,10 @@ TEST_CASE("machine: a replica follows a leader whose server has moved during an 
   auto c = healthy();
   c.cluster().term.holder = NodeName("n2");
   c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+  SUBCASE("without a tag") {}
+  SUBCASE("the tag replicatefrom names the leader") {
+    c.id.tags.replicatefrom = NodeName("n2");
+  }
   ha::Machine machine(c.id);
   machine.step(t0, {}, ha::GuardReady{.ready = true});
   look(machine, c, t0);

@@ -5,10 +5,11 @@ namespace spilo::ha {
 
 namespace {
 
-Upstream at(const Member* source) {
+Upstream at(const Plan& plan, const Member* source) {
   if (source == nullptr || source->conn_url.empty()) return {};
+  const auto moved = moved_address(plan, source->name);
   return Upstream{.name = source->name,
-                  .conn_url = source->conn_url,
+                  .conn_url = moved.empty() ? source->conn_url : moved,
                   .api_url = source->api_url,
                   .timeline = source->timeline};
 }
@@ -55,11 +56,7 @@ std::string moved_address(const Plan& plan, const NodeName& leader) {
 }
 
 Upstream leader_of(const Plan& plan) {
-  auto leader = at(plan.leader_other ? plan.leader_member() : nullptr);
-  if (leader.name.empty()) return leader;
-  if (auto moved = moved_address(plan, leader.name); !moved.empty())
-    leader.conn_url = std::move(moved);
-  return leader;
+  return at(plan, plan.leader_other ? plan.leader_member() : nullptr);
 }
 
 bool answers_as_primary(Plan& plan, const Member& leader) {
@@ -102,7 +99,7 @@ CopySource copy_source(Plan& plan) {
   if (sources.empty()) return {leader_of(plan), {}};
   // Choose a source by this node's name, so that several new members do not all copy from the same
   // one.
-  return {at(sources[std::hash<std::string>{}(plan.id.node.str()) % sources.size()]), {}};
+  return {at(plan, sources[std::hash<std::string>{}(plan.id.node.str()) % sources.size()]), {}};
 }
 
 bool creates_cluster(const Task& task) noexcept {
@@ -147,7 +144,8 @@ Upstream upstream_of(const Plan& plan) {
   // next, and would count this standby's confirmations before is_unmatched() has checked its WAL.
   const bool runs = plan.node != nullptr && plan.node->running();
   if (!runs && plan.synchronous && plan.cluster->sync.names(plan.id.node)) return leader_of(plan);
-  if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags)) return at(source);
+  if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags))
+    return at(plan, source);
   return leader_of(plan);
 }
 
