@@ -206,8 +206,9 @@ TEST_CASE("status, failsafe and term") {
   const char* paused = R"({"optime":67395656,"paused":"node-a"})";
   CHECK(codec::dump_status(codec::parse_status(paused)) == paused);
   CHECK(codec::dump_status(ClusterStatus{}) == R"({"optime":0})");
-  const std::string_view of_standby = R"({"optime":67395656,"timeline":3})";
-  CHECK(codec::dump_status(codec::parse_status(of_standby)) == of_standby);
+  const std::string_view with_timeline =
+      R"({"optime":67395656,"timeline":3,"two_phase_slots":["s"]})";
+  CHECK(codec::dump_status(codec::parse_status(with_timeline)) == with_timeline);
   CHECK(codec::parse_status("67395656").optime == Lsn{67395656});
   CHECK(codec::parse_status("\"67395656\"").optime == Lsn{67395656});
   CHECK(codec::parse_status(R"({"optime":"5","slots":"{\"a\":7}","retain_slots":"[\"a\"]"})") ==

@@ -370,9 +370,14 @@ std::map<std::string, TimelineId> lost_slots(const Plan& plan) {
 std::vector<std::string> slots_to_copy(const Plan& plan) {
   std::vector<std::string> out;
   if (!keeps_copies(plan)) return out;
-  for (const auto& slot : permanent_logical(plan))
-    if (present(plan, slot) == nullptr && plan.cluster->status.slots.contains(slot.name))
-      out.push_back(slot.name);
+  const auto& status = plan.cluster->status;
+  for (const auto& slot : permanent_logical(plan)) {
+    const auto* copy = present(plan, slot);
+    // After a promotion, a copy without `two_phase` would send a prepared transaction a second time.
+    const bool outdated = copy != nullptr && !copy->synced && !copy->two_phase &&
+                          std::ranges::count(status.two_phase_slots, slot.name) > 0;
+    if ((copy == nullptr || outdated) && status.slots.contains(slot.name)) out.push_back(slot.name);
+  }
   return out;
 }
 

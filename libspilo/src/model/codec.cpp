@@ -311,6 +311,8 @@ ClusterStatus parse_status(std::string_view text) {
       if (const auto* name = item.as_string(); name && !name->empty())
         out.retain_slots.push_back(*name);
   }
+  if (const auto* names = data.find("two_phase_slots"); names != nullptr && names->as_array())
+    for (const auto& name : *names->as_array()) out.two_phase_slots.push_back(name.scalar_text());
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   out.timeline = timeline_of(data.find("timeline"));
@@ -338,6 +340,11 @@ std::string dump_status(const ClusterStatus& status) {
   if (!status.replayed.empty()) out.set("replayed", dump_positions(status.replayed));
   if (!status.paused.empty()) out.set("paused", status.paused.str());
   if (status.timeline != TimelineId{}) out.set("timeline", number(status.timeline));
+  if (!status.two_phase_slots.empty()) {
+    auto list = json::Value::array();
+    for (auto name : status.two_phase_slots) list.push(std::move(name));
+    out.set("two_phase_slots", std::move(list));
+  }
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();
     for (const auto& [name, timeline] : status.lost_slots) lost.set(name, number(timeline));

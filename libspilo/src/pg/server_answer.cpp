@@ -73,7 +73,8 @@ SELECT r.rec,
         CASE WHEN wal_status = 'lost' THEN
           coalesce(to_json(s) ->> 'invalidation_reason', 'its WAL was removed') END,
         (SELECT format('%s (user %s%s)', application_name, usename, ' at ' || host(client_addr))
-          FROM pg_stat_activity WHERE pid = s.active_pid), restart_lsn) END)
+          FROM pg_stat_activity WHERE pid = s.active_pid), restart_lsn,
+        to_json(s) -> 'two_phase') END)
     FROM pg_replication_slots s WHERE NOT temporary),
   (SELECT json_object_agg(slot_name, active_pid) FROM pg_replication_slots
     WHERE active AND wal_status = 'unreserved' AND (SELECT wait_event FROM pg_stat_activity
@@ -312,7 +313,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     if (const auto* slots = parsed->as_object())
       for (const auto& [name, about] : *slots) {
         const auto* logical = about.as_array();
-        if (logical == nullptr || logical->size() != 7) {
+        if (logical == nullptr || logical->size() != 8) {
           view.slots[name] = about.is_string() ? to_lsn(*about.as_string()) : Lsn{};
           continue;
         }
@@ -324,7 +325,8 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
              .confirmed = confirmed.is_string() ? to_lsn(*confirmed.as_string()) : Lsn{},
              .synced = (*logical)[3].as_bool() == true,
              .lost = (*logical)[4].is_string(),
-             .restart = to_lsn((*logical)[6].scalar_text())});
+             .restart = to_lsn((*logical)[6].scalar_text()),
+             .two_phase = (*logical)[7].as_bool() == true});
         const auto text = [&](std::size_t at) {
           return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
         };

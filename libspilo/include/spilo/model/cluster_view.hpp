@@ -156,6 +156,8 @@ struct ClusterStatus {  // key `status`
   std::map<std::string, TimelineId> lost_slots;
   // The timeline of `optime` and `slots`, in a standby cluster or with logical slots. Otherwise 0. libspilo only.
   TimelineId timeline{};
+  // The leader's logical slots that have `two_phase`. A subscription sets it when it starts to stream. libspilo only.
+  std::vector<std::string> two_phase_slots;
   bool operator==(const ClusterStatus&) const = default;
 };
 

@@ -28,9 +28,10 @@ struct LogicalSlot {
   // The latest position that the reader is known to have confirmed on the primary. The copies on
   // the replicas are moved to this position.
   Lsn confirmed{};
-  bool synced = false;  // PostgreSQL (17 or later) keeps this copy up to date by itself
-  bool lost = false;    // invalidated: its reader cannot continue
-  Lsn restart{};        // the slot keeps the WAL from here on; an open transaction holds it back
+  bool synced = false;     // PostgreSQL (17 or later) keeps this copy up to date by itself
+  bool lost = false;       // invalidated: its reader cannot continue
+  Lsn restart{};           // the slot keeps the WAL from here on; an open transaction holds it back
+  bool two_phase = false;  // the reader gets a prepared transaction before its commit
   bool operator==(const LogicalSlot&) const = default;
 };
 
