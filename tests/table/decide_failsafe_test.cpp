@@ -514,9 +514,16 @@ TEST_CASE("machine: a replica follows a leader whose server has moved during an 
                                     .term = term,
                                     .conn_url = "postgres://10.0.0.2:5433/postgres"}});
   };
+  ask(c.cluster().term.number);  // this replica still streams from the old address
+  CHECK(!machine.facts().task);
+  c.node().streaming = false;
+  look(machine, c, t0 + 1s);
   ask(c.cluster().term.number - 1);  // a late question from an earlier grant
   CHECK(!machine.facts().task);
   ask(c.cluster().term.number);
   REQUIRE(machine.facts().task);
   CHECK(machine.facts().task->task.upstream.conn_url == "postgres://10.0.0.2:5433/postgres");
+  // The promise ends, and no stream has confirmed that address.
+  look(machine, c, t0 + 62s);
+  CHECK(machine.memory().address_heard.empty());
 }

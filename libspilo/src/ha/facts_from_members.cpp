@@ -30,7 +30,9 @@ void AddEvent::operator()(FailsafeHeard& event) {
       for (const auto& [name, at] : event.question.slots) cluster.status.slots[name] = at;
       note_position();
     }
-    if (event.question.leader == cluster.term.holder &&
+    // A replica that streams needs no other address, and a new `connect_address` can be wrong.
+    const bool streams = f_.node && f_.node->streaming;
+    if (!streams && event.question.leader == cluster.term.holder &&
         event.question.term >= cluster.term.number) {
       m_.address_heard = event.question.conn_url;
       m_.address_heard_in = cluster.term.version;

@@ -378,7 +378,8 @@ struct LockMemory {
   // the store has lost since. Zero: `status` is newer.
   Lsn optime_heard{};
   std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
-  // The server's address in the leader's last request for a promise, and the version of `term` then.
+  // The leader's address in its last request for a promise that came while this node did not stream,
+  // and the version of `term` at that time.
   std::string address_heard;
   dcs::Version address_heard_in;
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
