@@ -523,7 +523,25 @@ TEST_CASE("machine: a replica follows a leader whose server has moved during an 
   ask(c.cluster().term.number);
   REQUIRE(machine.facts().task);
   CHECK(machine.facts().task->task.upstream.conn_url == "postgres://10.0.0.2:5433/postgres");
-  // The promise ends, and no stream has confirmed that address.
+  // The promise ends. The key may be that of a dead agent, so it does not withdraw the address.
   look(machine, c, t0 + 62s);
-  CHECK(machine.memory().address_heard.empty());
+  CHECK(machine.memory().address_heard == "postgres://10.0.0.2:5433/postgres");
+}
+
+TEST_CASE("decide: a leader writes `term` again if it has withdrawn an address during an outage") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().term.conn_url = c.id.conn_url;
+  c.memory.last_term = c.cluster().term;
+  const auto writes_term = [&] {
+    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK_FALSE(writes_term());
+  auto outage = c;
+  outage.id.conn_url = "postgres://10.0.0.99:5432/postgres";
+  outage.facts.store_answers = false;
+  outage.facts.session_valid_until = t0 + 3s;
+  c.memory.address_told_in =
+      ha::decide(outage.id, outage.facts, outage.memory).memory.address_told_in;
+  CHECK(writes_term());
 }

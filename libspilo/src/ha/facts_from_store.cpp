@@ -252,9 +252,6 @@ void AddEvent::operator()(ClusterRead& event) {
            (view.read_started >= promise.given && view.term.number > promise.term &&
             view.term.holder != leader);
   });
-  // A leader that asks for no promises any more has the store again, and its key has the right address.
-  if (view.leader && !m_.promises.contains(view.leader->holder) && f_.node && !f_.node->streaming)
-    m_.address_heard.clear();
   // A leader that has lost the store tells the positions of its slots itself: see FailsafeHeard. They
   // are newer than those in `status`, until a leader writes this key again.
   if (f_.cluster && view.status_version == f_.cluster->status_version)

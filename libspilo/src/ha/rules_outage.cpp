@@ -127,6 +127,8 @@ void ask_failsafe(Plan& plan) {
   }
   plan.wake_at(plan.now + times::promise_retry(ttl));
   note_unrecorded(plan);
+  if (conn_url(plan.id, plan.f) != plan.cluster->term.conn_url)
+    plan.mem.address_told_in = plan.cluster->term.version;
   plan.emit(AskFailsafe{.members = std::move(members),
                         .asked_at = plan.now,
                         .ttl = ttl,

@@ -346,7 +346,9 @@ bool note_timeline(Plan& plan) {
   // operator later configures the same external server again, the cluster would not follow it after
   // a power failure.
   const auto address = conn_url(plan.id, plan.f);
-  const bool moved = !term.conn_url.empty() && term.conn_url != address;
+  // The members use an address from a request for a promise until `term` is written again.
+  const bool moved = !term.conn_url.empty() &&
+                     (term.conn_url != address || plan.mem.address_told_in == term.version);
   const bool deleted = !term.has_grant() && plan.mem.last_term.has_grant();
   // Record a new address, a deleted `term` and a promotion during a pause, too. The next election needs them.
   const bool can_wait = !moved && !deleted && !term.follows_outside;

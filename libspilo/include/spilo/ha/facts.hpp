@@ -382,6 +382,8 @@ struct LockMemory {
   // and the version of `term` at that time.
   std::string address_heard;
   dcs::Version address_heard_in;
+  // The version of `term` when this leader last sent another address than the one in `term`.
+  std::optional<dcs::Version> address_told_in;
   // When this standby leader, which is to be promoted, first gave the lock away because a member has
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
