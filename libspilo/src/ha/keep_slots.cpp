@@ -373,9 +373,11 @@ std::vector<std::string> slots_to_copy(const Plan& plan) {
   const auto& status = plan.cluster->status;
   for (const auto& slot : permanent_logical(plan)) {
     const auto* copy = present(plan, slot);
-    // After a promotion, a copy without `two_phase` would send a prepared transaction a second time.
-    const bool outdated = copy != nullptr && !copy->synced && !copy->two_phase &&
-                          std::ranges::count(status.two_phase_slots, slot.name) > 0;
+    // With another `two_phase`, a promoted copy would send a prepared transaction twice, or not at all.
+    // Patroni and the first release publish neither a timeline nor this list.
+    const bool two_phase = std::ranges::count(status.two_phase_slots, slot.name) > 0;
+    const bool outdated = copy != nullptr && !copy->synced && status.timeline != TimelineId{} &&
+                          copy->two_phase != two_phase;
     if ((copy == nullptr || outdated) && status.slots.contains(slot.name)) out.push_back(slot.name);
   }
   return out;
