@@ -85,6 +85,9 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   ha::Task task;
   task.kind = ha::TaskKind::restart;
   task.upstream = a.as_upstream();
+  task.copy_slots = {"other"};
+  const auto early = b.perform(task);  // the leader may be about to create this slot
+  CHECK((early.has_error() && early.error().is(errc::unavailable)));
   task.copy_slots = {"other", "reader"};
   const auto restarted = b.perform(task);
   CHECK((restarted.has_error() && restarted.error().is(errc::not_found)));

@@ -72,6 +72,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
   if (opened.has_error()) co_return opened.error().in("logical slots of " + upstream.name.str());
   const auto connection = std::move(*opened);
   std::string problems;
+  bool absent = false;  // the leader is about to create a slot, so the next attempt comes soon
   for (const auto& name : names) {
     const auto statement = fmt::format(
         "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex'), "
@@ -82,6 +83,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     if (state.has_error())
       co_return state.error().in(fmt::format("logical slot {} of {}", name, upstream.name.str()));
     if (state->empty()) {
+      absent = true;
       problems += fmt::format("; {} has no slot {}", upstream.name.str(), name);
       continue;
     }
@@ -122,7 +124,9 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     }
     out.push_back(std::move(copy));
   }
-  if (out.empty()) co_return Error(errc::not_found, "no logical slot can be copied" + problems);
+  if (out.empty())
+    co_return Error(absent ? errc::unavailable : errc::not_found,
+                    "no logical slot can be copied" + problems);
   if (!problems.empty()) log_.warning("not all logical slots can be copied{}", problems);
   co_return out;
 }
