@@ -134,7 +134,6 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
 // Until a slot's directory is complete, its name ends with .tmp. If the agent is interrupted,
 // PostgreSQL removes this directory when it starts.
 Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
-  remove(copies);
   const auto slots = places_.data_dir() + "/pg_replslot";
   Result<void> out;
   for (const auto& copy : copies) {
@@ -148,6 +147,7 @@ Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
       if (written.has_error()) return written;
     }
     const auto place = fmt::format("{}/{}", slots, copy.name);
+    remove_slot(place);
     const auto building = place + ".tmp";
     std::error_code ignored;
     std::filesystem::remove_all(building, ignored);
