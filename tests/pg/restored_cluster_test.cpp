@@ -247,3 +247,16 @@ TEST_CASE("the recovery of a backup is not taken for a waiting standby, and can 
   // text() appends the message of the error code, so the detail must not have this message.
   CHECK(outcome->error().detail().find(outcome->error().code().message()) == std::string::npos);
 }
+
+TEST_CASE("a restore does not begin if its recovery target is misspelt") {
+  Bench bench;
+  Node a(bench, "n1");
+  const std::string ran = bench.directory / "ran";
+  a.options.bootstrap_method = method("restore", script(bench, "restore.sh", "touch " + ran));
+  a.options.bootstrap_method.recovery_conf = json::Value::object().set("recovery_target_nmae", "x");
+  a.agent();
+  const auto created = a.perform(ha::TaskKind::bootstrap);
+  REQUIRE(created.has_error());
+  CHECK(created.error().text().find("did you mean recovery_target_name?") != std::string::npos);
+  CHECK_FALSE(std::filesystem::exists(ran));
+}

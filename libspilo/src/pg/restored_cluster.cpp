@@ -59,6 +59,15 @@ class PrivateDirectory {
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
+  // If a misspelt target were left out, the recovery would continue to the end of the archive.
+  if (const auto* recovery = method.recovery_conf.as_object())
+    for (const auto& entry : *recovery)
+      if (const auto meant = meant_recovery_parameter(entry.first); !meant.empty())
+        co_return Error(errc::invalid_argument,
+                        fmt::format("bootstrap.{}.recovery_conf.{} is unknown; did you mean {}?",
+                                    method.name,
+                                    entry.first,
+                                    meant));
   restore_began = clock.wall_now();
   const bool in_place = method.no_params;
   const auto possible = in_place ? data.may_work_in_place(method.name) : Result<void>();

@@ -223,6 +223,10 @@ bool is_recovery_parameter(std::string_view name) noexcept {
   return contains(recovery_parameters, name);
 }
 
+std::string_view meant_recovery_parameter(std::string_view name) noexcept {
+  return closest_name(name, recovery_parameters);
+}
+
 std::vector<DirectoryMethod> standby_methods(const PgOptions& local, const DynamicConfig& dynamic) {
   const auto* names = dynamic.document.find_path("standby_cluster.create_replica_methods");
   if (names == nullptr) return {};
