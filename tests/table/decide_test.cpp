@@ -419,10 +419,19 @@ TEST_CASE("state: a node keeps the address of its running server if the store lo
     machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
     moved.conn_url = "postgres://10.0.0.7:5433/postgres";
   }
+  bool restarts = false;
+  SUBCASE("pg_ctl has restarted the server with its old options") {
+    machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
+    moved.conn_url = "postgres://10.0.0.7:5433/postgres";
+    restarts = true;
+  }
   SUBCASE("the agent has started after the change") {
     moved.conn_url = "postgres://10.0.0.1:5433/postgres";
   }
   machine.step(t0 + 1s, WallTime{}, ha::IdentityChanged{moved});
+  auto down = c;
+  down.stopped();
+  if (restarts) machine.step(t0 + 1s, WallTime{}, ha::PostgresObserved{down.node()});
   c.node().observed_at = t0 + 2s;
   c.node().pending_restart_reason =
       *json::parse(R"({"port":{"old_value":"5432","new_value":"5433"}})");

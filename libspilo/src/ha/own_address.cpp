@@ -44,7 +44,17 @@ std::string with_running_port(const Identity& identity, const Facts& facts) {
 }  // namespace
 
 void note_server_url(const Identity& identity, Facts& facts) {
-  if (facts.node && has_moved(identity, facts)) facts.server_url = identity.conn_url;
+  if (!facts.node) return;
+  const auto& node = *facts.node;
+  if (has_moved(identity, facts)) {
+    facts.server_url = identity.conn_url;
+    if (!node.down()) facts.running_url = identity.conn_url;
+  } else if (facts.node_current() && node.running() && node.problem.empty() &&
+             facts.server_url == identity.conn_url) {
+    // The server was down, but has returned at its old address: `pg_ctl restart` keeps the old options.
+    facts.server_url =
+        facts.running_url.empty() ? with_running_port(identity, facts) : facts.running_url;
+  }
 }
 
 std::string conn_url(const Identity& identity, const Facts& facts) {

@@ -216,6 +216,7 @@ struct ServerFacts {
   std::optional<FinishedTask> last_task;
   // The configured address when the server was last down or known to listen there. Empty: unknown.
   std::string server_url;
+  std::string running_url;  // the last configured address at which the server was seen to listen
 
   bool node_current() const noexcept { return node && node->observed_at >= node_changed_at; }
   bool operator==(const ServerFacts&) const = default;
