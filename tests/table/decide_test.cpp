@@ -441,6 +441,29 @@ TEST_CASE("state: a node keeps the address of its running server if the store lo
   CHECK(ha::conn_url(machine.identity(), machine.facts()) == before);
 }
 
+TEST_CASE("state: a restarted agent keeps the old address while a change is pending") {
+  auto c = healthy();
+  const std::string before = c.id.conn_url;
+  const char* pending = R"({"port":{"old_value":"5432","new_value":"5433"}})";
+  SUBCASE("the previous agent has published the new port while the server was down") {
+    c.id.conn_url = c.cluster().members[0].conn_url = "postgres://10.0.0.1:5433/postgres";
+  }
+  SUBCASE("the host changes") {
+    c.id.conn_url = "postgres://10.0.0.7:5432/postgres";
+    pending = R"({"listen_addresses":{"old_value":"10.0.0.1","new_value":"10.0.0.7"}})";
+  }
+  c.node().pending_restart_reason = *json::parse(pending);
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(ha::conn_url(machine.identity(), machine.facts()) == before);
+  // pg_ctl restarts the server with its old options.
+  auto down = c;
+  down.stopped();
+  look(machine, down, t0 + 1s);
+  look(machine, c, t0 + 2s);
+  CHECK(ha::conn_url(machine.identity(), machine.facts()) == before);
+}
+
 TEST_CASE("state: a node publishes a new host at once if its server already listens there") {
   const auto publishes = [](const char* listening) {
     auto c = healthy();

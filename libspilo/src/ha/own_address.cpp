@@ -54,6 +54,10 @@ void note_server_url(const Identity& identity, Facts& facts) {
     // The server was down, but has returned at its old address: `pg_ctl restart` keeps the old options.
     facts.server_url =
         facts.running_url.empty() ? with_running_port(identity, facts) : facts.running_url;
+  } else if (facts.server_url.empty() && facts.cluster && node.running()) {
+    // This agent has started beside a server with a pending address. Keep the address from the store,
+    // because the agent publishes the configured address as soon as the server is down.
+    facts.running_url = conn_url(identity, facts);
   }
 }
 
@@ -62,7 +66,11 @@ std::string conn_url(const Identity& identity, const Facts& facts) {
   // The store may have lost this address, or may have an older one.
   if (!facts.server_url.empty()) return facts.server_url;
   const auto* published = facts.cluster->member(identity.node);
-  if (published != nullptr && !published->conn_url.empty()) return published->conn_url;
+  // The previous agent also published the configured address while the server was down. So that
+  // address in the key does not show that the server listens there.
+  if (published != nullptr && !published->conn_url.empty() &&
+      published->conn_url != identity.conn_url)
+    return published->conn_url;
   const auto& term = facts.cluster->term;
   // The address in `term` belongs to the server that has led. Another machine with this name must not
   // publish it: the members would take its agent for the agent of that server.
