@@ -253,10 +253,15 @@ TEST_CASE("a restore does not begin if its recovery target is misspelt") {
   Node a(bench, "n1");
   const std::string ran = bench.directory / "ran";
   a.options.bootstrap_method = method("restore", script(bench, "restore.sh", "touch " + ran));
-  a.options.bootstrap_method.recovery_conf = json::Value::object().set("recovery_target_nmae", "x");
+  const char* name = "recovery_target_nmae";
+  SUBCASE("two letters are swapped") {}
+  SUBCASE("a word is missing") {
+    name = "target_name";
+  }
+  a.options.bootstrap_method.recovery_conf = json::Value::object().set(name, "x");
   a.agent();
   const auto created = a.perform(ha::TaskKind::bootstrap);
   REQUIRE(created.has_error());
-  CHECK(created.error().text().find("did you mean recovery_target_name?") != std::string::npos);
+  CHECK(created.error().text().find("did you mean recovery_target_name") != std::string::npos);
   CHECK_FALSE(std::filesystem::exists(ran));
 }

@@ -36,6 +36,9 @@ constexpr std::array<std::string_view, 14> recovery_parameters = {"archive_clean
 constexpr std::array<std::string_view, 3> gone_recovery_parameters = {
     "standby_mode", "trigger_file", "promote_trigger_file"};
 
+constexpr std::string_view target_advice =
+    "it belongs into the recovery_conf of the bootstrap method that restores a backup";
+
 template <class Range>
 bool contains(const Range& range, std::string_view name) noexcept {
   return std::find(range.begin(), range.end(), name) != range.end();
@@ -76,7 +79,7 @@ void add_layer(Layers& into, const Layer& layer, std::vector<std::string>& warni
     } else if (contains(gone_recovery_parameters, name)) {
       drop("PostgreSQL 12 and later do not know it");
     } else if (name.starts_with("recovery_target")) {
-      drop("it belongs into the recovery_conf of the bootstrap method that restores a backup");
+      drop(target_advice);
     } else if (shared_parameter(name) != nullptr) {
       if (layer.local || layer.section != "parameters") {
         drop(
@@ -172,6 +175,9 @@ void set_recovery(Settings& settings,
       chosen["recovery_min_apply_delay"] = standby->recovery_min_apply_delay;
   }
   for (const auto& [name, value] : chosen) {
+    if (name.starts_with("recovery_target") && name != "recovery_target_timeline")
+      settings.warnings.push_back(
+          fmt::format("postgresql.recovery_conf.{} is not used: {}", name, target_advice));
     if (!is_recovery_parameter(name) || name.starts_with("recovery_target") ||
         name.starts_with("primary_"))
       continue;
