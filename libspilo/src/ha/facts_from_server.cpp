@@ -358,7 +358,7 @@ void AddEvent::operator()(TaskDone& event) {
                                 .compared_at = f_.now,
                                 .outside = f_.last_task->task.upstream.remote};
   if (joined || (!f_.last_task->failure && kind == TaskKind::promote)) m_.own_history.reset();
-  // follow_without_lock() has its own pause. Its failures must not delay the repair under the next leader.
+  // follow_without_lock() waits between its own attempts. Its failures must not delay the repair under the next leader.
   const bool only_compared = f_.last_task->task.unchanged && f_.node && f_.node->running();
   if (f_.last_task->failure && !kept && !only_compared &&
       (attempt || kind == TaskKind::bootstrap)) {

@@ -246,7 +246,7 @@ void warn_of_withheld(Plan& plan) {
 }
 
 // Returns how far a replica may move its copy of a slot that `status` shows at `published`. That position
-// can lie beyond the end of its timeline. On a later timeline the reader has not seen the WAL there.
+// can lie beyond the end of its timeline. A later timeline has other WAL there, which the reader has not received.
 Lsn target_of_copy(const Plan& plan, Lsn published) {
   const auto timeline = plan.cluster->status.timeline;
   if (timeline == TimelineId{}) return published;

@@ -200,8 +200,9 @@ struct Plan {
   // Whether the WAL of `member`, which ends at `end` on `timeline`, belongs to a history that a
   // demotion has discarded. Such a log can be the longest, and still lack acknowledged commits.
   bool is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const;
-  // Whether this server has left the standby leader's timeline more than maximum_lag_on_failover
-  // before that leader's position. Its data may be from an external server that was restored.
+  // Whether this server's timeline branches off the standby leader's timeline too early: more than
+  // maximum_lag_on_failover bytes before that leader's position.
+  // Its data may be from an external server that was restored.
   bool branched_early() const;
   // The external server of this standby cluster lacks commits of this node.
   bool keeps_from_outside() const;

@@ -214,7 +214,7 @@ struct ServerFacts {
   TimePoint observation_asked_at{};
   std::optional<RunningTask> task;
   std::optional<FinishedTask> last_task;
-  // The configured address when the server was last down or known to listen there. Empty: unknown.
+  // The configured address, saved whenever the server is down or listens at that address. Empty: unknown.
   std::string server_url;
   std::string running_url;  // the last configured address at which the server was seen to listen
 
@@ -379,8 +379,8 @@ struct LockMemory {
   // the store has lost since. Zero: `status` is newer.
   Lsn optime_heard{};
   std::uint64_t optime_heard_in = 0;  // the grant under which the leader sent that position
-  // The leader's address in its last request for a promise that came while this node did not stream,
-  // and the version of `term` at that time.
+  // The address in the leader's last request for a promise, and the version of `term` then.
+  // This node saves both only while it does not stream.
   std::string address_heard;
   dcs::Version address_heard_in;
   // The version of `term` when this leader last sent another address than the one in `term`.
