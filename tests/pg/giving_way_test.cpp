@@ -7,6 +7,8 @@
 #include <optional>
 
 #include "pg/parts.hpp"
+#include "pg/user_programs.hpp"
+#include "spilo/pg/command.hpp"
 
 namespace spilo::test {
 namespace {
@@ -375,6 +377,36 @@ TEST_CASE("a stopped standby that may have commits of its own starts without an 
   rejoin.upstream.remote = rejoin.upstream.own_history = true;
   REQUIRE_OK(ours.perform(rejoin));
   CHECK(ours.value("SELECT current_setting('primary_conninfo') = ''") == "t");
+}
+
+TEST_CASE("a rewound standby follows the external server although no node leads") {
+  Bench bench;
+  Node ours(bench, "n1");
+  Node outside(bench, "n2");
+  REQUIRE_OK(ours.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(outside.perform(ha::TaskKind::clone, ours));
+  REQUIRE(outside.observe_until(Node::streams));
+  REQUIRE_OK(outside.perform(ha::TaskKind::promote));
+  REQUIRE_OK(outside.sql("CHECKPOINT"));
+  REQUIRE_OK(ours.sql("CREATE TABLE lost AS SELECT 1 AS i"));
+  REQUIRE_OK(ours.stop());
+  // The machine has failed between pg_rewind and the start of the server.
+  const auto& dir = ours.options.data_dir;
+  pg::Command command(
+      script(bench,
+             "rewind.sh",
+             "pg_rewind -D " + dir +
+                 " --source-server='host=127.0.0.1 port=" + std::to_string(outside.options.port) +
+                 " dbname=postgres user=super' && touch " + dir + "/standby.signal"));
+  command.env("PGPASSWORD", outside.options.superuser.password);
+  const auto rewound =
+      run(bench.io, pg::run_program(bench.clock, command, bench.clock.now() + 1min));
+  REQUIRE(rewound.has_value());
+  REQUIRE_MESSAGE(rewound->ok(), rewound->last_words());
+  ha::Task rejoin{.kind = ha::TaskKind::rejoin, .upstream = outside.as_upstream(), .follow = false};
+  rejoin.upstream.remote = true;
+  REQUIRE_OK(ours.perform(rejoin));
+  CHECK(ours.value("SELECT current_setting('primary_conninfo') <> ''") == "t");
 }
 
 TEST_CASE("without pg_rewind a crashed primary keeps commits that the external server lacks") {

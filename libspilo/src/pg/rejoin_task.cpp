@@ -25,6 +25,15 @@ bool end_old_receiver(pid_t postmaster, TimePoint now) {
   return receiver != 0 && start_of(receiver) < now - 2min && ::kill(receiver, SIGTERM) == 0;
 }
 
+// Whether pg_rewind has changed these data, and their recovery has not made them consistent yet.
+// PostgreSQL renames backup_label when this recovery begins.
+bool needs_wal_after_rewind(const std::string& data_dir, const ControlData& control) {
+  auto label = read_file(data_dir + "/backup_label");
+  if (label.has_error() && control.backup_start != Lsn{})
+    label = read_file(data_dir + "/backup_label.old");
+  return label.has_value() && label->find("BACKUP METHOD: pg_rewind") != std::string::npos;
+}
+
 }  // namespace
 
 Async<bool> PgController::Impl::must_stop(ha::Task task, const NodeView* live) {
@@ -405,6 +414,10 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       decision.may_copy = facts->copy_allowed;
     }
     log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
+    // Without the external server's WAL, a rewound server would never finish its start, and could not lead.
+    if (task.upstream.remote && !own_history && decision.step == RejoinStep::follow &&
+        needs_wal_after_rewind(options.data_dir, facts->local))
+      task.follow = true;
     // In synchronous mode, commits can wait for this server as soon as it streams. So if the
     // upstream does not answer, do not connect to it yet. First the histories must be compared. The
     // same applies during its promotion: the new timeline may begin before the end of our WAL.
