@@ -13,6 +13,14 @@ TEST_CASE("decide: logical slots outlive a failover") {
     c.config().logical_slots = {feed};
     c.memory.status_written.timeline = c.node().timeline;
   };
+  const auto has_copy = [&](Case& c) {
+    wanted(c);
+    c.node().logical_slots = c.memory.slots_planned.logical = {feed};
+    c.node().logical_slots[0].confirmed = c.memory.slots_planned.logical[0].confirmed = Lsn{900};
+    c.cluster().status.slots["feed"] = Lsn{900};
+    c.cluster().status.timeline = c.node().timeline;
+    c.memory.copies_missing_since = t0 - 10s;
+  };
   check({
       {"a primary creates the configured logical slots",
        [&](Case& c) {
@@ -41,27 +49,15 @@ TEST_CASE("decide: logical slots outlive a failover") {
        {"start-task restart upstream=n2 slots=feed"}},
       {"a replica copies a logical slot again once its reader has set two_phase",
        [&](Case& c) {
-         wanted(c);
-         c.node().logical_slots = c.memory.slots_planned.logical = {feed};
-         c.node().logical_slots[0].confirmed = c.memory.slots_planned.logical[0].confirmed =
-             Lsn{900};
-         c.cluster().status.slots["feed"] = Lsn{900};
+         has_copy(c);
          c.cluster().status.two_phase_slots = {"feed"};
-         c.cluster().status.timeline = c.node().timeline;
-         c.memory.copies_missing_since = t0 - 10s;
        },
        "copy-slots",
        {"start-task restart upstream=n2 slots=feed"}},
       {"a replica copies a logical slot again once its reader has cleared two_phase",
        [&](Case& c) {
-         wanted(c);
-         c.node().logical_slots = c.memory.slots_planned.logical = {feed};
-         c.node().logical_slots[0].confirmed = c.memory.slots_planned.logical[0].confirmed =
-             Lsn{900};
-         c.cluster().status.slots["feed"] = Lsn{900};
+         has_copy(c);
          c.node().logical_slots[0].two_phase = true;
-         c.cluster().status.timeline = c.node().timeline;
-         c.memory.copies_missing_since = t0 - 10s;
        },
        "copy-slots",
        {"start-task restart upstream=n2 slots=feed"}},
