@@ -373,8 +373,8 @@ std::vector<std::string> slots_to_copy(const Plan& plan) {
   const auto& status = plan.cluster->status;
   for (const auto& slot : permanent_logical(plan)) {
     const auto* copy = present(plan, slot);
-    // With another `two_phase`, a promoted copy would send a prepared transaction twice, or not at all.
-    // Patroni and the first release publish neither a timeline nor this list.
+    // If a copy's `two_phase` differs from the slot's, the next primary sends a prepared transaction twice, or never.
+    // Patroni and the first release publish neither `timeline` nor `two_phase_slots`.
     const bool two_phase = std::ranges::count(status.two_phase_slots, slot.name) > 0;
     const bool outdated = copy != nullptr && !copy->synced && status.timeline != TimelineId{} &&
                           copy->two_phase != two_phase;

@@ -63,7 +63,7 @@ void note_server_url(const Identity& identity, Facts& facts) {
 
 std::string conn_url(const Identity& identity, const Facts& facts) {
   if (!facts.node || !facts.cluster || has_moved(identity, facts)) return identity.conn_url;
-  // The store may have lost this address, or may have an older one.
+  // Prefer the address that this agent has saved: the store may have none, or an older one.
   if (!facts.server_url.empty()) return facts.server_url;
   const auto* published = facts.cluster->member(identity.node);
   // The previous agent also published the configured address while the server was down. So that

@@ -202,7 +202,7 @@ struct Plan {
   bool is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const;
   // Whether this server's timeline branches off the standby leader's timeline too early: more than
   // maximum_lag_on_failover bytes before that leader's position.
-  // Its data may be from an external server that was restored.
+  // This server's data may then be from an external server that was restored.
   bool branched_early() const;
   // The external server of this standby cluster lacks commits of this node.
   bool keeps_from_outside() const;
@@ -494,7 +494,7 @@ bool give_lock_up(Plan& plan, const std::string& why);
 void configure_late_data(Plan& plan);
 
 // ---- the address of this node's server (own_address.cpp) ----
-// Keeps Facts::server_url up to date.
+// Keeps Facts::server_url and Facts::running_url up to date.
 void note_server_url(const Identity& identity, Facts& facts);
 
 // ---- a store that has lost all its data (store_loss.cpp) ----

@@ -93,7 +93,7 @@ struct Member {
   // True if a restored store has `standby_cluster`, and this member removes it again. libspilo only.
   bool repeats_promotion = false;
   // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
-  // WAL. It does not take the lock. libspilo only.
+  // WAL. Such a member does not take the lock. libspilo only.
   bool branched_early = false;
   bool operator==(const Member&) const = default;
 };
@@ -156,7 +156,7 @@ struct ClusterStatus {  // key `status`
   std::map<std::string, TimelineId> lost_slots;
   // The timeline of `optime` and `slots`, in a standby cluster or with logical slots. Otherwise 0. libspilo only.
   TimelineId timeline{};
-  // The leader's logical slots that have `two_phase`. A subscription sets it when it starts to stream. libspilo only.
+  // The leader's logical slots that have `two_phase`. A subscription sets this option at its start. libspilo only.
   std::vector<std::string> two_phase_slots;
   bool operator==(const ClusterStatus&) const = default;
 };
