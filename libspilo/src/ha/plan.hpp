@@ -494,7 +494,7 @@ bool give_lock_up(Plan& plan, const std::string& why);
 void configure_late_data(Plan& plan);
 
 // ---- the address of this node's server (own_address.cpp) ----
-// Keeps Facts::server_url and Facts::running_url up to date.
+// Keeps Facts::server_url up to date.
 void note_server_url(const Identity& identity, Facts& facts);
 
 // ---- a store that has lost all its data (store_loss.cpp) ----

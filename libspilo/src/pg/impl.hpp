@@ -101,6 +101,7 @@ struct PgController::Impl {
   void look_at_control_file(NodeView& view);
   void look_for_server(NodeView& view);
   void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);
+  void look_at_address(NodeView& view, const PostmasterFile& file) const;
   void report_down(NodeView& view);
 
   // ---- waiting_standby.cpp ----

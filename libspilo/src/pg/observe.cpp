@@ -10,6 +10,7 @@
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
+#include "listen_address.hpp"
 #include "log_end.hpp"
 #include "reset_wal.hpp"
 #include "restore_calls.hpp"
@@ -358,6 +359,16 @@ void PgController::Impl::without_answer(NodeView& view,
   }
 }
 
+void PgController::Impl::look_at_address(NodeView& view, const PostmasterFile& file) const {
+  if (file.single_user || file.port == 0) return;
+  // postmaster.pid has only the first host. So use the command line, or else the server's answer.
+  auto hosts = postmaster.listen_addresses();
+  const auto* change = view.pending_restart_reason.find("listen_addresses");
+  if (hosts.empty() && view.running() && view.problem.empty())
+    hosts = change != nullptr ? change->get_string("old_value") : local.listen;
+  view.former_url = former_url(local, hosts, file.port);
+}
+
 Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
   const auto began = clock.now();
   auto answers = co_await disk.answers(deadline);
@@ -559,6 +570,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
       if (view.role == NodeView::Role::replica) marks.clean(file->pid);
     }
   }
+  look_at_address(view, *file);
   // End the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
   if (!task_running && (view.running() || view.waits_for_primary)) {
     const auto kept = read_file(own_wal_first_path());

@@ -214,9 +214,8 @@ struct ServerFacts {
   TimePoint observation_asked_at{};
   std::optional<RunningTask> task;
   std::optional<FinishedTask> last_task;
-  // The configured address, saved whenever the server is down or listens at that address. Empty: unknown.
+  // The published address at which the server was last seen running. Empty: unknown.
   std::string server_url;
-  std::string running_url;  // the last configured address at which the server was seen to listen
 
   bool node_current() const noexcept { return node && node->observed_at >= node_changed_at; }
   bool operator==(const ServerFacts&) const = default;

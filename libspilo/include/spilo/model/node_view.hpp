@@ -163,6 +163,9 @@ struct NodeView {
   // been a member's.
   bool unfinished_first_copy = false;
   bool copy_hangs = false;  // a restore program makes no progress, and the old data are intact
+  // Not empty if the server may need a restart to listen at its configured address. The value is the
+  // configured URL with the server's present host and port, as far as other nodes can use them.
+  std::string former_url;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }
