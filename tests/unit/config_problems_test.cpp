@@ -123,6 +123,10 @@ TEST_CASE("config: each error has its cure") {
 }
 
 TEST_CASE("config: settings without an effect are warnings") {
+  const auto restoring = [](const std::string& keys) {
+    return replaced("name: n1",
+                    "name: n1\nbootstrap: {method: pitr, pitr: {command: restore, " + keys + "}}");
+  };
   struct Row {
     std::string text;
     const char* problems;
@@ -227,6 +231,19 @@ TEST_CASE("config: settings without an effect are warnings") {
       {replaced("name: n1", "name: n1\nbootstrap: {method: pitr, pitr: {no_params: true}}"),
        "node.yml:4: warning: bootstrap.pitr.command: is not set, but bootstrap.method names this "
        "method: a new cluster is made by initdb, and is empty\n"},
+      {restoring("recovery_conf: {recovery_target_nmae: a}"),
+       "node.yml:4: warning: bootstrap.pitr.recovery_conf.recovery_target_nmae: is unknown; did "
+       "you mean recovery_target_name?\n"},
+      {restoring("recovery_conf: {recovery_target_time: }"),
+       "node.yml:4: warning: bootstrap.pitr.recovery_conf.recovery_target_time: has no value; "
+       "without a target, a restore replays the whole archive\n"},
+      {restoring("recovery.conf: {recovery_target_name: a}"),
+       "node.yml:4: warning: bootstrap.pitr.recovery.conf: is unknown; did you mean "
+       "recovery_conf?\n"},
+      {restoring("no_params: true, recovery_target_name: a"),
+       "node.yml:4: warning: bootstrap.pitr.recovery_target_name: has no effect here; move it into "
+       "the method's recovery_conf\n"},
+      {restoring("recovery_target_name: a"), ""},
       {replaced("name: n1", "name: n1\nttl: 30"),
        "node.yml:4: warning: ttl: has no effect in this file: it applies to the whole cluster; "
        "change it with spiloctl edit-config (bootstrap.dcs sets it for a cluster that does not "

@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "readers.hpp"
+#include "spilo/model/recovery_parameters.hpp"
 
 namespace spilo::config {
 
@@ -29,6 +30,9 @@ DirectoryMethod read_bootstrap_method(const json::Value& document, Reporter& rep
   const auto name = section.text("method", "initdb");
   if (name == "initdb" || !section.present()) return {};
   auto method = parse_directory_method(*section.self(), name);
+  // Only warn: the agent of an existing cluster does not use this method, and must still start.
+  for (const auto& mistake : recovery_mistakes(method))
+    report.warning(mistake.path, mistake.message);
   if (!method.command.empty()) return method;
   report.warning(section.path_of(fmt::format("{}.command", name)),
                  fmt::format("is not set, but {} names this method: a new cluster is made by "

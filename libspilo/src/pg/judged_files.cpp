@@ -18,6 +18,7 @@
 #include "configuration.hpp"
 #include "files.hpp"
 #include "spilo/model/postgresql_keys.hpp"
+#include "spilo/model/recovery_parameters.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;

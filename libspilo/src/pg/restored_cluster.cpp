@@ -15,6 +15,7 @@
 #include "creation_tag.hpp"
 #include "impl.hpp"
 #include "reset_wal.hpp"
+#include "spilo/model/recovery_parameters.hpp"
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
 
@@ -56,32 +57,12 @@ class PrivateDirectory {
   std::string path_;
 };
 
-// Refuses a name that was probably meant as a recovery parameter. If a target were left out, the
-// recovery would continue to the end of the archive.
-Result<void> check_targets(const DirectoryMethod& method) {
-  const auto* recovery = method.recovery_conf.as_object();
-  if (recovery == nullptr) return {};
-  for (const auto& [name, value] : *recovery) {
-    const auto meant = meant_recovery_parameter(name);
-    // pause_at_recovery_target is an old parameter, and names no target.
-    const bool like_target =
-        name.find("target") != std::string::npos && name != "pause_at_recovery_target";
-    if (meant.empty() && (is_recovery_parameter(name) || !like_target)) continue;
-    return Error(
-        errc::invalid_argument,
-        fmt::format("bootstrap.{}.recovery_conf.{} is unknown; did you mean {}?",
-                    method.name,
-                    name,
-                    meant.empty() ? "recovery_target_name or recovery_target_time" : meant));
-  }
-  return {};
-}
-
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
-  const auto targets = check_targets(method);
-  if (targets.has_error()) co_return targets.error();
+  for (const auto& mistake : recovery_mistakes(method))
+    if (mistake.prevents_restore)
+      co_return Error(errc::invalid_argument, fmt::format("{} {}", mistake.path, mistake.message));
   restore_began = clock.wall_now();
   const bool in_place = method.no_params;
   const auto possible = in_place ? data.may_work_in_place(method.name) : Result<void>();

@@ -10,6 +10,7 @@
 #include "../core/comma_list.hpp"
 #include "conninfo.hpp"
 #include "spilo/model/postgresql_keys.hpp"
+#include "spilo/model/recovery_parameters.hpp"
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
 #include "spilo/model/written_values.hpp"
@@ -17,20 +18,6 @@
 namespace spilo::pg {
 namespace {
 
-constexpr std::array<std::string_view, 14> recovery_parameters = {"archive_cleanup_command",
-                                                                  "recovery_end_command",
-                                                                  "restore_command",
-                                                                  "recovery_min_apply_delay",
-                                                                  "recovery_target",
-                                                                  "recovery_target_action",
-                                                                  "recovery_target_inclusive",
-                                                                  "recovery_target_lsn",
-                                                                  "recovery_target_name",
-                                                                  "recovery_target_time",
-                                                                  "recovery_target_timeline",
-                                                                  "recovery_target_xid",
-                                                                  "primary_conninfo",
-                                                                  "primary_slot_name"};
 // Old recovery parameters, which are not used. PostgreSQL 16 has removed promote_trigger_file, and
 // PostgreSQL 12 the others.
 constexpr std::array<std::string_view, 3> gone_recovery_parameters = {
@@ -223,14 +210,6 @@ const std::string* Settings::parameter(std::string_view name) const noexcept {
   for (const auto& [key, value] : parameters)
     if (key == name) return &value;
   return nullptr;
-}
-
-bool is_recovery_parameter(std::string_view name) noexcept {
-  return contains(recovery_parameters, name);
-}
-
-std::string_view meant_recovery_parameter(std::string_view name) noexcept {
-  return closest_name(name, recovery_parameters);
 }
 
 std::vector<DirectoryMethod> standby_methods(const PgOptions& local, const DynamicConfig& dynamic) {

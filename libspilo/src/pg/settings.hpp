@@ -125,10 +125,6 @@ std::string local_address(std::string_view listen_addresses);
 // that time.
 Duration longest_checkpoint(std::string_view timeout, bool spread);
 
-bool is_recovery_parameter(std::string_view name) noexcept;
-// The recovery parameter of which `name` is a misspelling. Empty: none.
-std::string_view meant_recovery_parameter(std::string_view name) noexcept;
-
 // If PostgreSQL refused a parameter because the value is out of range: the nearest value that is
 // allowed. Empty if there was another reason.
 std::string nearest_allowed(std::string_view messages, std::string_view name);
