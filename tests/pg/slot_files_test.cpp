@@ -256,7 +256,12 @@ TEST_CASE("slot files: a reader continues at a promoted replica") {
     CHECK_FALSE(fs::exists(place));
   }
   REQUIRE_OK(replica.slots.write(*copies));
+  // While a new copy replaces the old one, the slot exists at all times.
+  std::ofstream(place + "/state", std::ios::app) << "old";
   const Events events(place);
+  REQUIRE_OK(replica.slots.write(*copies));
+  CHECK(slurp(place + "/state") == copies->front().state);
+  CHECK(events.first() == 0);
   replica.slots.remove_without_logical_wal({{.name = copies->front().name}});
   CHECK(fs::exists(place));
   replica.slots.remove_without_logical_wal({});

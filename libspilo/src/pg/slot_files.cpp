@@ -147,7 +147,12 @@ Result<void> SlotFiles::write(const std::vector<SlotCopy>& copies) const {
       if (written.has_error()) return written;
     }
     const auto place = fmt::format("{}/{}", slots, copy.name);
-    remove_slot(place);
+    // Replace an old copy in one step, so that a failure never leaves the replica without the slot.
+    if (exists(place)) {
+      if (auto written = write_file(place + "/state", copy.state, 0600); written.has_error())
+        return written;
+      continue;
+    }
     const auto building = place + ".tmp";
     std::error_code ignored;
     std::filesystem::remove_all(building, ignored);
