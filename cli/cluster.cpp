@@ -357,7 +357,9 @@ void advise_on_refusal(App& app, const Answer& answer) {
 std::string brief(const Answer& answer) {
   std::string out;
   bool tag = false;
-  for (const char letter : answer.body) {
+  // The title and the heading of an error page only repeat the status.
+  const auto paragraph = answer.body.find("<p>");
+  for (const char letter : answer.body.substr(paragraph == std::string::npos ? 0 : paragraph)) {
     if (letter == '<') tag = true;
     const bool blank = std::isspace(static_cast<unsigned char>(letter)) != 0;
     if (!tag && !(blank && (out.empty() || out.back() == ' '))) out += blank ? ' ' : letter;

@@ -4,6 +4,7 @@
 
 #include <doctest/doctest.h>
 
+#include "cli/cluster.hpp"
 #include "cli/cluster_table.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -279,4 +280,12 @@ TEST_CASE("the history has five columns and no title") {
   CHECK(render(history_table(lines), Format::json) ==
         "[{\"TL\": 1, \"LSN\": 25623960, \"Reason\": \"no recovery target specified\", "
         "\"Timestamp\": \"\", \"New Leader\": \"\"}]\n");
+}
+
+TEST_CASE("an error page is shown without its title and heading") {
+  Answer answer;
+  answer.body = "<title>Error 503</title>\n<h1>Error 503</h1><p>the store is away.</p></body>\n";
+  CHECK(brief(answer) == "the store is away.");
+  answer.body = "<h1>Bad Gateway</h1>";
+  CHECK(brief(answer) == "Bad Gateway");
 }
