@@ -58,6 +58,17 @@ TEST_CASE("decide: an orderly stop") {
        },
        "stop-release",
        {R"(release-lock {"optime":1100})"}},
+      {"an agent that can't use its data directory does not release the lock of its previous run",
+       [](Case& c) {
+         c.i_lead();
+         c.stopped();
+         c.node().data_dir = NodeView::DataDir::unusable;
+         c.facts.lock_granted = dcs::Version{};
+         c.cluster().leader->session = SessionId("previous");
+         c.facts.stop_requested = true;
+       },
+       "stop-exit",
+       {}},
       {"an agent that is told to stop publishes that its server is down before it ends",
        [](Case& c) {
          c.nobody_leads();

@@ -121,6 +121,12 @@ struct Plan {
   bool lock_is_old() const {
     return lock_mine && cluster->leader->version != f.lock_granted && !id.plant.no_grant_check;
   }
+  // Whether a server that this agent can't find may still accept writes under the lock of the agent's
+  // previous run. For example, the server belongs to another user. That lock must expire, not be released.
+  bool may_miss_server() const {
+    return node->data_dir == NodeView::DataDir::unusable && lock_is_old() &&
+           cluster->leader->session != f.session;
+  }
   // True if the last read shows that our leader key has expired, and this node leads on promises.
   bool leads_without_key() const { return leads_on_promises(id, f, mem); }
   // Returns a leader to which this node has promised not to take the lock. Null: no promise applies.

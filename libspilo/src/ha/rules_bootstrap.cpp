@@ -18,11 +18,7 @@ std::string last_failure(const Plan& plan) {
 
 bool data_dir_unusable(Plan& plan) {
   if (plan.node->data_dir != NodeView::DataDir::unusable) return false;
-  // An agent that has just started can't find a server in a directory that it can't read. That
-  // server may still accept writes under the lock of the agent's previous run. So let that lock
-  // expire: the guard ends the server before.
-  const bool may_run = plan.lock_is_old() && plan.cluster->leader->session != plan.f.session;
-  if (plan.lock_mine && plan.node->down() && !may_run) plan.release();
+  if (plan.lock_mine && plan.node->down() && !plan.may_miss_server()) plan.release();
   return plan.say("the data directory can't be used and is left alone: {}", plan.node->problem);
 }
 

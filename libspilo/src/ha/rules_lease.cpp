@@ -141,6 +141,7 @@ bool stop_server(Plan& plan) {
 
 bool stop_release(Plan& plan) {
   if (!plan.f.stop_requested || !plan.lock_mine || plan.node == nullptr) return false;
+  if (plan.may_miss_server()) return false;
   // If the store does not answer, exit without releasing the lock: the leader key expires by
   // itself.
   if (!plan.f.store_answers && !plan.busy(InFlight::release)) return false;
