@@ -6,6 +6,7 @@
 
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <set>
 
 #include "impl.hpp"
@@ -36,6 +37,12 @@ std::vector<std::string> names_in(const std::string& directory) {
 bool exists(const std::string& path) noexcept {
   struct stat info {};
   return ::lstat(path.c_str(), &info) == 0;
+}
+
+std::string from_root(const std::string& path) {
+  std::error_code error;
+  const auto full = std::filesystem::absolute(path, error);
+  return error ? path : full.string();
 }
 
 std::string without_links(std::string path) {

@@ -34,6 +34,8 @@ std::vector<std::string> names_in(const std::string& directory);
 bool is_mount_point(const std::string& path) noexcept;
 // Whether entries of this directory can be created, removed and renamed.
 bool is_writable(const std::string& directory) noexcept;
+// Puts the working directory before a relative path.
+std::string from_root(const std::string& path);
 // If the path is a symbolic link, returns its target, even if the target does not exist.
 std::string without_links(std::string path);
 // Returns a text that identifies this directory. Even a directory that is created later at the same

@@ -20,8 +20,11 @@ using namespace std::chrono_literals;
 namespace asio = boost::asio;
 
 Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<std::string> more) {
-  Command command(programs.path("postgres"));
+  Command command(programs.full_path("postgres"));
   command.is_server = true;
+  // The guard finds a server by its working directory. PostgreSQL itself goes there only after it has
+  // read its configuration, which can take longer than the lease.
+  command.working_directory = places.data_dir();
   command.has_password = !options.replication.password.empty();
   auto raised = configuration.raised_parameters(as_primary);
   for (auto& value : slot_files.raised_parameters()) raised.push_back(std::move(value));

@@ -323,7 +323,7 @@ void Postmaster::ended(pid_t pid) {
 void Postmaster::end_moved() {
   const pid_t pid = watch_.pid();
   if (!watch_.alive()) return;
-  if (pid == child_ && known_by_file_ != pid) return;  // it has not entered its directory yet
+  if (pid == child_ && known_by_file_ != pid) return;  // a wrapper script may be in any directory
   guard::DirectoryId id;
   const int problem = guard::directory_id(places_.data_dir().c_str(), id);
   // An error other than "not found" does not prove that the directory was moved away. Perhaps it
@@ -346,7 +346,7 @@ void Postmaster::end_moved() {
 // which it was started. If it got the path from PGDATA, only its file postmaster.pid shows it.
 void Postmaster::find_moved() {
   const std::string end(1, '\0');
-  const auto started_here = end + "-D" + end + places_.data_dir() + end;
+  const auto started_here = end + "-D" + end + from_root(places_.data_dir()) + end;
   for (const auto& name : names_in("/proc")) {
     if (name[0] < '1' || name[0] > '9') continue;
     const auto process = "/proc/" + name;
@@ -382,8 +382,8 @@ void Postmaster::find_moved() {
 }
 
 Result<void> Postmaster::kill_now() {
-  // Kill a postmaster that has not entered the data directory yet, because end_server() would not
-  // find it. Any other postmaster is left to end_server(), which lets the walsenders finish first.
+  // Kill a wrapper script that has not started PostgreSQL yet, because end_server() would not
+  // find it. A postmaster is left to end_server(), which lets the walsenders finish first.
   guard::DirectoryId id;
   if (child_ != 0 && (guard::directory_id(places_.data_dir().c_str(), id) != 0 ||
                       !guard::is_server_process(child_, id)))

@@ -1,15 +1,18 @@
 #include "programs.hpp"
 
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <charconv>
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
+#include <sstream>
 #include <string_view>
 
 #include "answer_due.hpp"
+#include "files.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
@@ -38,6 +41,20 @@ std::string Programs::path(const std::string& name) const {
   const auto& file = renamed != options_.bin_name.end() ? renamed->second : name;
   if (options_.bin_dir.empty() || file.find('/') != std::string::npos) return file;
   return options_.bin_dir + "/" + file;
+}
+
+std::string Programs::full_path(const std::string& name) const {
+  auto file = path(name);
+  if (file.find('/') != std::string::npos) return from_root(file);
+  const char* variable = std::getenv("PATH");
+  std::istringstream directories(variable != nullptr ? variable : "");
+  for (std::string directory; std::getline(directories, directory, ':');) {
+    const auto found = std::filesystem::path(directory) / file;
+    std::error_code error;
+    if (std::filesystem::is_regular_file(found, error) && ::access(found.c_str(), X_OK) == 0)
+      return from_root(found.string());
+  }
+  return file;
 }
 
 Async<void> Programs::look() {

@@ -14,6 +14,8 @@ class Programs {
   Programs(const PgOptions& options, Clock& clock) : options_(options), clock_(clock) {}
 
   std::string path(const std::string& name) const;
+  // Like path(), but valid in any working directory, even if PATH has relative entries.
+  std::string full_path(const std::string& name) const;
 
   // Finds out the version of PostgreSQL, and whether pg_rewind is installed.
   Async<void> look();

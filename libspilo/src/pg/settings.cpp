@@ -9,6 +9,7 @@
 
 #include "../core/comma_list.hpp"
 #include "conninfo.hpp"
+#include "files.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"
 #include "spilo/model/shared_parameters.hpp"
@@ -420,13 +421,14 @@ std::vector<std::string> postmaster_arguments(const Settings& settings,
                                               int major,
                                               const ServerPlace& place,
                                               const std::vector<Assignment>& raised) {
-  std::vector<std::string> out = {"-D", place.data_dir, "--config-file=" + place.config_file};
+  std::vector<std::string> out = {
+      "-D", from_root(place.data_dir), "--config-file=" + from_root(place.config_file)};
   // Included files and postgresql.auto.conf might have been copied from another node, with that
   // node's paths. The command line overrides them.
-  out.push_back("--data_directory=" + place.data_dir);
+  out.push_back("--data_directory=" + from_root(place.data_dir));
   const auto given = [&](std::string_view name, const std::string& fallback) {
     const auto* own = settings.parameter(name);
-    out.push_back(fmt::format("--{}={}", name, own != nullptr ? *own : fallback));
+    out.push_back(fmt::format("--{}={}", name, from_root(own != nullptr ? *own : fallback)));
   };
   given("hba_file", place.hba_file);
   given("ident_file", place.ident_file);
