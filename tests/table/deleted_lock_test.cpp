@@ -64,6 +64,7 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
          c.memory.lease_may_last = t0 - 50ms;
          c.memory.restored_at = t0 - 100s;
          c.cluster().members[1].role = "uninitialized";
+         c.facts.last_primary_instead = "its address refuses the connection";
        },
        "acquire-lock",
        {"acquire-lock term=3"}},

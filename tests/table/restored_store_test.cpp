@@ -518,3 +518,24 @@ TEST_CASE("decide: a primary that starts under a restored lock reserves no timel
   REQUIRE_MESSAGE(order != nullptr, decision.summary);
   CHECK(order->next.reserved == c.node().timeline);
 }
+
+TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has stopped") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  c.memory.restored_at = t0 - 1min;
+  const auto waiting = ha::decide(c.id, c.facts, c.memory);
+  CHECK(effect_of<ha::AcquireLock>(waiting) == nullptr);
+  CHECK(waiting.summary.find("may still lead in failsafe mode") != std::string::npos);
+  SUBCASE("its agent answers") {
+    c.answered("n2", 900);
+  }
+  SUBCASE("no server listens") {
+    c.facts.last_primary_instead = "its address refuses the connection";
+  }
+  SUBCASE("an operator names this node") {
+    c.request("", "n1");
+  }
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}

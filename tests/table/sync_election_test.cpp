@@ -592,6 +592,7 @@ TEST_CASE("decide: a replica does not race if a member has read a later order to
 
   // This node has written its old configuration into a restored store.
   c.memory.restored_at = t0 - 1min;
+  c.facts.last_primary_instead = "its address refuses the connection";
   c.cluster().config_version = {9, 20};
   CHECK(races_after("8"));
   CHECK_FALSE(races_after("12"));

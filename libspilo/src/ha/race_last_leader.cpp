@@ -384,6 +384,28 @@ bool race_paused(Plan& plan) {
       plan.id.node.str());
 }
 
+// A restored `failsafe` can list this node although the leader has removed it since the backup. That
+// leader needs no promise of this node, so its silence does not show that it has stopped.
+bool doubts_restored_list(Plan& plan) {
+  if (!plan.restored || !plan.failsafe_is_stored() || must_hear_all(plan)) return false;
+  const auto& last = last_leader(plan);
+  if (last.empty() || last == plan.id.node || plan.cluster->term.released_by(last) ||
+      !last_primary(plan))
+    return false;
+  const bool no_primary = plan.f.last_primary_denied_at >= plan.mem.unlocked_since ||
+                          !plan.f.last_primary_instead.empty();
+  if (no_primary || agents_denial(plan) != nullptr) return false;
+  plan.wake_at(answer_expires(plan));
+  plan.interim = awaits_next_denial(plan);
+  return plan.say(
+      "not racing: the store was restored from a backup, and {} does not answer. That node may "
+      "still "
+      "lead in failsafe mode. If its server is certainly stopped, let this node lead: `spiloctl "
+      "failover --candidate {}`",
+      last.str(),
+      plan.id.node.str());
+}
+
 bool last_primary_may_answer(Plan& plan) {
   if (!last_primary(plan) || plan.busy(InFlight::acquire)) return false;
   if (last_primary_asked(plan) && !plan.busy(InFlight::ask_last_primary)) return false;
