@@ -269,3 +269,15 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        {"acquire-lock term=3"}},
   });
 }
+
+TEST_CASE("machine: a replica that is not listed still waits after `failsafe` was deleted") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.cluster().term.reserved = TimelineId{2};
+  c.cluster().failsafe->erase(c.id.node);
+  ha::Machine machine(c.id);
+  machine.step(t0 - 1min, {}, ha::GuardReady{.ready = true});
+  CHECK(look(machine, c, t0).rule == "race-elsewhere");
+  c.cluster().failsafe.reset();
+  CHECK(look(machine, c, t0 + 1s).rule == "race-elsewhere");
+}
