@@ -75,7 +75,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
              script(bench,
                     "plain.sh",
                     "cp -a " + backup +
-                        " $datadir\n"
+                        " $datadir\ntouch $datadir/recovery.signal\n"
                         "echo \"recovery_target_time = '2001-01-01 00:00:00+00'\" >> "
                         "$datadir/postgresql.auto.conf"));
   // The server of the recovery does not archive the new timeline. The next server does.
@@ -87,6 +87,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   CHECK(wait_until([&] { return !slurp(archiver).empty(); }, 60s));
   CHECK(slurp(archiver).find("postgresql.creating.conf") == std::string::npos);
   CHECK(to_int(e.observe().timeline) == 2);
+  CHECK(e.logged.find("keep_existing_recovery_conf: true") != std::string::npos);
   // With keep_existing_recovery_conf, both recovery_conf and the program's settings apply.
   Node f(bench, "n7");
   const std::string asked = bench.directory / "asked";

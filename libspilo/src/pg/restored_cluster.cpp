@@ -159,6 +159,12 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     for (const auto& [name, value] : configuration.settings().recovery)
       recovery_settings += conf_line(name, value);
   if (!method.keep_existing_recovery_conf) {
+    if (exists(options.data_dir + "/recovery.signal"))
+      log.warning(
+          "ignoring the recovery settings that bootstrap.{0}.command has written. The new cluster "
+          "may lack archived commits. To use these settings, restore again with "
+          "bootstrap.{0}.keep_existing_recovery_conf: true",
+          method.name);
     auto signalled = set_standby_signal(options.data_dir, false);
     if (signalled.has_error()) co_return signalled.error();
   }
