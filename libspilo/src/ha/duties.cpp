@@ -103,12 +103,9 @@ Member member_of(const Plan& plan) {
   me.repeats_promotion = plan.mem.repeats_promotion;
   // Only a replica reports this: the leader needs it to choose its synchronous standbys.
   me.unguarded = plan.leader_other && plan.guard_missing();
-  auto& problem = me.configuration_problem;
-  problem = plan.id.certificate_problem;
+  me.configuration_problem = member_warnings(plan);
   if (plan.node == nullptr) return me;
   const auto& node = *plan.node;
-  if (!node.configuration_problem.empty())
-    problem = node.configuration_problem + (problem.empty() ? "" : "; " + problem);
   me.pending_restart = node.pending_restart;
   me.pending_restart_reason = node.pending_restart_reason;
   me.timeline = node.timeline;

@@ -499,6 +499,10 @@ bool give_lock_up(Plan& plan, const std::string& why);
 // Passes the configuration to the Postgres port. Call this before a rule can start the server.
 void configure_late_data(Plan& plan);
 
+// ---- the warnings in this node's member key (member_warnings.cpp) ----
+// The value of Member::configuration_problem.
+std::string member_warnings(const Plan& plan);
+
 // ---- the address of this node's server (own_address.cpp) ----
 // Keeps Facts::server_url up to date.
 void note_server_url(const Identity& identity, Facts& facts);

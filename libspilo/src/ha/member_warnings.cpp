@@ -1,0 +1,34 @@
+// The warnings that a node publishes in its member key. `spiloctl list` shows them.
+#include <fmt/ranges.h>
+
+#include "plan.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// A replica usually copies a missing slot within seconds. So warn only if it will not do so.
+std::string missing_copies(const Plan& plan) {
+  if (!plan.leader_other || !(plan.paused || plan.mem.slots_failure)) return {};
+  const auto slots = slots_to_copy(plan);
+  if (slots.empty()) return {};
+  return fmt::format(
+      "this replica has no usable copy of logical slots [{}], so their readers would miss changes "
+      "after its promotion. {}",
+      fmt::join(slots, ", "),
+      plan.paused ? "It copies them after `spiloctl resume`" : "Its log gives the reason");
+}
+
+}  // namespace
+
+std::string member_warnings(const Plan& plan) {
+  std::vector<std::string> warnings;
+  if (plan.node != nullptr) warnings.push_back(plan.node->configuration_problem);
+  warnings.push_back(plan.id.certificate_problem);
+  if (plan.node != nullptr && plan.node->running() && plan.node->problem.empty()) {
+    warnings.push_back(missing_copies(plan));
+  }
+  std::erase(warnings, "");
+  return fmt::format("{}", fmt::join(warnings, "; "));
+}
+
+}  // namespace spilo::ha

@@ -1,0 +1,34 @@
+// Tests the warnings in a node's member key.
+#include <doctest/doctest.h>
+
+#include "rows.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+namespace {
+
+bool warns_of(const Case& c, const char* words) {
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* key = effect_of<ha::PublishMember>(decision);
+  REQUIRE(key != nullptr);
+  return key->value.find(words) != std::string::npos;
+}
+
+}  // namespace
+
+TEST_CASE("warnings: a replica that can't copy a logical slot") {
+  auto c = healthy();
+  c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+  c.cluster().status.slots["feed"] = Lsn{900};
+  CHECK_FALSE(warns_of(c, "logical slots [feed]"));
+  SUBCASE("the cluster is paused") {
+    c.config().pause = true;
+  }
+  SUBCASE("the last attempt has failed") {
+    c.memory.slots_failure = Error(errc::not_found);
+  }
+  CHECK(warns_of(c, "logical slots [feed]"));
+  c.node().logical_slots = c.config().logical_slots;
+  CHECK_FALSE(warns_of(c, "logical slots [feed]"));
+}
