@@ -32,3 +32,13 @@ TEST_CASE("warnings: a replica that can't copy a logical slot") {
   c.node().logical_slots = c.config().logical_slots;
   CHECK_FALSE(warns_of(c, "logical slots [feed]"));
 }
+
+TEST_CASE("warnings: a server whose commits would wait for no standby") {
+  auto c = healthy();
+  c.node().synchronous_commit = "local";
+  CHECK_FALSE(warns_of(c, "synchronous_commit"));
+  c.config().synchronous_mode = true;
+  CHECK(warns_of(c, "synchronous_commit is local"));
+  c.node().synchronous_commit = "on";
+  CHECK_FALSE(warns_of(c, "synchronous_commit"));
+}

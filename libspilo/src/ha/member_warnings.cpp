@@ -18,6 +18,15 @@ std::string missing_copies(const Plan& plan) {
       plan.paused ? "It copies them after `spiloctl resume`" : "Its log gives the reason");
 }
 
+std::string unprotected_commits(const Plan& plan) {
+  const auto& level = plan.node->synchronous_commit;
+  if (!plan.config.synchronous_mode || (level != "local" && level != "off")) return {};
+  return fmt::format(
+      "synchronous_mode does not protect this server's commits while synchronous_commit is {}. Set "
+      "it to on or remote_apply",
+      level);
+}
+
 }  // namespace
 
 std::string member_warnings(const Plan& plan) {
@@ -26,6 +35,7 @@ std::string member_warnings(const Plan& plan) {
   warnings.push_back(plan.id.certificate_problem);
   if (plan.node != nullptr && plan.node->running() && plan.node->problem.empty()) {
     warnings.push_back(missing_copies(plan));
+    warnings.push_back(unprotected_commits(plan));
   }
   std::erase(warnings, "");
   return fmt::format("{}", fmt::join(warnings, "; "));
