@@ -5,6 +5,7 @@
 
 #include <algorithm>
 
+#include "spilo/model/codec.hpp"
 #include "sync_cases.hpp"
 
 using namespace spilo;
@@ -532,4 +533,27 @@ TEST_CASE("decide: commits keep waiting for a standby whose member key the store
     c.node().wal_senders.clear();
   }
   CHECK(changes_names());
+}
+
+TEST_CASE("decide: `sync` is written with the position of each standby") {
+  auto c = healthy();
+  SUBCASE("the standby is new") {
+    leads(c, "on", "", 0, "n2");
+    streams(c, "n2", 990).replay_lsn = Lsn{950};
+  }
+  SUBCASE("a restarted agent can't log in") {
+    leads(c, "on", "2", 0, "");
+    c.cluster().sync.replayed[NodeName("n2")] = Lsn{990};
+    c.cluster().members[1].state = "stopped";
+    c.memory.sync_written = dcs::Version{};
+    c.node().problem = "too many clients";
+    c.node().flushed = Lsn{500};
+  }
+  c.say_failsafe_mode();
+  SyncState written;
+  for (const auto& effect : ha::decide(c.id, c.facts, c.memory).effects)
+    if (const auto* order = std::get_if<ha::WriteKey>(&effect);
+        order != nullptr && order->kind == ha::InFlight::sync)
+      written = codec::parse_sync(order->value);
+  CHECK(written.replayed == std::map<NodeName, Lsn>{{NodeName("n2"), Lsn{990}}});
 }

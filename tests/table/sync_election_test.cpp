@@ -355,6 +355,13 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "race-synchronous",
        {}},
+      {"a new synchronous standby with older data does not take the lock before the next heartbeat",
+       [&](Case& c) {
+         lost(c, "1", 0);
+         c.cluster().sync.replayed[NodeName("n1")] = Lsn{1001};
+       },
+       "race-synchronous",
+       {}},
       {"a standby with older data does not take the lock after it was renamed only in case",
        [&](Case& c) {
          lost(c, "1", 0);
@@ -673,4 +680,19 @@ TEST_CASE("decide: a primary writes a missing `sync` together with its lock") {
   REQUIRE(order->sync.has_value());
   CHECK(order->sync->leader == c.id.node);
   CHECK(order->sync->voters.empty());
+}
+
+TEST_CASE("decide: a new leader keeps its own position and those of the other standbys in `sync`") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.answered("n3", 950);
+  c.config().synchronous_mode = true;
+  auto& sync = c.cluster().sync;
+  sync = {.leader = NodeName("n2"), .voters = {NodeName("n1"), NodeName("n3")}, .version = {9, 9}};
+  sync.replayed = {{NodeName("n1"), Lsn{900}}, {NodeName("n3"), Lsn{940}}};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->sync.value().replayed == sync.replayed);
 }

@@ -31,9 +31,8 @@ std::map<NodeName, Lsn> replayed_by_standbys(const Plan& plan) {
     if (sync.names(name) || name == plan.id.node)
       out[name] = std::min(position, plan.node->last_lsn());
   for (const auto& voter : sync.voters)
-    for (const auto& sender : plan.node->wal_senders)
-      if (same_nodes({voter}, {NodeName(sender.application_name)}) && sender.replay_lsn != Lsn{})
-        out[voter] = std::max(out[voter], kept_by(sender));
+    if (const auto kept = reported_position(plan, voter); kept != Lsn{})
+      out[voter] = std::max(out[voter], kept);
   for (const auto& [name, position] : out) most = std::max(most, position);
   if (most != Lsn{}) out[plan.id.node] = most;
   return out;
@@ -54,6 +53,14 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
 }
 
 }  // namespace
+
+Lsn reported_position(const Plan& plan, const NodeName& standby) {
+  Lsn most{};
+  for (const auto& sender : plan.node->wal_senders)
+    if (same_node(standby, NodeName(sender.application_name)) && sender.replay_lsn != Lsn{})
+      most = std::max(most, kept_by(sender));
+  return most;
+}
 
 void note_unrecorded(Plan& plan) {
   if (plan.id.plant.no_failsafe_positions) return;

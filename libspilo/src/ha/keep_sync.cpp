@@ -254,6 +254,20 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
   return is_new && member != nullptr ? member->home : std::string();
 }
 
+// Returns a position that the log of `voter` must reach in an election. Zero: unknown. An elected voter
+// keeps its position. A voter may be
+// rewound to this node, so the position is limited to the end of our log.
+Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
+  const auto& before = plan.cluster->sync;
+  auto position = plan.node->accepts_writes() ? reported_position(plan, voter) : Lsn{};
+  const auto known = entry_of(before.replayed, voter);
+  if ((before.names(voter) || before.leader == voter) && known != before.replayed.end())
+    position = std::max(position, known->second);
+  // Without an answer of our server, last_lsn() may be only its last checkpoint.
+  const bool knows_end = plan.node->running() && plan.node->problem.empty();
+  return knows_end ? std::min(position, plan.node->end_of_wal_files()) : position;
+}
+
 // Returns the next value of `sync`, with this node as the leader. Its field `version` is the
 // version of the present value, because the write requires that version.
 SyncState led_by_us(const Plan& plan, const Voters& voters) {
@@ -267,6 +281,8 @@ SyncState led_by_us(const Plan& plan, const Voters& voters) {
   const auto note = [&](const NodeName& node, const std::string& home) {
     if (auto data = home.substr(0, home.find('@')); !data.empty())
       next.homes[node] = std::move(data);
+    if (const auto position = position_of_voter(plan, node); position != Lsn{})
+      next.replayed[node] = position;
   };
   note(plan.id.node, plan.node->home);
   for (const auto& voter : next.voters) note(voter, home_of_voter(plan, voter));
@@ -473,9 +489,12 @@ bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& 
   if (plan.id.plant.no_data_check) return true;
   auto replayed = plan.cluster->status.replayed;
   plan.mem.unrecorded.raise(replayed, plan.cluster->term.number);
-  const auto before = entry_of(replayed, node);
-  return plan.cluster->sync.means(node, home) &&
-         (before == replayed.end() || end >= before->second);
+  const auto reaches = [&](const std::map<NodeName, Lsn>& positions) {
+    const auto before = entry_of(positions, node);
+    return before == positions.end() || end >= before->second;
+  };
+  const auto& sync = plan.cluster->sync;
+  return sync.means(node, home) && reaches(replayed) && reaches(sync.replayed);
 }
 
 bool has_all_commits(const Plan& plan, const NodeName& node) {

@@ -654,6 +654,8 @@ bool is_transient(const Plan& plan);
 // The parts of keep_books() that write the key `status`.
 void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
+// The end of the last complete record that this standby has reported to our server. Zero: no report.
+Lsn reported_position(const Plan& plan, const NodeName& standby);
 // Notes the standbys' positions for the next request for a failsafe promise.
 void note_unrecorded(Plan& plan);
 // Writes these positions to `status` together with a grant. The members forget them at that grant, and

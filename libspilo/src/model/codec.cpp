@@ -245,6 +245,7 @@ SyncState parse_sync(std::string_view text) {
     for (const auto& [name, home] : *homes->as_object())
       if (const auto* data_of_node = home.as_string(); data_of_node && !data_of_node->empty())
         out.homes[NodeName(name)] = *data_of_node;
+  out.replayed = replayed_in(data);
   return out;
 }
 
@@ -263,6 +264,7 @@ std::string dump_sync(const SyncState& sync) {
     for (const auto& [name, home] : sync.homes) homes.set(name.str(), home);
     out.set("homes", std::move(homes));
   }
+  if (!sync.replayed.empty()) out.set("replayed", dump_positions(sync.replayed));
   if (sync.restored) out.set("restored", true);
   return json::dump(out);
 }
