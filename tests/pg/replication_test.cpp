@@ -366,3 +366,36 @@ TEST_CASE("a standby whose upstream is out of reach is not stopped by a rejoin")
     CHECK(pair.b.value("SELECT count(*) FROM t") == "0");
   }
 }
+
+TEST_CASE("a standby of a promoted site counts as a primary whatever its timeline's number is") {
+  Bench bench;
+  Pair pair(bench);
+  const auto shows_promotion = [&] {
+    const auto answer =
+        run(bench.io,
+            pair.a.controller->leads(pair.b.as_upstream().conn_url, bench.clock.now() + 50s),
+            60s);
+    REQUIRE_OK(answer);
+    return *answer;
+  };
+  const auto as_standby = [](Node& node) {
+    REQUIRE_OK(node.stop());
+    REQUIRE_OK(node.perform(ha::TaskKind::start));
+  };
+  const auto next_timeline = [&](Node& node) {
+    as_standby(node);
+    REQUIRE_OK(node.perform(ha::TaskKind::promote));
+    REQUIRE_OK(node.sql("CHECKPOINT"));
+  };
+  next_timeline(pair.a);
+  REQUIRE(pair.b.observe_until([](const NodeView& view) { return to_int(view.timeline) == 2; }));
+  CHECK_FALSE(shows_promotion());
+  as_standby(pair.b);  // without an upstream
+  next_timeline(pair.a);
+  CHECK_FALSE(shows_promotion());
+  next_timeline(pair.b);
+  as_standby(pair.b);
+  CHECK(shows_promotion());  // both have a timeline 3
+  next_timeline(pair.a);
+  CHECK(shows_promotion());
+}

@@ -390,7 +390,7 @@ Async<bool> PgController::member_leads(NodeName member, std::string conn_url, Ti
   // A server that has not run yet under this agent has not told its system identifier.
   const auto control = read_control_file(self->options.data_dir);
   if (control.has_value()) self->seen_system_id = control->system_id;
-  // An external standby on a newer timeline than ours shows that its site was promoted. That site has a
+  // An external standby on a timeline that our history lacks shows that its site was promoted. That site has a
   // primary at another address, or is about to get one.
   // But if our demotion was just called off, that site may have been demoted at the same time.
   auto ours = TimelineId{};

@@ -360,6 +360,19 @@ boost::asio::awaitable<ha::Upstream> OtherServers::choose_host(ha::Upstream upst
   co_return upstream;
 }
 
+// Each site numbers its timelines by itself, so a promoted site can have a lower number than ours.
+bool OtherServers::has_left_our_history(const UpstreamState& other, TimelineId ours) const {
+  if (other.timeline > ours) return true;
+  const auto text =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", places_.data_dir(), to_int(ours)));
+  if (text.has_error() || other.history.empty()) return false;
+  auto history = parse_timeline_history(*text);
+  history.push_back({ours, Lsn{}});
+  const auto same = std::ranges::find(history, other.timeline, &TimelineEnd::timeline);
+  if (same == history.end()) return other.timeline > history.front().timeline;
+  return same != history.begin() && *(same - 1) != other.history.back();
+}
+
 // The server may refuse a replication connection, because it has no free walsender, or because its
 // pg_hba.conf does not allow the connection. Then try an ordinary session as the superuser, for
 // whom PostgreSQL reserves some connections.
@@ -369,9 +382,9 @@ Async<bool> OtherServers::leads(ha::Upstream other,
                                 TimelineId ours) const {
   const auto params = params_for(other, options_.superuser);
   const NodeName member = other.name;
-  const auto state = co_await ask(std::move(other), deadline, false);
+  const auto state = co_await ask(std::move(other), deadline, ours != TimelineId{});
   if (state.has_value() && ours != TimelineId{} && state->system_id == cluster &&
-      state->timeline > ours)
+      has_left_our_history(*state, ours))
     co_return true;
   if (state.has_value()) co_return judge(*state, member, cluster);
   const auto& refusal = state.error();

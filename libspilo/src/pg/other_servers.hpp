@@ -61,7 +61,7 @@ class OtherServers {
   // See Postgres::member_leads(). `other.name` is the member; empty: any server counts. If `cluster`
   // is an invalid id, a primary of any cluster counts. `cluster` is read after the server has
   // answered, so it must outlive the call.
-  // A standby counts, too, if its timeline is newer than `ours`. Zero: no standby counts.
+  // A standby counts, too, if its timeline is neither `ours` nor an ancestor of `ours`. Zero: no standby counts.
   Async<bool> leads(ha::Upstream other,
                     const SystemId& cluster,
                     TimePoint deadline,
@@ -80,6 +80,7 @@ class OtherServers {
   Async<void> has_no_sockets(ha::Upstream upstream) const;
 
  private:
+  bool has_left_our_history(const UpstreamState& other, TimelineId ours) const;
   Async<UpstreamState> ask_host(ha::Upstream upstream, TimePoint deadline, bool with_history) const;
   Async<std::unique_ptr<Connection>> open_one_of(ConnectParams params, TimePoint deadline) const;
   Async<std::unique_ptr<Connection>> open_to_primary(ConnectParams params,
