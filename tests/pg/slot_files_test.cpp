@@ -88,6 +88,11 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   task.copy_slots = {"other"};
   const auto early = b.perform(task);  // the leader may be about to create this slot
   CHECK((early.has_error() && early.error().is(errc::unavailable)));
+  task.copy_slots = {"reader"};
+  const auto directory = b.options.data_dir + "/pg_replslot";
+  fs::permissions(directory, fs::perms::owner_write, fs::perm_options::remove);
+  CHECK(b.perform(task).has_error());
+  fs::permissions(directory, fs::perms::owner_all);
   task.copy_slots = {"other", "reader"};
   const auto restarted = b.perform(task);
   CHECK((restarted.has_error() && restarted.error().is(errc::not_found)));

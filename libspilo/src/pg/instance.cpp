@@ -420,10 +420,10 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     slot_files.remove(slots);
     started = co_await start_server(false, wanted, task.timeout);
   }
+  if (started.has_value() && written.has_error())
+    co_return written.error().in("PostgreSQL runs again, but a logical slot was not copied");
   // With this error, the agent tries again after a minute if the slot's reader has reached newer WAL.
-  const bool incomplete = (standby && slots.size() < task.copy_slots.size()) ||
-                          (written.has_error() && written.error().is(errc::not_found));
-  if (started.has_value() && incomplete)
+  if (started.has_value() && standby && slots.size() < task.copy_slots.size())
     co_return Error(errc::not_found,
                     "PostgreSQL runs again, but some logical slots were not copied");
   co_return started;
