@@ -21,12 +21,13 @@ TEST_CASE("warnings: a replica that can't copy a logical slot") {
   auto c = healthy();
   c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
   c.cluster().status.slots["feed"] = Lsn{900};
+  c.node().streaming = false;  // so no attempt begins
   CHECK_FALSE(warns_of(c, "logical slots [feed]"));
   SUBCASE("the cluster is paused") {
     c.config().pause = true;
   }
-  SUBCASE("the last attempt has failed") {
-    c.memory.slots_failure = Error(errc::not_found);
+  SUBCASE("the last attempt has failed or its copy was dropped") {
+    c.memory.slots_tried = {"feed"};
   }
   CHECK(warns_of(c, "logical slots [feed]"));
   c.node().logical_slots = c.config().logical_slots;

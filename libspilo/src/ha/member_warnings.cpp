@@ -6,16 +6,19 @@
 namespace spilo::ha {
 namespace {
 
-// A replica usually copies a missing slot within seconds. So warn only if it will not do so.
+// A replica usually copies a missing slot within seconds. So warn only during a pause, or if an attempt was already made.
 std::string missing_copies(const Plan& plan) {
-  if (!plan.leader_other || !(plan.paused || plan.mem.slots_failure)) return {};
-  const auto slots = slots_to_copy(plan);
+  if (!plan.leader_other) return {};
+  auto slots = slots_to_copy(plan);
+  std::erase_if(slots, [&](const std::string& name) {
+    return !plan.paused && std::ranges::count(plan.mem.slots_tried, name) == 0;
+  });
   if (slots.empty()) return {};
   return fmt::format(
       "this replica has no usable copy of logical slots [{}], so their readers would miss changes "
       "after its promotion. {}",
       fmt::join(slots, ", "),
-      plan.paused ? "It copies them after `spiloctl resume`" : "Its log gives the reason");
+      plan.paused ? "It copies them after `spiloctl resume`" : "It will try to copy them again");
 }
 
 std::string unprotected_commits(const Plan& plan) {
