@@ -142,9 +142,6 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
        "primary_race_backoff",
        "is not needed and has no effect: a replica is not promoted while the last primary still "
        "accepts writes"},
-      {R"({"slots":{"a":{}},"permanent_slots":{"b":{}}})",
-       "slots",
-       "is not used beside permanent_slots: move its slots there"},
       {R"({"postgresql":{"parameters":{"max_connections":5}}})",
        "postgresql.parameters.max_connections",
        "must be a whole number, at least 25, but is 5; 100 is used"},
@@ -327,6 +324,10 @@ TEST_CASE("each violation names the value, the rule and the cure") {
       {R"({"slots":{"barman":{"type":"phisical"}}})",
        "slots.barman.type",
        "must be physical or logical, but is the text \"phisical\""},
+      {R"({"slots":{"a":{}},"permanent_slots":{"b":{}}})",
+       "slots",
+       "has no effect beside permanent_slots, so its slots would be dropped: use only one of these "
+       "sections"},
       {R"({"permanent_slots":{"barman":{"type":1}}})",
        "permanent_slots.barman.type",
        "must be physical or logical, but is 1"},

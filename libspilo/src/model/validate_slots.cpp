@@ -68,7 +68,10 @@ void check_slots(Checker& check) {
       continue;
     }
     if (used != nullptr) {
-      check.adjust(key, fmt::format("is not used beside {}: move its slots there", used));
+      check.say(key,
+                fmt::format("has no effect beside {}, so its slots would be dropped: use only one "
+                            "of these sections",
+                            used));
       continue;
     }
     used = key;
