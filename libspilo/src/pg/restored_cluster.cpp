@@ -57,6 +57,10 @@ class PrivateDirectory {
   std::string path_;
 };
 
+bool has_signal_file(const std::string& data_dir) {
+  return exists(data_dir + "/recovery.signal") || exists(data_dir + "/standby.signal");
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
@@ -159,11 +163,10 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     for (const auto& [name, value] : configuration.settings().recovery)
       recovery_settings += conf_line(name, value);
   if (!method.keep_existing_recovery_conf) {
-    if (exists(options.data_dir + "/recovery.signal"))
+    if (has_signal_file(options.data_dir))
       log.warning(
-          "ignoring the recovery settings that bootstrap.{0}.command has written. The new cluster "
-          "may lack archived commits. To use these settings, restore again with "
-          "bootstrap.{0}.keep_existing_recovery_conf: true",
+          "ignoring the restore_command and the recovery target in the restored files. To use "
+          "them, restore again with bootstrap.{}.keep_existing_recovery_conf: true",
           method.name);
     auto signalled = set_standby_signal(options.data_dir, false);
     if (signalled.has_error()) co_return signalled.error();
@@ -187,10 +190,13 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   }
   // Without recovery.signal the new cluster would continue the timeline of the backup. Members with
   // newer data of this timeline would then lose them when they join.
-  const bool signalled =
-      exists(options.data_dir + "/recovery.signal") || exists(options.data_dir + "/standby.signal");
-  const bool only_backup = is_new && !signalled && is_backup();
+  const bool only_backup = is_new && !has_signal_file(options.data_dir) && is_backup();
   if (only_backup) {
+    if (method.keep_existing_recovery_conf)
+      log.warning(
+          "recovering only the WAL in the backup. To use an archive, bootstrap.{}.command must "
+          "create recovery.signal",
+          method.name);
     const auto control = read_control_file(options.data_dir);
     if (control.has_value() && wal_was_reset(*control)) {
       // pg_resetwal skips WAL positions, so a former member with newer data can seem to lag. The real end
