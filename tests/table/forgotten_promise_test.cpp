@@ -270,14 +270,14 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
   });
 }
 
-TEST_CASE("machine: a replica that is not listed still waits after `failsafe` was deleted") {
+TEST_CASE("decide: a replica waits for a silent leader if `failsafe` was deleted") {
   auto c = healthy();
   c.nobody_leads();
-  c.cluster().term.reserved = TimelineId{2};
-  c.cluster().failsafe->erase(c.id.node);
-  ha::Machine machine(c.id);
-  machine.step(t0 - 1min, {}, ha::GuardReady{.ready = true});
-  CHECK(look(machine, c, t0).rule == "race-elsewhere");
+  c.unreachable("n2");
+  c.answered("n3", 900);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
   c.cluster().failsafe.reset();
-  CHECK(look(machine, c, t0 + 1s).rule == "race-elsewhere");
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.facts.last_primary_instead = "its address refuses the connection";
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }

@@ -272,12 +272,6 @@ void AddEvent::operator()(ClusterRead& event) {
   // replace the old version of the key. The version has changed, so none of them can still take
   // effect.
   if (view.failsafe_version != m_.failsafe_offered_at) m_.failsafe_offered.clear();
-  // If a person deletes `failsafe`, a leader that is cut off still relies on the list. The leader itself
-  // must see that the key is missing, and writes it again.
-  if (!view.failsafe && f_.cluster && view.term.has_grant() &&
-      view.term.version == f_.cluster->term.version && view.term.holder != id_.node &&
-      !led_by_patroni(view))
-    view.failsafe = f_.cluster->failsafe;
   // An emptied store does not tell how long a lease or a promise from before can last.
   if (f_.cluster && !view.term.has_grant()) view.term.ttl = f_.cluster->term.ttl;
   note_outdated_term(view);

@@ -66,7 +66,7 @@ Probes probe_now(Plan& plan, const std::vector<Member>& who);
 // answered "no". Null: all members have answered "no".
 const Member* silent_one(const std::vector<Member>& asked, const Probes& probes);
 bool others_have_promised(Plan& plan);
-bool doubts_restored_list(Plan& plan);
+bool doubts_failsafe_list(Plan& plan);
 bool others_stream_elsewhere(Plan& plan);
 bool race_promised(Plan& plan);
 bool race_elsewhere(Plan& plan);

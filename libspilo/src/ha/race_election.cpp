@@ -543,7 +543,7 @@ bool acquire_lock(Plan& plan) {
         "gone for good, let this node lead: `spiloctl failover --candidate {}`",
         missing,
         plan.id.node.str());
-  if (doubts_restored_list(plan)) return true;
+  if (doubts_failsafe_list(plan)) return true;
   if (lacks_votes(plan, probes, of_keyless) || waits_for_others_to_start(plan, probes)) return true;
   if (leaves_lock_to_standby(plan))
     return plan.say("not racing yet: a synchronous standby can lead sooner");

@@ -384,24 +384,29 @@ bool race_paused(Plan& plan) {
       plan.id.node.str());
 }
 
-// A restored `failsafe` can list this node although the leader has removed it since the backup. That
-// leader needs no promise of this node, so its silence does not show that it has stopped.
-bool doubts_restored_list(Plan& plan) {
-  if (!plan.restored || !plan.failsafe_is_stored() || must_hear_all(plan)) return false;
+// If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs no
+// promise of this node, so its silence does not show that it has stopped.
+bool doubts_failsafe_list(Plan& plan) {
+  const bool missing = !plan.cluster->failsafe && !plan.store_is_blank();
+  if (!(plan.restored || missing) || !plan.failsafe_is_stored() || must_hear_all(plan))
+    return false;
   const auto& last = last_leader(plan);
   if (last.empty() || last == plan.id.node || plan.cluster->term.released_by(last) ||
       !last_primary(plan))
     return false;
-  const bool no_primary = plan.f.last_primary_denied_at >= plan.mem.unlocked_since ||
-                          !plan.f.last_primary_instead.empty();
-  if (no_primary || agents_denial(plan) != nullptr) return false;
+  // A refused connection is weak evidence, because the leader may be restarting its server. Accept it
+  // where the doubt is usually unfounded: after a restore, and for a Patroni leader, which may keep no list.
+  const bool refused =
+      !plan.f.last_primary_instead.empty() && (plan.restored || plan.cluster->term.holder != last);
+  if (refused || plan.f.last_primary_denied_at >= plan.mem.unlocked_since ||
+      agents_denial(plan) != nullptr)
+    return false;
   plan.wake_at(answer_expires(plan));
   plan.interim = awaits_next_denial(plan);
   return plan.say(
-      "not racing: the store was restored from a backup, and {} does not answer. That node may "
-      "still "
-      "lead in failsafe mode. If its server is certainly stopped, let this node lead: `spiloctl "
-      "failover --candidate {}`",
+      "not racing: {}, and {} does not answer. That node may still lead in failsafe mode. If its "
+      "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+      plan.restored ? "the store was restored from a backup" : "the key `failsafe` is missing",
       last.str(),
       plan.id.node.str());
 }
