@@ -399,3 +399,16 @@ TEST_CASE("a standby of a promoted site counts as a primary whatever its timelin
   next_timeline(pair.a);
   CHECK(shows_promotion());
 }
+
+TEST_CASE("a standby in a list of hosts does not hide a primary that refuses replication") {
+  Bench bench;
+  Pair pair(bench);
+  REQUIRE_OK(pair.b.stop());
+  REQUIRE_OK(pair.b.perform(ha::TaskKind::start));  // without an upstream
+  REQUIRE_OK(pair.a.sql("ALTER ROLE replicator NOLOGIN"));
+  const auto both = "host=127.0.0.1,127.0.0.1 port=" + std::to_string(pair.b.options.port) + "," +
+                    std::to_string(pair.a.options.port);
+  const auto answer = run(bench.io, pair.b.controller->leads(both, bench.clock.now() + 50s), 60s);
+  REQUIRE_OK(answer);
+  CHECK(*answer);
+}

@@ -49,6 +49,10 @@ Result<bool> judge(const UpstreamState& state, const NodeName& member, const Sys
                fmt::format("its address leads to the standby with the slot {}", state.slot));
 }
 
+bool is_starting(const Error& refusal) {
+  return sqlstate_in(refusal.detail()) == "57P03";
+}
+
 std::string address_of(const ConnectParams& params) {
   std::vector<Assignment> address;
   for (const char* key : {"host", "port"}) address.emplace_back(key, *params.find(key));
@@ -73,6 +77,9 @@ struct HostAnswers {
 
   bool is_ours(const Answer& answer) const {
     return answer && answer->has_value() && (!is_valid(cluster) || (*answer)->system_id == cluster);
+  }
+  static bool refuses(const Answer& answer) {
+    return answer && answer->has_error() && !sqlstate_in(answer->error().detail()).empty();
   }
   bool is_primary(const Answer& answer) const { return is_ours(answer) && !(*answer)->in_recovery; }
   bool is_writable(const Answer& answer) const {
@@ -125,8 +132,9 @@ struct HostAnswers {
     }
     if (answer && answer->has_value()) return {2, TimelineId{}, false, Lsn{}};
     // A server that refuses the login has answered. A host that is down must not hide this.
-    const bool refuses = answer && !sqlstate_in(answer->error().detail()).empty();
-    return {refuses ? 1 : 0, TimelineId{}, false, Lsn{}};
+    // A server that is starting must not hide it either, because it is no running primary.
+    if (refuses(answer)) return {1, TimelineId{}, !is_starting(answer->error()), Lsn{}};
+    return {0, TimelineId{}, false, Lsn{}};
   }
 
   Result<UpstreamState> best() const {
@@ -265,6 +273,9 @@ Async<UpstreamState> OtherServers::ask(ha::Upstream upstream,
                   .any_primary_due = half};
   co_await all.ask_all(this, upstream, list, deadline, with_history);
   auto best = all.best();
+  for (std::size_t i = 0; i < hosts.size(); ++i)
+    if (best.has_value() && HostAnswers::refuses(all.answers[i]))
+      best->refusing.push_back(address_of(hosts[i]));
   if (best.has_error() || !best->in_recovery || upstream.slot.empty()) co_return best;
   // While standbys receive WAL, any of them can be ahead for a moment. Each change of the host leaves a
   // slot behind that keeps all WAL. So prefer an earlier standby that soon has the same WAL.
@@ -382,10 +393,22 @@ Async<bool> OtherServers::leads(ha::Upstream other,
                                 TimelineId ours) const {
   const auto params = params_for(other, options_.superuser);
   const NodeName member = other.name;
-  const auto state = co_await ask(std::move(other), deadline, ours != TimelineId{});
+  const auto state = co_await ask(other, deadline, ours != TimelineId{});
   if (state.has_value() && ours != TimelineId{} && state->system_id == cluster &&
       has_left_our_history(*state, ours))
     co_return true;
+  // A standby's answer says nothing about another host of the list.
+  if (state.has_value() && state->in_recovery && ours != TimelineId{}) {
+    std::optional<Error> unknown;
+    for (const auto& host : state->refusing) {
+      other.conn_url = host;
+      const auto answer = co_await leads(other, cluster, deadline, ours);
+      if (answer.has_value() && *answer) co_return true;
+      const bool refused = answer.has_error() && answer.error().is(errc::command_failed);
+      if (refused && (!unknown || is_starting(*unknown))) unknown = answer.error();
+    }
+    if (unknown) co_return *unknown;
+  }
   if (state.has_value()) co_return judge(*state, member, cluster);
   const auto& refusal = state.error();
   if (sqlstate_in(refusal.detail()).empty()) co_return refusal;

@@ -23,6 +23,8 @@ struct UpstreamState {
   std::string slot;        // of a standby: the replication slot that it uses at its own upstream
   std::vector<TimelineEnd> history;
   std::string conn_url;  // leads only to the host that has answered
+  std::vector<std::string>
+      refusing;  // conn_url of each other host of the list that has refused the login
 };
 
 class OtherServers {
@@ -61,7 +63,8 @@ class OtherServers {
   // See Postgres::member_leads(). `other.name` is the member; empty: any server counts. If `cluster`
   // is an invalid id, a primary of any cluster counts. `cluster` is read after the server has
   // answered, so it must outlive the call.
-  // A standby counts, too, if its timeline is neither `ours` nor an ancestor of `ours`. Zero: no standby counts.
+  // A standby counts, too, if its timeline is neither `ours` nor an ancestor of `ours`. Zero: no standby counts,
+  // and neither does a refusal of another host in the list.
   Async<bool> leads(ha::Upstream other,
                     const SystemId& cluster,
                     TimePoint deadline,
