@@ -26,6 +26,21 @@ void use_logical_wal(Node& node, DynamicConfig& dynamic) {
   node.controller->configure(dynamic);
 }
 
+// Starts `a` as a primary with the slot "reader", and `b` as its replica.
+void start_with_slot(Node& a, Node& b) {
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  use_logical_wal(b, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
+}
+
+void wait_for_replay(Node& a, Node& b) {
+  const auto end = a.observe().flushed;
+  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+}
+
 // Watches a directory for two events: a file in it is deleted, or the directory itself is renamed.
 class Events {
  public:
@@ -74,14 +89,8 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
-  DynamicConfig dynamic;
-  use_logical_wal(a, dynamic);
-  use_logical_wal(b, dynamic);
-  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
-  REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
-  const auto end = a.observe().flushed;
-  REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
+  start_with_slot(a, b);
+  wait_for_replay(a, b);
   ha::Task task;
   task.kind = ha::TaskKind::restart;
   task.upstream = a.as_upstream();
@@ -97,6 +106,23 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   const auto restarted = b.perform(task);
   CHECK((restarted.has_error() && restarted.error().is(errc::not_found)));
   CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
+}
+
+TEST_CASE("slot files: a copy can decode changes from before a rewrite of the catalogues") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  start_with_slot(a, b);
+  REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS i; TRUNCATE t; INSERT INTO t VALUES (2)"));
+  REQUIRE_OK(a.sql("VACUUM FULL"));
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  wait_for_replay(a, b);
+  ha::Task task{.kind = ha::TaskKind::restart, .upstream = a.as_upstream()};
+  task.copy_slots = {"reader"};
+  REQUIRE_OK(b.perform(task));
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  CHECK(b.value("SELECT count(*) FROM pg_logical_slot_get_changes('reader', NULL, NULL) "
+                "WHERE data LIKE 'table public.t: INSERT%'") == "2");
 }
 
 TEST_CASE("slot files: a replica copies no slot whose reader is ahead of its WAL") {

@@ -406,7 +406,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   // writes a checkpoint before the stop, and still serves clients during that time.
   auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
-  const auto written = slot_files.write(slots);
+  const auto written = co_await slot_files.install(task.upstream, slots);
   if (written.has_error()) log.warning("{}", written.error().text());
   if (co_await cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
   Result<void> started;

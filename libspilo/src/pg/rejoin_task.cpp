@@ -513,7 +513,8 @@ boost::asio::awaitable<std::vector<SlotCopy>> PgController::Impl::copy_logical_s
   if (names.empty() || !dynamic.use_slots) co_return out;
   const auto copies = co_await slot_files.read(upstream, names);
   if (copies.has_value()) out = *copies;
-  const auto written = copies.has_value() ? slot_files.write(out) : Result<void>(copies.error());
+  auto written = co_await slot_files.install(upstream, out);
+  if (copies.has_error()) written = copies.error();
   if (written.has_error()) log.warning("after pg_rewind: {}", written.error().text());
   co_return out;
 }

@@ -1,9 +1,12 @@
 #include "slot_files.hpp"
 
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
+#include <boost/asio/this_coro.hpp>
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
@@ -12,6 +15,8 @@
 #include <utility>
 
 #include "answer_due.hpp"
+#include "disk_work.hpp"
+#include "file_descriptor.hpp"
 #include "files.hpp"
 #include "wal_files.hpp"
 
@@ -59,6 +64,22 @@ void remove_slot(const std::string& place) {
   if (std::rename(place.c_str(), removing.c_str()) != 0) return;
   sync_directory(parent_of(place));
   std::filesystem::remove_all(removing, ignored);
+}
+
+// `files` has a name and a content in each row. There can be thousands, so they are synced together.
+Result<void> write_mappings(const std::string& directory, const Rows& files) {
+  bool changed = false;
+  for (std::size_t row = 0; row < files.all().size(); ++row) {
+    const auto path = fmt::format("{}/{}", directory, files.text(row, 0));
+    const auto content = bytes_of(files.text(row, 1));
+    const auto present = read_file(path);
+    if (content.empty() || (present.has_value() && present->starts_with(content))) continue;
+    if (auto written = write_unsynced(path, content); written.has_error()) return written;
+    changed = true;
+  }
+  const FileDescriptor volume(::open(directory.c_str(), O_RDONLY | O_CLOEXEC));
+  if (changed && ::syncfs(volume.get()) != 0) return file_error("sync", directory);
+  return {};
 }
 
 }  // namespace
@@ -129,6 +150,32 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
                     "no logical slot can be copied" + problems);
   if (!problems.empty()) log_.warning("not all logical slots can be copied{}", problems);
   co_return out;
+}
+
+Async<void> SlotFiles::install(ha::Upstream upstream, std::vector<SlotCopy> copies) const {
+  if (copies.empty()) co_return Result<void>{};
+  const auto deadline = answer_due(clock_, options_, 5s);
+  const auto params = others_.params_for(upstream, others_.rewind_account());
+  const auto opened = co_await Connection::open(clock_, params, deadline);
+  if (opened.has_error()) co_return opened.error().in("logical slots of " + upstream.name.str());
+  auto files = co_await (*opened)->query(
+      "SELECT f, encode(pg_read_binary_file('pg_logical/mappings/' || f, 0, 100000000, true), "
+      "'hex') "
+      "FROM pg_ls_dir('pg_logical/mappings', true, false) f WHERE f ~ '^map-[0-9A-Fa-f_-]+$'",
+      deadline + 10s);
+  if (files.has_error()) co_return files.error().in("logical slots of " + upstream.name.str());
+  const auto written = std::make_shared<Result<void>>();
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto work = start_disk_work(
+      executor,
+      [written, directory = places_.data_dir() + "/pg_logical/mappings", rows = std::move(*files)] {
+        *written = write_mappings(directory, rows);
+      });
+  if (!work) co_return Error(errc::unavailable, "no thread is left to write pg_logical/mappings");
+  const auto ended = co_await wait_for(work);
+  if (ended.has_error()) co_return ended.error();
+  if (written->has_error()) co_return written->error();
+  co_return write(copies);
 }
 
 // Until a slot's directory is complete, its name ends with .tmp. If the agent is interrupted,

@@ -42,6 +42,10 @@ class SlotFiles {
   // Reads the files of these slots from the upstream. Leaves out slots whose reader could not
   // continue on this server.
   Async<std::vector<SlotCopy>> read(ha::Upstream upstream, std::vector<std::string> names) const;
+  // Copies the upstream's pg_logical/mappings, and then calls write(). Decoding needs these files after a
+  // rewrite of a catalogue, for example by VACUUM FULL. The server must be down, because a replica
+  // without a logical slot removes them at each restartpoint.
+  Async<void> install(ha::Upstream upstream, std::vector<SlotCopy> copies) const;
   // Writes the slots to the data directory. The server must be down.
   Result<void> write(const std::vector<SlotCopy>& copies) const;
   void remove(const std::vector<SlotCopy>& copies) const;
