@@ -328,6 +328,9 @@ TEST_CASE("each violation names the value, the rule and the cure") {
        "slots",
        "has no effect beside permanent_slots, so its slots would be dropped: use only one of these "
        "sections"},
+      {R"({"slots":{"cdc":{"database":"app"}}})",
+       "slots.cdc.database",
+       "has no effect: a logical slot needs both database and plugin"},
       {R"({"permanent_slots":{"barman":{"type":1}}})",
        "permanent_slots.barman.type",
        "must be physical or logical, but is 1"},

@@ -28,6 +28,11 @@ void check_slot(Checker& check, const std::string& path, const json::Value& writ
   check.misspelt(slot, path + ".", slot_keys);
   if (const auto* type = slot.find("type"); type != nullptr && !type->is_null())
     check_slot_type(check, path + ".type", *type);
+  // Without `type`, a slot is logical only if it has both keys. So removing one would drop the logical slot.
+  const bool has_plugin = !slot.get_string("plugin").empty();
+  if (slot.get_string("type").empty() && has_plugin == slot.get_string("database").empty())
+    check.say(path + (has_plugin ? ".plugin" : ".database"),
+              "has no effect: a logical slot needs both database and plugin");
   if (slot.get_string("type") != "logical") return;
   for (const char* key : {"database", "plugin"})
     if (slot.get_string(key).empty())
