@@ -214,9 +214,9 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
           upstream.name.str(),
           last->failure->text());
     return plan.say(
-        "waiting until {} is promoted: until then neither site accepts writes. To promote it, run "
-        "`spiloctl promote-cluster` at that site. To undo the change, run the same command at this "
-        "site",
+        "waiting until {} is promoted. To promote it, run `spiloctl promote-cluster` at that site. "
+        "To undo the change, check that the other site has no primary, and run the same command "
+        "here",
         upstream.name.str());
   }
   plan.start(Task{.kind = TaskKind::rejoin,
