@@ -51,6 +51,7 @@ Async<void> DiskCheck::answers(TimePoint deadline) {
     if (looking_ == look) looking_.reset();
     co_return Result<void>{};
   }
+  if (came.error().is(errc::cancelled)) co_return came.error();
   if (came.error().is(errc::timed_out) && !late_look_awaited_) {
     late_look_awaited_ = true;
     look->async_wait(
