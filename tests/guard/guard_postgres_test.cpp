@@ -123,6 +123,18 @@ class RealServer {
   std::unique_ptr<Process> postmaster_;
 };
 
+// Lets a guard stand down while its server's directory is moved away. Returns false if a step fails.
+bool guard_moved(const std::string& data_dir) {
+  boost::asio::io_context io;
+  ProcessGuard guard(io.get_executor(), {.data_dir = data_dir, .ready_limit = 60s});
+  if (guard.ensure().has_error()) return false;
+  guard.watch_server(guard::postmaster_pid(data_dir.c_str()));
+  std::filesystem::rename(data_dir, data_dir + ".moved");
+  const auto done = guard.stand_down();
+  std::filesystem::rename(data_dir + ".moved", data_dir);
+  return done.has_value();
+}
+
 }  // namespace
 
 TEST_CASE("a busy PostgreSQL ends with its agent's lease") {
@@ -297,6 +309,10 @@ TEST_CASE("a server that runs under another group than the agent is found and en
   SUBCASE("after a crash of its postmaster") {
     crashes = true;
   }
+  bool moves = false;
+  SUBCASE("after its directory was moved") {
+    moves = true;
+  }
   RealServer server(key_in_use);
   std::optional<Process> session;
   if (crashes) {
@@ -319,6 +335,7 @@ TEST_CASE("a server that runs under another group than the agent is found and en
     if (!server.exists()) ::_exit(3);
     // The server does not count for another directory.
     if (guard::server_processes_exist(server.log("").c_str())) ::_exit(5);
+    if (moves) ::_exit(guard_moved(server.data_dir()) ? 0 : 6);
     const auto result = guard::end_server(server.data_dir().c_str(), 60'000);
     ::_exit(result.killed > 0 && result.complete() ? 0 : 4);
   }

@@ -660,7 +660,13 @@ void ProcessGuard::watch_server(int postmaster_pid) {
   // Find the directory through the process, not through its path: a disk that does not answer must
   // not block the agent.
   const auto directory = fmt::format("/proc/{}/cwd", postmaster_pid);
-  if (page == nullptr || page_rules::directory_id(directory.c_str(), id) != 0) return;
+  const int problem = page_rules::directory_id(directory.c_str(), id);
+  // Only the path is left if the kernel hides the process's directory: see guard::is_hidden().
+  const bool found =
+      problem == 0 ||
+      (problem == EACCES && page_rules::directory_id(impl_->options.data_dir.c_str(), id) == 0 &&
+       guard::is_server_process(postmaster_pid, id));
+  if (page == nullptr || !found) return;
   page->server_inode.store(0);
   page->server_device.store(id.device);
   page->server_born_ns.store(id.born_ns);

@@ -168,6 +168,7 @@ std::optional<PostmasterFile> Postmaster::live() {
     auto file = read_postmaster_file(places_.data_dir());
     if (file && guard::is_server_process(file->pid, id) && guard::can_act(file->pid)) {
       known_by_file_ = file->pid;
+      known_home_ = id;
       return file;
     }
   }
@@ -317,6 +318,14 @@ void Postmaster::ended(pid_t pid) {
                  ended.remaining);
 }
 
+std::optional<guard::DirectoryId> Postmaster::home_of_watched() const {
+  const pid_t pid = watch_.pid();
+  guard::DirectoryId home;
+  // The kernel hides the working directory of a server that runs under another group.
+  if (guard::directory_id(fmt::format("/proc/{}/cwd", pid).c_str(), home) != 0) home = known_home_;
+  return watch_.alive() && guard::is_server_process(pid, home) ? std::optional(home) : std::nullopt;
+}
+
 // Ends a server whose data directory was moved away. Such a server keeps running, but the agent
 // finds nothing in data_dir and considers the server down. Then another node could become the
 // leader while this server still acknowledges commits.
@@ -330,13 +339,12 @@ void Postmaster::end_moved() {
   // just can't be read now.
   if (problem != 0 && problem != ENOENT && problem != ENOTDIR) return;
   if (problem == 0 && guard::is_server_process(pid, id)) return;
-  guard::DirectoryId home;
-  if (guard::directory_id(fmt::format("/proc/{}/cwd", pid).c_str(), home) != 0) return;
-  if (!guard::is_server_process(pid, home)) return;
+  const auto home = home_of_watched();
+  if (!home) return;
   log_.error("data_dir {} was moved away under the running PostgreSQL (process {}): ending it",
              places_.data_dir(),
              pid);
-  const auto end = guard::end_server(home);
+  const auto end = guard::end_server(*home);
   if (!end.complete())
     log_.error("{} of its processes remain after {} ms", end.remaining, end.took_ns / 1'000'000);
   ended(pid);
@@ -394,12 +402,8 @@ Result<void> Postmaster::kill_now() {
   const bool unreadable = error != 0 && error != ENOENT && error != ENOTDIR && home_.inode != 0;
   auto ended =
       unreadable ? guard::end_server(home_) : guard::end_server(places_.data_dir().c_str());
-  guard::DirectoryId home;
   // Also end a running server whose directory was moved away.
-  if (watch_.alive() &&
-      guard::directory_id(fmt::format("/proc/{}/cwd", watch_.pid()).c_str(), home) == 0 &&
-      guard::is_server_process(watch_.pid(), home))
-    ended = guard::end_server(home);
+  if (const auto home = home_of_watched()) ended = guard::end_server(*home);
   if (const pid_t pid = child_ != 0 ? child_ : watch_.pid(); pid != 0) {
     int status = 0;
     if (::waitpid(pid, &status, WNOHANG) == pid) {

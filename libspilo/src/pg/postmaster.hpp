@@ -135,6 +135,8 @@ class Postmaster {
   void stop_watching();
 
  private:
+  // The directory in which the watched server runs, wherever it has been moved. Empty: no such server.
+  std::optional<guard::DirectoryId> home_of_watched() const;
   bool names_data_dir(const std::string& lock_file) const;
 
   const Places& places_;
@@ -150,8 +152,9 @@ class Postmaster {
   guard::DirectoryId home_;  // the data directory, when it could be read last
   pid_t child_ = 0;
   int child_status_ = 0;
-  pid_t known_by_file_ = 0;  // the last postmaster that postmaster.pid named
-  pid_t clean_end_of_ = 0;   // the last postmaster that left no processes behind
+  pid_t known_by_file_ = 0;        // the last postmaster that postmaster.pid named
+  guard::DirectoryId known_home_;  // the directory in which that file was
+  pid_t clean_end_of_ = 0;         // the last postmaster that left no processes behind
   bool stopping_ = false;
   bool orphans_checked_ = false;
 };
