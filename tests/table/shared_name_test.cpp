@@ -345,3 +345,13 @@ TEST_CASE("decide: a leader remembers only the standby names that it sends to Po
   c.facts.in_flight.insert(ha::InFlight::sync_names);
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.sync_asked.count == 1);
 }
+
+TEST_CASE("decide: the leader notices another server under the name of a voter that has no key") {
+  auto c = healthy();
+  leads(c, "on", "3", 0, "n3");
+  auto& sender = streams(c, "n3");
+  c.cluster().members.pop_back();
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.shared_names.empty());
+  sender.slot.clear();
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n3")));
+}

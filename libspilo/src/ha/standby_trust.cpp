@@ -97,7 +97,7 @@ bool name_is_shared(Plan& plan, const Member& member) {
     first = &sender;
     confirmed = std::max(confirmed, sender.flush_lsn);
   }
-  if (first == nullptr) return false;
+  if (first == nullptr || member.api_url.empty()) return false;
   // A server that runs on a copy of the member's data also uses the member's slot, and then the
   // member itself can't stream. Two connections with the same name are another sign of such a
   // server. But they alone prove nothing: PostgreSQL also lists connections that the member has
@@ -137,11 +137,20 @@ void note_other_wal(Plan& plan, const Member& member) {
   if (replayed && member.timeline == plan.node->timeline) known[member.name] = member.home;
 }
 
+// The members, and the voters whose member key has expired. In strict mode commits still wait for such a voter.
+std::vector<Member> possible_standbys(const Plan& plan) {
+  auto out = plan.cluster->members;
+  for (const auto& voter : plan.cluster->sync.voters)
+    if (std::ranges::none_of(out, [&](const Member& one) { return same_node(one.name, voter); }))
+      out.emplace_back().name = voter;
+  return out;
+}
+
 void find_shared_names(Plan& plan) {
   auto& shared = plan.mem.shared_names;
   auto& used = plan.mem.slots_used;
   used = plan.config.use_slots && (used || std::ranges::any_of(plan.node->wal_senders, uses_slot));
-  for (const auto& member : plan.cluster->members) {
+  for (const auto& member : possible_standbys(plan)) {
     if (member.name == plan.id.node || plan.id.plant.no_stranger_check) continue;
     note_other_wal(plan, member);
     const bool ahead = confirms_other_wal(plan, member);
