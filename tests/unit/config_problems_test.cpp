@@ -243,6 +243,9 @@ TEST_CASE("config: settings without an effect are warnings") {
       {restoring("no_params: true, recovery_target_name: a"),
        "node.yml:4: warning: bootstrap.pitr.recovery_target_name: has no effect here; move it into "
        "the method's recovery_conf\n"},
+      {restoring("recovery_conf: recovery_target_name = a"),
+       "node.yml:4: warning: bootstrap.pitr.recovery_conf: must be an object such as "
+       "{recovery_target_name: x}\n"},
       {restoring("recovery_target_name: a"), ""},
       {replaced("name: n1", "name: n1\nttl: 30"),
        "node.yml:4: warning: ttl: has no effect in this file: it applies to the whole cluster; "

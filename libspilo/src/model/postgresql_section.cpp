@@ -85,8 +85,10 @@ DirectoryMethod parse_directory_method(const json::Value& section, const std::st
   out.keep_data = is_on(about, "keep_data");
   out.no_leader = is_on(about, "no_leader") || is_on(about, "no_master");  // its name in Patroni 3
   out.keep_existing_recovery_conf = is_on(about, "keep_existing_recovery_conf");
-  if (const auto* recovery = about.find("recovery_conf"))
+  if (const auto* recovery = about.find("recovery_conf")) {
     out.recovery_conf = parse_object(*recovery);
+    if (out.recovery_conf.is_null() && is_set(*recovery)) out.recovery_conf = *recovery;
+  }
   for (const auto& [key, value] : *about.as_object())
     if (std::ranges::find(ours, key) == ours.end() && !value.is_null())
       out.arguments.emplace_back(key, value.scalar_text());

@@ -53,6 +53,10 @@ std::vector<RecoveryMistake> recovery_mistakes(const DirectoryMethod& method) {
       out.push_back({path, "has no effect here; move it into the method's recovery_conf"});
   }
   const auto* recovery = method.recovery_conf.as_object();
+  if (recovery == nullptr && !method.recovery_conf.is_null())
+    out.push_back({fmt::format("bootstrap.{}.recovery_conf", method.name),
+                   "must be an object such as {recovery_target_name: x}",
+                   true});
   if (recovery == nullptr) return out;
   for (const auto& [name, value] : *recovery) {
     const auto path = fmt::format("bootstrap.{}.recovery_conf.{}", method.name, name);

@@ -31,7 +31,7 @@ struct DirectoryMethod {
   bool no_leader = false;  // no running member is needed as the source
   // The next two fields only matter when a cluster is created.
   bool keep_existing_recovery_conf = false;
-  json::Value recovery_conf;  // object or null
+  json::Value recovery_conf;  // object or null; recovery_mistakes() reports any other value
   bool operator==(const DirectoryMethod&) const = default;
 };
 
