@@ -112,6 +112,15 @@ Exit await_goal(Cluster& cluster,
     if (goal.standby && !options.discard.empty() && !word.rule.empty() &&
         word.rule != "standby-leader")
       continue;
+    // Only a running primary checks that the other site has its commits. A Patroni leader tells no rule.
+    if (goal.standby && options.discard.empty() && leader.name != old_leader &&
+        !word.rule.empty()) {
+      app.say(
+          "The cluster is demoted, but its leader has changed meanwhile, so the other site may "
+          "lack commits. "
+          "Promote that site only once pg_last_wal_replay_lsn() is equal at both sites.");
+      return Exit::unknown;
+    }
     app.say(fmt::format("{} cluster is successfully {}", app.stamp(), goal.done));
     // Without an external server, the agent can neither compare the histories nor run pg_rewind.
     const auto& config = now->view.config;

@@ -57,6 +57,25 @@ TEST_CASE(
   CHECK(has(world.ctl({"demote-cluster", "--host", "h"}, "n\n").err, "Aborted cluster demotion"));
 }
 
+TEST_CASE("demote-cluster reports no success if another member becomes the standby leader") {
+  CliWorld world;
+  StubApi api([](const StubApi::Request&) {
+    return std::pair(200, std::string(R"({"spilo":{"rule":"standby-leader"}})"));
+  });
+  world.put_cluster(api.url(), api.url());
+  auto demotion = world.start({"demote-cluster", "--host", "h", "--force", "--timeout", "60"});
+  const auto ordered = [&] {
+    return std::ranges::count(api.requests(), "PATCH", &StubApi::Request::method) > 0;
+  };
+  REQUIRE(wait_until(ordered, 60s));
+  world.put("members/n2",
+            R"({"state":"running","role":"standby_leader","api_url":")" + api.url() + R"("})");
+  world.put("leader", "n2");
+  const auto ran = demotion.wait();
+  CHECK(ran.code == 5);
+  CHECK(has(ran.out, "the other site may lack commits"));
+}
+
 TEST_CASE("promote-cluster waits for the next leader during a switchover") {
   CliWorld world;
   StubApi api(answers(200, "{}"));
