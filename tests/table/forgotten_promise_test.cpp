@@ -281,3 +281,17 @@ TEST_CASE("decide: a replica waits for a silent leader if `failsafe` was deleted
   c.facts.last_primary_instead = "its address refuses the connection";
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }
+
+TEST_CASE("decide: an unlisted candidate still waits after a member has forgotten its promise") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.memory.unlocked_since = c.memory.named_since = t0 - c.config().timing.ttl;
+  c.cluster().failsafe->erase(c.id.node);
+  c.unreachable("n2");
+  c.answered("n3", 900).promised = true;
+  const auto heard = ha::decide(c.id, c.facts, c.memory).memory;
+  c.answered("n3", 900).promised = false;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, heard)) == nullptr);
+}

@@ -7,7 +7,8 @@ namespace {
 // Returns the time at which all promises to the old leader have expired. The failover waits until
 // then, because the operator might be wrong, and the old leader only suspended.
 TimePoint last_promise_over(const Plan& plan) {
-  return std::max(plan.mem.unlocked_since, plan.mem.named_since) + plan.longest_lease();
+  return std::max({plan.mem.unlocked_since, plan.mem.named_since, plan.mem.promise_reported_at}) +
+         plan.longest_lease();
 }
 
 // An operator can name a member with old data, because this may be the only copy that is left. But
@@ -176,10 +177,20 @@ bool race_by_request(Plan& plan) {
               "named to lead, but {} answers that it runs as the primary: it leads without the "
               "lock. Stop it first",
               peer->node.str());
+      // The leader relies on a promise even after the member that gave it has failed or restarted.
+      const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
+      if (promised != probes.answers.end()) plan.mem.promise_reported_at = plan.now;
       if (!probes.waiting_for.empty())
         return plan.say("named to lead; asking {} whether it still leads",
                         probes.waiting_for.str());
       const auto* silent = silent_one(others, probes);
+      // The operator may be wrong: perhaps only this node does not reach the leader.
+      if (silent != nullptr && promised != probes.answers.end())
+        return plan.say(
+            "named to lead, but a leader that does not reach the store relies on the failsafe "
+            "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
+            (*promised)->node.str(),
+            silent->name.str());
       const auto over = last_promise_over(plan);
       if (silent != nullptr && plan.now < over) {
         plan.wake_at(over);
@@ -188,14 +199,6 @@ bool race_by_request(Plan& plan) {
             silent->name.str(),
             in_seconds(over - plan.now));
       }
-      // The operator may be wrong: perhaps only this node does not reach the leader.
-      const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
-      if (silent != nullptr && promised != probes.answers.end())
-        return plan.say(
-            "named to lead, but a leader that does not reach the store relies on the failsafe "
-            "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
-            (*promised)->node.str(),
-            silent->name.str());
     }
     return take(plan, "this node was named to lead");
   }
