@@ -1,4 +1,5 @@
 // Simulates whole clusters whose store is restored from a backup.
+#include <algorithm>
 #include <string>
 #include <vector>
 
@@ -36,6 +37,32 @@ std::vector<std::string> violations_after_restore(ha::Identity::Plant plant) {
   cluster.start_all();
   if (world.violations().empty())
     CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
+  return world.violations();
+}
+
+// The leader removes a replica from `failsafe`, and then loses the store. Only that replica reaches the
+// restored store, which still lists it.
+std::vector<std::string> violations_with_old_list(ha::Identity::Plant plant) {
+  auto chosen = options(23);
+  chosen.failsafe = true;
+  chosen.plant = plant;
+  HealthyCluster cluster(chosen);
+  auto& world = cluster.world();
+  world.run_for(20s);
+  const auto backup = cluster.dcs().back_up();
+  world.run_for(20s);
+  const auto leader = *cluster.leader();
+  const auto replica = (leader + 1) % cluster.size();
+  isolate(cluster, replica);
+  cluster.dcs().link(cluster.node(replica)).cut = true;
+  world.run_for(1min);
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    cluster.dcs().link(cluster.node(host)).cut = true;
+  world.run_for(20s);
+  cluster.dcs().restore(*backup);
+  cluster.dcs().link(cluster.node(replica)).cut = false;
+  world.run_for(2min);
+  REQUIRE(cluster.server(leader).writable());
   return world.violations();
 }
 
@@ -109,4 +136,11 @@ TEST_CASE("plant no-notes-check: no member notices a restore, and an outdated st
 
 TEST_CASE("plant no-start-wait: an outdated standby leads before another member has started") {
   check_loses_commits({.no_start_wait = true});
+}
+
+TEST_CASE("plant no-list-check: a replica that only the backup lists leads beside the leader") {
+  for (const auto& text : violations_with_old_list({})) FAIL_CHECK(text);
+  const auto found = violations_with_old_list({.no_list_check = true});
+  CHECK(std::ranges::any_of(
+      found, [](const std::string& text) { return text.starts_with("split brain: "); }));
 }

@@ -258,6 +258,7 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
 // keeps its position. A voter may be
 // rewound to this node, so the position is limited to the end of our log.
 Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
+  if (plan.id.plant.no_voter_positions) return {};
   const auto& before = plan.cluster->sync;
   auto position = plan.node->accepts_writes() ? reported_position(plan, voter) : Lsn{};
   const auto known = entry_of(before.replayed, voter);

@@ -387,6 +387,7 @@ bool race_paused(Plan& plan) {
 // If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs no
 // promise of this node, so its silence does not show that it has stopped.
 bool doubts_failsafe_list(Plan& plan) {
+  if (plan.id.plant.no_list_check) return false;
   const bool missing = !plan.cluster->failsafe && !plan.store_is_blank();
   if (!(plan.restored || missing) || !plan.failsafe_is_stored() || must_hear_all(plan))
     return false;

@@ -79,6 +79,8 @@ struct Identity {
     bool no_hand_check = false;    // takes the lock although a person has promoted another member
     bool no_lease_report = false;  // does not tell the other members of a renewal of its lease
     bool no_failsafe_positions = false;  // does not tell the members' positions in failsafe mode
+    bool no_list_check = false;          // trusts a restored or missing key `failsafe`
+    bool no_voter_positions = false;     // writes no positions into `sync`
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the
