@@ -510,7 +510,8 @@ TEST_CASE("decide: the race") {
          c.unreachable("n3");
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"a replica does not lead because its name differs only in case from a synchronous standby's",
        [](Case& c) {
          c.nobody_leads();

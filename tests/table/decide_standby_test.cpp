@@ -368,7 +368,8 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "promote",
        {"acquire-lock rebind term=3 follows-outside "
-        R"(sync={"leader":"n1","quorum":0,"sync_standby":null})",
+        R"(sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})",
         "sync-slots 2"}},
       {"the leader is promoted beyond all timelines in its history after standby_cluster was "
        "removed",

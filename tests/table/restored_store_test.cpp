@@ -375,7 +375,8 @@ TEST_CASE("decide: a store that was restored from a backup") {
          c.answered("n3", 1100).timeline = TimelineId{3};
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"a node does not lead while another member keeps newer data until an operator decides",
        [](Case& c) {
          forgets_promotion(c);

@@ -87,14 +87,16 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.memory.last_term = Term{};
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"the synchronous standby takes the lock although an asynchronous replica has more WAL",
        [&](Case& c) {
          lost(c, "1", 0);
          c.answered("n3", 2000);
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"a node that has never read a configuration does not ignore `sync`",
        [&](Case& c) {
          lost(c, "3", 0);
@@ -118,7 +120,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.answered("n3", 1000);
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3",)"
+        R"("replayed":{"n1":1000}})"}},
       {"in strict mode a new leader puts the last one into `sync` if there is no other standby",
        [&](Case& c) {
          lost(c, "1", 0);
@@ -126,7 +129,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.unreachable("n3");
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n2"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n2",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"the only synchronous standby takes the lock although it lacks WAL and timelines of the "
        "last leader",
        [&](Case& c) {
@@ -136,7 +140,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.cluster().status.optime = Lsn{100'000'000};
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"a standby on an older timeline takes the lock if no voter has reached the newer one",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -144,7 +149,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          older(c).lsn = Lsn{900};
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"a standby on an older timeline gets no vote from a member on the newer one",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -176,7 +182,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.unreachable("n3");
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"a standby with the whole log of the last leader does not wait for the positions of others",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -184,7 +191,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {"probe n3",
-        R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+        R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"a standby with the whole log of the last leader waits for a member with a higher priority",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -201,7 +209,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.unreachable("n3");
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3",)"
+        R"("replayed":{"n1":1000}})"}},
       {"an asynchronous replica with the whole log first leaves the lock to a synchronous standby",
        [&](Case& c) {
          lost(c, "3", 0);
@@ -217,7 +226,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.answered("n3", 1000);
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3",)"
+        R"("replayed":{"n1":1000}})"}},
       {"a standby whose log ends before that of the last leader needs votes",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -290,7 +300,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          older(c);
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"a Patroni node that has replayed only an older timeline gives no vote",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -323,14 +334,16 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.answered("n3", 1000);
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"a standby that can't lead itself gives a vote",
        [&](Case& c) {
          lost(c, "13", 1);
          c.answered("n3", 900).watchdog_failed = true;
        },
        "acquire-lock",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
       {"the candidate of a switchover does not take the lock while a vote is missing",
        [&](Case& c) {
          lost(c, "13", 1);
@@ -405,7 +418,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.unreachable("n3");
        },
        "race-by-request",
-       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3"})"}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
   });
 }
 
@@ -682,7 +696,8 @@ TEST_CASE("decide: a primary writes a missing `sync` together with its lock") {
   CHECK(order->sync->voters.empty());
 }
 
-TEST_CASE("decide: a new leader keeps its own position and those of the other standbys in `sync`") {
+TEST_CASE(
+    "decide: a new leader records its own position and those of the other standbys in `sync`") {
   auto c = healthy();
   c.nobody_leads();
   c.unreachable("n2");
@@ -694,5 +709,6 @@ TEST_CASE("decide: a new leader keeps its own position and those of the other st
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   const auto* grant = effect_of<ha::AcquireLock>(decision);
   REQUIRE(grant != nullptr);
+  sync.replayed[c.id.node] = c.cluster().status.optime;
   CHECK(grant->sync.value().replayed == sync.replayed);
 }

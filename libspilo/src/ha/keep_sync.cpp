@@ -531,7 +531,15 @@ SyncState sync_after_us(const Plan& plan) {
     const auto* member = plan.cluster->member(name);
     return member != nullptr && !before.means(name, member->home);
   });
-  return led_by_us(plan, voters);
+  auto next = led_by_us(plan, voters);
+  // This node and the last leader may have had no position as voters. Both logs reach this one.
+  const auto complete = std::max(plan.node->replayed, position_of_voter(plan, plan.id.node));
+  const auto common = std::min(plan.cluster->status.optime, complete);
+  if (common != Lsn{} && !plan.restored && !plan.id.plant.no_voter_positions)
+    for (const auto& node : {plan.id.node, before.leader})
+      if (node == plan.id.node || next.names(node))
+        next.replayed[node] = std::max(next.replayed[node], common);
+  return next;
 }
 
 SyncNames first_sync_names(const Plan& plan) {
