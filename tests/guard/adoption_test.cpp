@@ -93,6 +93,18 @@ TEST_CASE_FIXTURE(
   ::close(lock);
 }
 
+TEST_CASE_FIXTURE(Fixture, "an agent adopts its guard while a program locks the parent directory") {
+  auto agent = start_agent(60s, 100ms);
+  const int theirs = guard_pid;
+  agent->end(SIGKILL);
+  const int lock = ::open((server.data_dir() + "/..").c_str(), O_RDONLY | O_CLOEXEC);
+  REQUIRE(::flock(lock, LOCK_EX) == 0);
+  const auto guard = make_guard();
+  ::close(lock);
+  CHECK(guard->pid() == theirs);
+  REQUIRE(ok(guard->stand_down()));
+}
+
 TEST_CASE_FIXTURE(Fixture, "two agents on one data directory: the second is refused") {
   auto agent = start_agent(5s, 100ms);
   GuardOptions options;

@@ -190,11 +190,12 @@ Result<Fd> lock_folder(const std::string& data_dir) {
   for (int attempt = 0; ::flock(fd.get(), LOCK_EX | LOCK_NB) != 0; ++attempt) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fd;
     if (attempt == 250)
-      return Error(errc::unavailable,
-                   fmt::format("guard of {}: another agent is starting a guard and has held the "
-                               "lock of {} for 500 ms",
-                               data_dir,
-                               folder));
+      return Error(
+          errc::unavailable,
+          fmt::format(
+              "guard of {}: another agent or program has held a lock (flock) on {} for 500 ms",
+              data_dir,
+              folder));
     ::poll(nullptr, 0, 2);
   }
   return fd;
@@ -448,7 +449,6 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     // takes it over.
     auto deadline = link.page != nullptr ? link.page->deadline_ns.load() : 0;
     auto lock = lock_folder(options.data_dir);
-    if (!lock) return lock.error();
     std::vector<Link> obsolete;
     closed.clear();
     for (auto& candidate : find_guards(options.data_dir)) {
@@ -482,6 +482,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         return {};
       }
     }
+    // An adoption is atomic, so only a new guard needs the lock.
+    if (!lock) return lock.error();
     auto started = start(deadline);
     if (!started) return started;
     for (const auto& old : obsolete) send_signal(old.process, SIGKILL);
