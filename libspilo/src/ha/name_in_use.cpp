@@ -45,13 +45,12 @@ NameInUse name_in_use(const Identity& identity,
                         : term.holder == identity.node ? term.conn_url
                                                        : std::string();
   const auto api_url = before != nullptr ? before->api_url : std::string();
-  const bool elsewhere = (!conn_url.empty() && !same_server(conn_url, identity.conn_url)) ||
-                         (!api_url.empty() && api_url != identity.api_url);
-  if (elsewhere)
+  const bool other_api = !api_url.empty() && api_url != identity.api_url;
+  if (other_api || (!conn_url.empty() && !same_server(conn_url, identity.conn_url)))
     return {fmt::format("a node named {} is registered at {}, and this one is at {}",
                         identity.node.str(),
-                        api_url.empty() ? conn_url : api_url,
-                        api_url.empty() ? identity.conn_url : identity.api_url),
+                        other_api ? api_url : conn_url,
+                        other_api ? identity.api_url : identity.conn_url),
             api_url};
 
   // A server with the role "demoted" might be a primary that is about to start again.
