@@ -105,6 +105,13 @@ TEST_CASE_FIXTURE(Fixture, "an agent adopts its guard while a program locks the 
   REQUIRE(ok(guard->stand_down()));
 }
 
+TEST_CASE_FIXTURE(Fixture, "a guard starts although it inherits no standard streams") {
+  for (const int stream : {STDIN_FILENO, STDOUT_FILENO}) ::fcntl(stream, F_SETFD, FD_CLOEXEC);
+  const auto guard = make_guard();
+  for (const int stream : {STDIN_FILENO, STDOUT_FILENO}) ::fcntl(stream, F_SETFD, 0);
+  CHECK(guard->alive());
+}
+
 TEST_CASE_FIXTURE(Fixture, "two agents on one data directory: the second is refused") {
   auto agent = start_agent(5s, 100ms);
   GuardOptions options;

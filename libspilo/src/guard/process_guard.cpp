@@ -221,6 +221,9 @@ Result<void> run_program(const std::string& program,
   ::posix_spawn_file_actions_init(&actions);
   ::posix_spawnattr_init(&attributes);
   ::posix_spawn_file_actions_adddup2(&actions, memory.get(), page_rules::page_fd);
+  // If the agent's standard streams were closed, the guard would use their numbers for its own descriptors.
+  for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; ++stream)
+    ::posix_spawn_file_actions_addopen(&actions, stream, "/dev/null", O_RDWR, 0);
   sigset_t none, all;
   ::sigemptyset(&none);
   ::sigfillset(&all);
