@@ -266,7 +266,9 @@ Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
     position = std::max(position, known->second);
   // Without an answer of our server, last_lsn() may be only its last checkpoint.
   const bool knows_end = plan.node->running() && plan.node->problem.empty();
-  return knows_end ? std::min(position, plan.node->end_of_wal_files()) : position;
+  if (!knows_end || position <= plan.node->end_of_wal_files()) return position;
+  // A replica's log can end with an incomplete record, which its promotion removes.
+  return plan.node->accepts_writes() ? plan.node->flushed : plan.node->replayed;
 }
 
 // Returns the next value of `sync`, with this node as the leader. Its field `version` is the
