@@ -57,7 +57,9 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   while (!stopping()) {
     if (clock.now() >= leases_over && !(last_config && last_config->pause))
       end_leaderless_primary();
-    const auto deadline = clock.now() + patience;
+    auto deadline = clock.now() + patience;
+    // A store that does not answer must not delay end_leaderless_primary().
+    if (clock.now() < leases_over) deadline = std::min(deadline, leases_over + pause);
     auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
     if (view.has_value()) co_return std::move(*view);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
