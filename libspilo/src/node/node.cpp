@@ -113,10 +113,16 @@ Async<void> Node::Impl::stop_without_store() {
   if (last && last->pause) co_return boost::system::in_place_value;
   ha::Task stop;
   stop.kind = ha::TaskKind::stop;
-  stop.timeout = 2min;
+  // A primary may have neither a lease nor a guard, and another node may lead.
+  const auto view = board.get()->node;
+  const bool replica = view && view->role == NodeView::Role::replica;
+  stop.timeout = replica ? 2min : (last ? last->timing : config.identity.timing).ttl;
   const auto stopped = co_await postgres->perform(std::move(stop));
-  if (stopped.has_error()) logger.error("stopping PostgreSQL: {}", stopped.error().text());
-  co_return stopped;
+  if (stopped.has_value()) co_return stopped;
+  logger.error("PostgreSQL did not stop in order ({}), ending it at once", stopped.error().text());
+  const auto killed = postgres->kill_now();
+  if (killed.has_error()) logger.error("{}", killed.error().text());
+  co_return killed;
 }
 
 // Runs the node until it ends. Returns the exit status of the agent.

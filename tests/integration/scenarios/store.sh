@@ -34,7 +34,7 @@ scenario_store_restarted() {
 # the store is down.
 scenario_unguarded() {
   shared_cluster
-  local server before ended
+  local server before ended mark
   leave_alone() { # leaves OLD's server running without agent, guard and store, and then starts the agent
     local guard
     server=$(postmaster "$OLD") guard=$(guard_pid "$OLD")
@@ -84,4 +84,18 @@ scenario_unguarded() {
   judge
   lost_none
   uninterrupted
+
+  # The sessions of a frozen postmaster go on. An agent that is told to stop must not leave them behind.
+  since
+  mark=$(wc -l <"$WORK/$OLD.log")
+  leave_alone
+  kill -STOP "$server"
+  need "the agent waits for the store" soon logged_since "$OLD" "$mark" "waiting on"
+  node_kill "$OLD" TERM
+  need "the agent ends" node_gone "$OLD"
+  need "and has ended the frozen server" eval '! server_runs "$OLD"'
+  store_start
+  node_start "$OLD"
+  need "a node leads" soon find_leader
+  settle
 }
