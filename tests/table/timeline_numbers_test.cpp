@@ -212,3 +212,21 @@ TEST_CASE("decide: a timeline number is skipped if a member has left during a pa
   CHECK(to_int(effect_of<ha::AcquireLock>(decision)->next.reserved) ==
         to_int(c.node().timeline) + 2);
 }
+
+TEST_CASE("decide: WAL beyond the end of its timeline does not show that a standby is complete") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.unreachable("n2");
+  c.unreachable("n3");
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
+  c.cluster().history->front().switch_lsn = Lsn{500};
+  c.node().timeline = TimelineId{1};
+  c.cluster().status.replayed[c.id.node] = Lsn{900};  // confirmed on timeline 2
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-synchronous");
+  c.cluster().status.replayed[c.id.node] = Lsn{500};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* grant = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(grant != nullptr);
+  CHECK(grant->sync.value().replayed.at(c.id.node) == Lsn{500});
+}

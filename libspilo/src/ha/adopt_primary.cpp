@@ -104,7 +104,8 @@ bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const auto& term = plan.cluster->term;
   if (term.released && term.end != Lsn{}) return left_at >= std::max(end, term.end);
   const bool own_vote =
-      sync.names(plan.id.node) && has_its_commits(plan, plan.id.node, plan.node->home, left_at);
+      sync.names(plan.id.node) &&
+      has_its_commits(plan, plan.id.node, plan.node->home, {plan.node->timeline, left_at});
   int votes = own_vote ? 1 : 0;
   // If that leader has run beside this primary without the lock, `status` does not show its end. An
   // agent that has started after the lock became free can't rule this out.

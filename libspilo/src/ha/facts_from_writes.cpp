@@ -74,7 +74,10 @@ void AddEvent::take_over_positions(bool restored) {
   // The end of the last leader's log, which this node never got, had no acknowledged commits. The
   // standbys drop it, and then their logs end earlier than before.
   if (f_.node->role != NodeView::Role::replica) return;
-  for (auto& [name, position] : replayed) position = std::min(position, f_.node->last_lsn());
+  for (auto& [name, position] : replayed) {
+    position = std::min(position, f_.node->last_lsn());
+    if (may_end_in_record(position)) position = std::min(position, f_.node->replayed);
+  }
 }
 
 void AddEvent::operator()(LockRefused& event) {

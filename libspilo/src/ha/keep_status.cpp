@@ -7,12 +7,10 @@ namespace spilo::ha {
 namespace {
 
 // A position that the log of this standby reaches even after a restart. Its replay can be far behind
-// the commits that it has confirmed. But a restart removes an incomplete record, and PostgreSQL sends
-// such a part only up to the end of a page.
+// the commits that it has confirmed. But a restart removes an incomplete record.
 Lsn kept_by(const WalSender& sender) {
-  constexpr std::uint64_t page = 8192;  // XLOG_BLCKSZ
-  const bool may_end_in_record = to_int(sender.flush_lsn) % page == 0;
-  return may_end_in_record ? sender.replay_lsn : std::max(sender.replay_lsn, sender.flush_lsn);
+  return may_end_in_record(sender.flush_lsn) ? sender.replay_lsn
+                                             : std::max(sender.replay_lsn, sender.flush_lsn);
 }
 
 // The latest position of a complete record that each standby in `sync` has reported.
@@ -53,6 +51,11 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
 }
 
 }  // namespace
+
+bool may_end_in_record(Lsn received) noexcept {
+  constexpr std::uint64_t page = 8192;  // XLOG_BLCKSZ
+  return to_int(received) % page == 0;
+}
 
 Lsn reported_position(const Plan& plan, const NodeName& standby) {
   Lsn most{};

@@ -254,6 +254,15 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
   return is_new && member != nullptr ? member->home : std::string();
 }
 
+// Returns the end of this log without the WAL that lies beyond the end of its timeline in `history`.
+Lsn shared_part(const Plan& plan, const LogPosition& end) {
+  if (const auto& history = plan.cluster->history)
+    for (const auto& line : *history)
+      if (line.timeline == end.timeline && line.switch_lsn != Lsn{})
+        return std::min(end.lsn, line.switch_lsn);
+  return end.lsn;
+}
+
 // Returns a position that the log of `voter` must reach in an election. Zero: unknown. An elected voter
 // keeps its position. A voter may be
 // rewound to this node, so the position is limited to the end of our log.
@@ -488,13 +497,17 @@ bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
   return true;
 }
 
-bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& home, Lsn end) {
+bool has_its_commits(const Plan& plan,
+                     const NodeName& node,
+                     const std::string& home,
+                     const LogPosition& end) {
   if (plan.id.plant.no_data_check) return true;
   auto replayed = plan.cluster->status.replayed;
   plan.mem.unrecorded.raise(replayed, plan.cluster->term.number);
   const auto reaches = [&](const std::map<NodeName, Lsn>& positions) {
     const auto before = entry_of(positions, node);
-    return before == positions.end() || end >= before->second;
+    // A snapshot from before a rewind can be longer than the log that it replaces.
+    return before == positions.end() || shared_part(plan, end) >= before->second;
   };
   const auto& sync = plan.cluster->sync;
   return sync.means(node, home) && reaches(replayed) && reaches(sync.replayed);
@@ -508,7 +521,8 @@ bool has_all_commits(const Plan& plan, const NodeName& node) {
   if (!same_name(sync.leader, node.str()) && !sync.names(node)) return false;
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
   if (node == plan.id.node)
-    return has_its_commits(plan, node, plan.node->home, plan.node->end_of_wal_files());
+    return has_its_commits(
+        plan, node, plan.node->home, {plan.node->timeline, plan.node->end_of_wal_files()});
   const auto member = plan.f.known_members.find(node);
   return member == plan.f.known_members.end() || sync.means(node, member->second.home);
 }
@@ -536,7 +550,8 @@ SyncState sync_after_us(const Plan& plan) {
   auto next = led_by_us(plan, voters);
   // This node and the last leader may have had no position as voters. Both logs reach this one.
   const auto complete = std::max(plan.node->replayed, position_of_voter(plan, plan.id.node));
-  const auto common = std::min(plan.cluster->status.optime, complete);
+  const auto common =
+      std::min(plan.cluster->status.optime, shared_part(plan, {plan.node->timeline, complete}));
   if (common != Lsn{} && !plan.restored && !plan.id.plant.no_voter_positions)
     for (const auto& node : {plan.id.node, before.leader})
       if (node == plan.id.node || next.names(node))

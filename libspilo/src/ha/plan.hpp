@@ -462,7 +462,10 @@ void tell_reached(Plan& plan);
 bool has_all_commits(const Plan& plan, const NodeName& node);
 // Whether `node`, whose log ends at `end`, still has every commit that it has confirmed. Its data
 // might have been replaced since, or might have gone back to an older state.
-bool has_its_commits(const Plan& plan, const NodeName& node, const std::string& home, Lsn end);
+bool has_its_commits(const Plan& plan,
+                     const NodeName& node,
+                     const std::string& home,
+                     const LogPosition& end);
 // Sets the standbys that commits wait for. If the last attempt was for the same standbys, waits for
 // half a second after it.
 void set_names(Plan& plan, SyncNames names);
@@ -654,6 +657,8 @@ bool is_transient(const Plan& plan);
 // The parts of keep_books() that write the key `status`.
 void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
+// PostgreSQL sends a part of a record only up to the end of a page.
+bool may_end_in_record(Lsn received) noexcept;
 // The end of the last complete record that this standby has reported to our server. Zero: no report.
 Lsn reported_position(const Plan& plan, const NodeName& standby);
 // Notes the standbys' positions for the next request for a failsafe promise.

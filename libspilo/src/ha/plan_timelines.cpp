@@ -254,7 +254,7 @@ bool Plan::relies_on_votes() const {
   const auto& sync = cluster->sync;
   if (!synchronous || sync.quorum == 0 || restored || id.plant.no_sync_check ||
       node->role != NodeView::Role::replica ||
-      !has_its_commits(*this, id.node, node->home, node->last_lsn()))
+      !has_its_commits(*this, id.node, node->home, {node->timeline, node->last_lsn()}))
     return false;
   // Once this node has the lock, `sync` names it as the leader. The timeline of its grant has not begun yet.
   if (lock_mine) return sync.leader == id.node && cluster->term.reserved > cluster_timeline();

@@ -47,7 +47,7 @@ bool stands_back(Plan& plan) {
 
 bool may_vote(const Plan& plan, const PeerStatus& peer) {
   return plan.cluster->sync.names(peer.node) && !peer.has_more &&
-         has_its_commits(plan, peer.node, peer.home, peer.lsn);
+         has_its_commits(plan, peer.node, peer.home, {peer.timeline, peer.lsn});
 }
 
 bool take(Plan& plan, std::string why) {
