@@ -49,6 +49,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   constexpr auto pause = Duration(500ms);
   auto patience = Duration(1s);
   std::string told;
+  bool lacks_rest = false;
   const auto last_config = postgres->last_config();
   // At this time every lease and promise of an earlier agent has expired. If that agent had a
   // guard, the guard has ended its primary by then.
@@ -63,7 +64,11 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
     if (view.has_value()) co_return std::move(*view);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
-    refused = !speak_without_store();
+    // Without its REST interface the agent exits, but not before it has ended a primary without a lease.
+    if (!speak_without_store()) lacks_rest = true;
+    const auto node = board.get()->node;
+    const bool may_write = !node || (node->alive() && node->role == NodeView::Role::primary);
+    refused = lacks_rest && (!may_write || clock.now() >= leases_over + 1s);
     if (refused) break;
     const auto problem = view.error().text();
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);

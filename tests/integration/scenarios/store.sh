@@ -98,4 +98,19 @@ scenario_unguarded() {
   node_start "$OLD"
   need "a node leads" soon find_leader
   settle
+
+  # An agent that can't open its REST interface exits, but must end the server first.
+  OLD=$LEADER
+  local taken
+  for taken in "${REST_PORT[@]}"; do [ "$taken" = "${REST_PORT[$OLD]}" ] || break; done
+  cp "$WORK/$OLD.yml" "$WORK/$OLD.saved"
+  sed "s/:${REST_PORT[$OLD]}\b/:$taken/g" "$WORK/$OLD.saved" >"$WORK/$OLD.yml"
+  leave_alone
+  need "the agent exits" node_gone "$OLD"
+  need "and has ended the server" eval '! server_runs "$OLD"'
+  cat "$WORK/$OLD.saved" >"$WORK/$OLD.yml"
+  store_start
+  node_start "$OLD"
+  need "a node leads" soon find_leader
+  settle
 }
