@@ -497,6 +497,11 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   choose_candidate(app, cluster, options, picture.view, request);
   if (is_switchover) choose_time(app, options, picture.view, request);
   ask_consent(app, cluster, options, picture.view, request);
+  // A failover's request does not name the leader. Without a leader, the candidate may lack any number of commits.
+  if (!is_switchover && !options.force && holder(cluster.load().view) != holder(picture.view))
+    throw Stop(app.refused(),
+               "The leader has changed or was lost while the question was open. Nothing was "
+               "changed: repeat the command.");
 
   const InterruptNotice notice(request_goes_on, app.options().compat);
   const TimePoint start = app.clock().now();

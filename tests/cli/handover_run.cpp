@@ -401,3 +401,18 @@ TEST_CASE("without a store, a standby leader that streams is the new leader") {
       world.bare({"--node", url, "switchover", "--candidate", "n2", "--force", "--timeout", "2"});
   CHECK(ran.code == 0);
 }
+
+TEST_CASE("failover stops if the leader is lost while its question is open") {
+  CliWorld world;
+  std::atomic<int> reads = 0;
+  StubApi api([&](const StubApi::Request& request) {
+    if (request.path != "/cluster") return std::pair(200, std::string("{}"));
+    const std::string leader = R"({"name":"n1","role":"leader","state":"running"},)";
+    return std::pair(200,
+                     R"({"scope":"demo","members":[)" + (reads++ == 0 ? leader : "") +
+                         R"({"name":"n2","role":"replica","state":"streaming"}]})");
+  });
+  const auto ran = world.ctl({"--node", api.url(), "failover", "--candidate", "n2"}, "y\ny\n");
+  CHECK(ran.code == 3);
+  CHECK_MESSAGE(has(ran.err, "while the question was open"), ran.err);
+}
