@@ -331,7 +331,8 @@ TEST_CASE_FIXTURE(Fixture,
                   "the guard uses little memory, has its own process group, and ignores SIGTERM") {
   auto guard = make_guard();
   const int pid = guard->pid();
-  for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2}) ::kill(pid, number);
+  for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM})
+    ::kill(pid, number);
   REQUIRE(ok(guard->hold_until(clock.now() + 60s)));
   wait_for(clock.now() + 50ms);
   CHECK(guard->alive());

@@ -307,7 +307,9 @@ int prepare(Guard& guard) noexcept {
   sigset_t wake;
   ::sigemptyset(&wake);
   ::sigaddset(&wake, SIGUSR1);
-  ::sigprocmask(SIG_SETMASK, &wake, nullptr);
+  sigset_t all;
+  ::sigfillset(&all);
+  ::sigprocmask(SIG_SETMASK, &all, nullptr);  // only SIGKILL may end the guard
   guard.signals = ::signalfd(-1, &wake, SFD_NONBLOCK | SFD_CLOEXEC);
   guard.timer = ::timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
   if (guard.signals < 0 || guard.timer < 0) return exit_no_timer;
