@@ -249,3 +249,12 @@ TEST_CASE("a replica that a service has started with its own configuration file 
   CHECK(b.observe_until(Node::streams));
   CHECK(b.last.configuration_problem.empty());
 }
+
+TEST_CASE("the agent keeps its rights if the database sets another role") {
+  Bench bench;
+  Node node(bench, "n1");
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.sql("CREATE ROLE app; ALTER DATABASE postgres SET role app"));
+  node.agent();
+  CHECK(node.observe().problem == "");
+}

@@ -40,7 +40,7 @@ ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_ti
   out.set("client_encoding", "UTF8");
   out.set("options",
           fmt::format("-c statement_timeout={} -c lock_timeout=0 -c search_path=pg_catalog "
-                      "-c pg_stat_statements.track=none -c lc_messages=C "
+                      "-c pg_stat_statements.track=none -c lc_messages=C -c role=none "
                       "-c synchronous_commit=local -c default_transaction_read_only=off {}",
                       statement_timeout ? options_.answer_limit / 1ms : 0,
                       isolation_option));
