@@ -56,11 +56,11 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   const auto leases_over =
       clock.now() + (last_config ? last_config->timing : config.identity.timing).ttl;
   while (!stopping()) {
-    if (clock.now() >= leases_over && !(last_config && last_config->pause))
-      end_leaderless_primary();
+    const bool overdue = clock.now() >= leases_over;
+    if (overdue && !(last_config && last_config->pause)) end_leaderless_primary();
     auto deadline = clock.now() + patience;
     // A store that does not answer must not delay end_leaderless_primary().
-    if (clock.now() < leases_over) deadline = std::min(deadline, leases_over + pause);
+    if (!overdue) deadline = std::min(deadline, leases_over + pause);
     auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
     if (view.has_value()) co_return std::move(*view);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
@@ -68,7 +68,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     if (!speak_without_store()) lacks_rest = true;
     const auto node = board.get()->node;
     const bool may_write = !node || (node->alive() && node->role == NodeView::Role::primary);
-    refused = lacks_rest && (!may_write || clock.now() >= leases_over + 1s);
+    refused = lacks_rest && (!may_write || overdue);
     if (refused) break;
     const auto problem = view.error().text();
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
@@ -76,8 +76,8 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     // Give up only 1 s after leases_over, for two reasons. A permission that was just granted may
     // not have reached all members of the store yet. And end_leaderless_primary() must run first.
     const auto& error = view.error();
-    refused =
-        (error.is(errc::denied) || error.is(errc::unsupported)) && clock.now() >= leases_over + 1s;
+    refused = (error.is(errc::denied) || error.is(errc::unsupported)) && overdue &&
+              clock.now() >= leases_over + 1s;
     if (refused) {
       logger.write(LogLevel::critical, problem);
       break;
