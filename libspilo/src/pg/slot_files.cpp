@@ -68,17 +68,16 @@ void remove_slot(const std::string& place) {
 
 // `files` has a name and a content in each row. There can be thousands, so they are synced together.
 Result<void> write_mappings(const std::string& directory, const Rows& files) {
-  bool changed = false;
+  if (files.empty()) return {};
   for (std::size_t row = 0; row < files.all().size(); ++row) {
     const auto path = fmt::format("{}/{}", directory, files.text(row, 0));
     const auto content = bytes_of(files.text(row, 1));
     const auto present = read_file(path);
     if (content.empty() || (present.has_value() && present->starts_with(content))) continue;
     if (auto written = write_unsynced(path, content); written.has_error()) return written;
-    changed = true;
   }
   const FileDescriptor volume(::open(directory.c_str(), O_RDONLY | O_CLOEXEC));
-  if (changed && ::syncfs(volume.get()) != 0) return file_error("sync", directory);
+  if (::syncfs(volume.get()) != 0) return file_error("sync", directory);
   return {};
 }
 
