@@ -112,7 +112,8 @@ Exit await_goal(Cluster& cluster,
     if (goal.standby && !options.discard.empty() && !word.rule.empty() &&
         word.rule != "standby-leader")
       continue;
-    // Only a running primary checks that the other site has its commits. A Patroni leader tells no rule.
+    // Only a running primary checks that the other site has its commits.
+    // `word.rule` is empty for a Patroni leader.
     if (goal.standby && options.discard.empty() && leader.name != old_leader &&
         !word.rule.empty()) {
       app.say(

@@ -273,7 +273,7 @@ Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
   const auto known = entry_of(before.replayed, voter);
   if ((before.names(voter) || before.leader == voter) && known != before.replayed.end())
     position = std::max(position, known->second);
-  // Without an answer of our server, last_lsn() may be only its last checkpoint.
+  // Without an answer of our server, only its last checkpoint may be known.
   const bool knows_end = plan.node->running() && plan.node->problem.empty();
   if (!knows_end || position <= plan.node->end_of_wal_files()) return position;
   // A replica's log can end with an incomplete record, which its promotion removes.
@@ -548,7 +548,7 @@ SyncState sync_after_us(const Plan& plan) {
     return member != nullptr && !before.means(name, member->home);
   });
   auto next = led_by_us(plan, voters);
-  // This node and the last leader may have had no position as voters. Both logs reach this one.
+  // This node and the last leader may have had no position as voters. Both logs reach `common`.
   const auto complete = std::max(plan.node->replayed, position_of_voter(plan, plan.id.node));
   const auto common =
       std::min(plan.cluster->status.optime, shared_part(plan, {plan.node->timeline, complete}));

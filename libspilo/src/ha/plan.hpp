@@ -657,7 +657,7 @@ bool is_transient(const Plan& plan);
 // The parts of keep_books() that write the key `status`.
 void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
-// PostgreSQL sends a part of a record only up to the end of a page.
+// Whether `received` may lie inside a record. PostgreSQL splits a record only at the end of a page.
 bool may_end_in_record(Lsn received) noexcept;
 // The end of the last complete record that this standby has reported to our server. Zero: no report.
 Lsn reported_position(const Plan& plan, const NodeName& standby);

@@ -128,8 +128,8 @@ struct SyncState {  // key `sync`
   // True if a member has found that the store was restored from a backup, and no node was granted the
   // lock since. Then `voters` is empty: those in the backup may lack later commits. libspilo only.
   bool restored = false;
-  // The voters' positions when this value was written. ClusterStatus::replayed gets the position of a
-  // new voter only at the next heartbeat. libspilo only.
+  // Positions that the logs of the voters and the leader must reach in an election.
+  // ClusterStatus::replayed gets a new voter only at the next heartbeat. libspilo only.
   std::map<NodeName, Lsn> replayed;
   bool operator==(const SyncState&) const = default;
 };
