@@ -25,6 +25,7 @@ TEST_CASE("the guard finds a postmaster that still reads its configuration") {
   CHECK(node.perform(task).has_error());
   const auto view = node.observe();
   CHECK(view.process == NodeView::Process::starting);
+  CHECK(node.observe_until([&](const NodeView&) { return node.server_exists(); }));
   CHECK(guard::end_server(node.options.data_dir.c_str()).killed > 0);
   CHECK_FALSE(guard::can_act(view.postmaster_pid));
   REQUIRE_OK(node.controller->kill_now());
