@@ -224,6 +224,11 @@ TEST_CASE("decide: WAL beyond the end of its timeline does not show that a stand
   c.node().timeline = TimelineId{1};
   c.cluster().status.replayed[c.id.node] = Lsn{900};  // confirmed on timeline 2
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-synchronous");
+  // The files of a restarted standby with a delay may continue on timeline 2.
+  auto delayed = c;
+  delayed.node().received = delayed.node().replayed = Lsn{400};
+  delayed.node().own_log_end = Lsn{1000};
+  CHECK(ha::decide(c.id, delayed.facts, c.memory).rule != "race-synchronous");
   c.cluster().status.replayed[c.id.node] = Lsn{500};
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   const auto* grant = effect_of<ha::AcquireLock>(decision);

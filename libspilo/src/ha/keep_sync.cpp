@@ -497,6 +497,14 @@ bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
   return true;
 }
 
+LogPosition end_of_own_files(const Plan& plan) {
+  const auto& node = *plan.node;
+  // The timeline is that of the replay. Until the replay has passed its end, later files may be on the next one.
+  const bool may_switch = node.own_log_end > node.last_lsn() &&
+                          shared_part(plan, {node.timeline, node.last_lsn()}) == node.last_lsn();
+  return {may_switch ? TimelineId{} : node.timeline, node.end_of_wal_files()};
+}
+
 bool has_its_commits(const Plan& plan,
                      const NodeName& node,
                      const std::string& home,
@@ -521,8 +529,7 @@ bool has_all_commits(const Plan& plan, const NodeName& node) {
   if (!same_name(sync.leader, node.str()) && !sync.names(node)) return false;
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
   if (node == plan.id.node)
-    return has_its_commits(
-        plan, node, plan.node->home, {plan.node->timeline, plan.node->end_of_wal_files()});
+    return has_its_commits(plan, node, plan.node->home, end_of_own_files(plan));
   const auto member = plan.f.known_members.find(node);
   return member == plan.f.known_members.end() || sync.means(node, member->second.home);
 }

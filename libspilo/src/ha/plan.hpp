@@ -460,6 +460,8 @@ void tell_reached(Plan& plan);
 // False if `node` might lack acknowledged commits. Always true without synchronous mode. Also true
 // if `quorum` in `sync` is above 0, because then the race asks the voters.
 bool has_all_commits(const Plan& plan, const NodeName& node);
+// NodeView::end_of_wal_files() with its timeline. Timeline 0: unknown.
+LogPosition end_of_own_files(const Plan& plan);
 // Whether `node`, whose log ends at `end`, still has every commit that it has confirmed. Its data
 // might have been replaced since, or might have gone back to an older state.
 bool has_its_commits(const Plan& plan,

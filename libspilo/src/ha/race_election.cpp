@@ -475,9 +475,7 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && may_vote(plan, *peer) && is_behind(plan, *peer);
   });
-  const auto end = plan.node->end_of_wal_files();
-  const bool has_own =
-      has_its_commits(plan, plan.id.node, plan.node->home, {plan.node->timeline, end});
+  const bool has_own = has_its_commits(plan, plan.id.node, plan.node->home, end_of_own_files(plan));
   const bool knows_all =
       !plan.synchronous || sync.quorum == 0 || (sync.leader == plan.id.node && has_own) ||
       (plan.has_whole_log() && !plan.on_old_timeline()) || plan.id.plant.no_sync_check;
