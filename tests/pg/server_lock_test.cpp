@@ -77,8 +77,8 @@ TEST_CASE("an agent on the host finds a server that runs in a container") {
   CHECK(!pg::has_server_in_container(bench.directory.path()));
   end_postgres(data_dir);
 
-  const auto single_user =
-      "tail -f /dev/null | " + programs_directory() + "/postgres --single -D " + data_dir;
+  const auto single_user = "tail -f /dev/null | " + programs_directory() +
+                           "/postgres --single -D " + data_dir + " postgres";
   const Process repair(in_container({"sh", "-c", single_user}), bench.directory / "repair.log");
   REQUIRE(wait_until([&] { return repair.log().find("backend>") != std::string::npos; },
                      std::chrono::minutes(2)));

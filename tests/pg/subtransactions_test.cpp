@@ -82,7 +82,7 @@ TEST_CASE("a primary that ran with wal_level=minimal becomes a replica without a
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(node.stop());
   const auto command = programs_directory() + "/postgres --single -D " + node.options.data_dir +
-                       " --wal_level=minimal --max_wal_senders=0 </dev/null >/dev/null";
+                       " --wal_level=minimal --max_wal_senders=0 postgres </dev/null >/dev/null";
   REQUIRE(std::system(command.c_str()) == 0);
   REQUIRE_OK(node.perform(ha::TaskKind::start));
   CHECK(node.observe_until([](const NodeView& view) { return view.running(); }));
