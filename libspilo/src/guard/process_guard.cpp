@@ -666,7 +666,7 @@ void ProcessGuard::watch_server(int postmaster_pid) {
   // not block the agent.
   const auto directory = fmt::format("/proc/{}/cwd", postmaster_pid);
   const int problem = page_rules::directory_id(directory.c_str(), id);
-  // Only the path is left if the kernel hides the process's directory: see guard::is_hidden().
+  // If the kernel hides the process's directory, use the path of data_dir: see guard::is_hidden().
   const bool found =
       problem == 0 ||
       (problem == EACCES && page_rules::directory_id(impl_->options.data_dir.c_str(), id) == 0 &&

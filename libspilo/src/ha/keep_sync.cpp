@@ -263,9 +263,9 @@ Lsn shared_part(const Plan& plan, const LogPosition& end) {
   return end.lsn;
 }
 
-// Returns a position that the log of `voter` must reach in an election. Zero: unknown. An elected voter
-// keeps its position. A voter may be
-// rewound to this node, so the position is limited to the end of our log.
+// Returns a position that the log of `voter` must reach in an election. Zero: unknown.
+// An elected voter keeps its position as the leader.
+// A voter may be rewound to this node, so the position is limited to the end of our log.
 Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
   if (plan.id.plant.no_voter_positions) return {};
   const auto& before = plan.cluster->sync;
@@ -499,7 +499,8 @@ bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept {
 
 LogPosition end_of_own_files(const Plan& plan) {
   const auto& node = *plan.node;
-  // The timeline is that of the replay. Until the replay has passed its end, later files may be on the next one.
+  // The server reports the timeline of its replay. Until the replay has passed that timeline's end,
+  // the later WAL files may be on the next timeline.
   const bool may_switch = node.own_log_end > node.last_lsn() &&
                           shared_part(plan, {node.timeline, node.last_lsn()}) == node.last_lsn();
   return {may_switch ? TimelineId{} : node.timeline, node.end_of_wal_files()};

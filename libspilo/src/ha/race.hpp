@@ -66,13 +66,14 @@ Probes probe_now(Plan& plan, const std::vector<Member>& who);
 // answered "no". Null: all members have answered "no".
 const Member* silent_one(const std::vector<Member>& asked, const Probes& probes);
 bool others_have_promised(Plan& plan);
-bool doubts_failsafe_list(Plan& plan);
 bool others_stream_elsewhere(Plan& plan);
 bool race_promised(Plan& plan);
 bool race_elsewhere(Plan& plan);
 bool race_outlived(Plan& plan);
 bool race_deleted(Plan& plan);
 bool race_paused(Plan& plan);
+// Returns true if this node must wait for a silent leader, because `failsafe` is missing or restored.
+bool doubts_failsafe_list(Plan& plan);
 
 // The other members after a pause (race_after_pause.cpp).
 bool race_after_pause(Plan& plan);

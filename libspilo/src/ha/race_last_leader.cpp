@@ -395,8 +395,8 @@ bool doubts_failsafe_list(Plan& plan) {
   if (last.empty() || last == plan.id.node || plan.cluster->term.released_by(last) ||
       !last_primary(plan))
     return false;
-  // A refused connection is weak evidence, because the leader may be restarting its server. Accept it
-  // where the doubt is usually unfounded: after a restore, and for a Patroni leader, which may keep no list.
+  // A refused connection is weak evidence, because the leader may be restarting its server. The refusal
+  // counts in two cases: a restored list is usually still right, and a Patroni leader may keep no list.
   const bool refused =
       !plan.f.last_primary_instead.empty() && (plan.restored || plan.cluster->term.holder != last);
   if (refused || plan.f.last_primary_denied_at >= plan.mem.unlocked_since ||
