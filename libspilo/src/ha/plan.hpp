@@ -457,17 +457,6 @@ bool is_silent(const Plan& plan, const WalSender& sender);
 // Called on the other members. If no standby confirms the leader's commits, this node publishes
 // which members it can reach.
 void tell_reached(Plan& plan);
-// False if `node` might lack acknowledged commits. Always true without synchronous mode. Also true
-// if `quorum` in `sync` is above 0, because then the race asks the voters.
-bool has_all_commits(const Plan& plan, const NodeName& node);
-// NodeView::end_of_wal_files() with its timeline. Timeline 0: unknown.
-LogPosition end_of_own_files(const Plan& plan);
-// Whether `node`, whose log ends at `end`, still has every commit that it has confirmed. Its data
-// might have been replaced since, or might have gone back to an older state.
-bool has_its_commits(const Plan& plan,
-                     const NodeName& node,
-                     const std::string& home,
-                     const LogPosition& end);
 // Sets the standbys that commits wait for. If the last attempt was for the same standbys, waits for
 // half a second after it.
 void set_names(Plan& plan, SyncNames names);
@@ -480,6 +469,23 @@ SyncNames first_sync_names(const Plan& plan);
 void tell_restored(Plan& plan);
 // Called on a replica that is about to stop or restart. True while commits might still wait for it.
 bool leave_sync(Plan& plan);
+
+// ---- the data and the WAL positions of the voters (voter_data.cpp) ----
+// Fills `homes` and `replayed` of `next`, for this node and for the voters.
+void describe_voters(const Plan& plan, SyncState& next);
+// Gives this node and the last leader a position that both logs reach. They may have had none as voters.
+void add_common_position(const Plan& plan, SyncState& next);
+// False if `node` might lack acknowledged commits. Always true without synchronous mode. Also true
+// if `quorum` in `sync` is above 0, because then the race asks the voters.
+bool has_all_commits(const Plan& plan, const NodeName& node);
+// NodeView::end_of_wal_files() with its timeline. Timeline 0: unknown.
+LogPosition end_of_own_files(const Plan& plan);
+// Whether `node`, whose log ends at `end`, still has every commit that it has confirmed. Its data
+// might have been replaced since, or might have gone back to an older state.
+bool has_its_commits(const Plan& plan,
+                     const NodeName& node,
+                     const std::string& home,
+                     const LogPosition& end);
 
 // ---- data that were replaced by older ones (older_data.cpp) ----
 // Whether a log that ends at `end` lacks a part of an earlier log that ended at `led`. `recovered`:
