@@ -21,13 +21,19 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
   return is_new && member != nullptr ? member->home : std::string();
 }
 
-// Returns the end of this log without the WAL that lies beyond the end of its timeline in `history`.
+// Returns the highest position up to which this log can equal the cluster's.
 Lsn shared_part(const Plan& plan, const LogPosition& end) {
-  if (const auto& history = plan.cluster->history)
-    for (const auto& line : *history)
-      if (line.timeline == end.timeline && line.switch_lsn != Lsn{})
-        return std::min(end.lsn, line.switch_lsn);
-  return end.lsn;
+  const auto& history = plan.cluster->history;
+  if (!history || history->empty() || end.timeline == TimelineId{}) return end.lsn;
+  // If the last line is from the last leader's promotion, that leader has skipped the numbers in between.
+  const auto& term = plan.cluster->term;
+  const bool skipped =
+      end.timeline < term.timeline && term.lsn != Lsn{} && history->back().switch_lsn >= term.lsn;
+  if (end.timeline > history->back().timeline && !skipped) return end.lsn;
+  // `history` lacks abandoned timelines, which branch from an earlier one. It can also lack its
+  // oldest lines.
+  const auto left = left_at(*history, std::max(end.timeline, history->front().timeline));
+  return left == Lsn{} ? end.lsn : std::min(end.lsn, left);
 }
 
 // Returns a position that the log of `voter` must reach in an election. Zero: unknown.
