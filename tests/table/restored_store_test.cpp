@@ -535,6 +535,12 @@ TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has 
   SUBCASE("no server listens") {
     c.facts.last_primary_instead = "its address refuses the connection";
   }
+  SUBCASE("only the latest answer of its server counts") {
+    c.memory.unlocked_since = c.facts.last_primary_denied_at = t0 - 2s;
+    c.facts.last_primary_undenied_at = t0 - 1s;
+    CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+    c.facts.last_primary_denied_at = t0;
+  }
   SUBCASE("an operator names this node") {
     c.request("", "n1");
   }

@@ -111,6 +111,13 @@ bool last_primary_asked(const Plan& plan) {
   return at >= plan.mem.unlocked_since && fresh && !outdated;
 }
 
+// Whether the last leader's server has answered the latest question as a standby. An earlier answer
+// proves nothing, because a promotion may have ended since.
+bool last_primary_denies(const Plan& plan) {
+  return plan.f.last_primary_denied_at >=
+         std::max(plan.mem.unlocked_since, plan.f.last_primary_undenied_at);
+}
+
 // Whether the last leader's server answers as a standby, although its promotion may have begun.
 // PostgreSQL completes a promotion without agent and guard. An agent that has come back ends it.
 bool may_become_primary(Plan& plan) {
@@ -353,9 +360,7 @@ bool race_paused(Plan& plan) {
   const auto& request = plan.request;
   const bool by_hand =
       request.leader.empty() && request.candidate == plan.id.node && request.led_by != last;
-  // Only the latest answer counts: in a pause a standby can become a primary without the store.
-  const bool denied = plan.f.last_primary_denied_at >=
-                      std::max(plan.mem.unlocked_since, plan.f.last_primary_undenied_at);
+  const bool denied = last_primary_denies(plan);
   // The answer must have the leader's name, because the address might lead to another agent by now.
   const auto* denial = agents_denial(plan);
   // A person can start a stopped server as a primary again. Its agent ends that server only if it has
@@ -399,9 +404,7 @@ bool doubts_failsafe_list(Plan& plan) {
   // counts in two cases: a restored list is usually still right, and a Patroni leader may keep no list.
   const bool refused =
       !plan.f.last_primary_instead.empty() && (plan.restored || plan.cluster->term.holder != last);
-  if (refused || plan.f.last_primary_denied_at >= plan.mem.unlocked_since ||
-      agents_denial(plan) != nullptr)
-    return false;
+  if (refused || last_primary_denies(plan) || agents_denial(plan) != nullptr) return false;
   plan.wake_at(answer_expires(plan));
   plan.interim = awaits_next_denial(plan);
   return plan.say(
