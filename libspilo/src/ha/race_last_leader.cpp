@@ -283,11 +283,14 @@ bool race_outlived(Plan& plan) {
         "the other site. Start the agents of this site's other members",
         plan.node->upstream,
         last_leader(plan).str());
+  const bool silent = led_at < plan.f.last_primary_undenied_at;
   return plan.say(
-      "not racing: the PostgreSQL of {}, the last leader, answers that it is still a primary. If "
+      "not racing: the PostgreSQL of {}, the last leader, {}. If "
       "its agent does not come back, start the agent, or stop that server",
       plan.mem.last_leader.empty() && !plan.node->upstream.empty() ? plan.node->upstream
-                                                                   : last_leader(plan).str());
+                                                                   : last_leader(plan).str(),
+      silent ? "no longer answers, but may still be a primary"
+             : "answers that it is still a primary");
 }
 
 // Handles a leader key that was deleted before the lease expired. The leader may still rely on its
