@@ -135,8 +135,9 @@ awaitable<int> Node::Impl::work() {
   background->cancel_all();  // do not wait for a server that is starting
   while (!background->idle()) co_await background_done.wait();
   if (!view.has_value()) {
-    if (stop_asked && alone) co_await stop_without_store();
-    co_return refused ? 1 : 0;
+    Result<void> stopped;
+    if (stop_asked && alone) stopped = co_await stop_without_store();
+    co_return refused || stopped.has_error() ? 1 : 0;
   }
   // If the guard was killed, too, it could not end a server whose data directory is not here any
   // more. By now the lease of that server has expired. End that server during a pause, too, as a
