@@ -41,6 +41,13 @@ void wait_for_replay(Node& a, Node& b) {
   REQUIRE(b.observe_until([&](const NodeView& view) { return view.replayed >= end; }));
 }
 
+Result<void> copy_slot(Node& a, Node& b) {
+  wait_for_replay(a, b);
+  ha::Task task{.kind = ha::TaskKind::restart, .upstream = a.as_upstream()};
+  task.copy_slots = {"reader"};
+  return b.perform(task);
+}
+
 // Watches a directory for two events: a file in it is deleted, or the directory itself is renamed.
 class Events {
  public:
@@ -108,6 +115,16 @@ TEST_CASE("slot files: a restart that copies only some slots reports this") {
   CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
 }
 
+TEST_CASE("slot files: the default role of the leader's database does not prevent a copy") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  start_with_slot(a, b);
+  REQUIRE_OK(a.sql("CREATE ROLE app; ALTER DATABASE postgres SET role app"));
+  REQUIRE_OK(copy_slot(a, b));
+  CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
+}
+
 TEST_CASE("slot files: a copy can decode changes from before a rewrite of the catalogues") {
   Bench bench;
   Node a(bench, "n1");
@@ -116,10 +133,7 @@ TEST_CASE("slot files: a copy can decode changes from before a rewrite of the ca
   REQUIRE_OK(a.sql("CREATE TABLE t AS SELECT 1 AS i; TRUNCATE t; INSERT INTO t VALUES (2)"));
   REQUIRE_OK(a.sql("VACUUM FULL"));
   REQUIRE_OK(a.sql("CHECKPOINT"));
-  wait_for_replay(a, b);
-  ha::Task task{.kind = ha::TaskKind::restart, .upstream = a.as_upstream()};
-  task.copy_slots = {"reader"};
-  REQUIRE_OK(b.perform(task));
+  REQUIRE_OK(copy_slot(a, b));
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   CHECK(b.value("SELECT count(*) FROM pg_logical_slot_get_changes('reader', NULL, NULL) "
                 "WHERE data LIKE 'table public.t: INSERT%'") == "2");

@@ -182,7 +182,10 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // member's name: a copy that receives WAL would then confirm commits for that member. A member's
   // name never contains a slash. PostgreSQL truncates a long name, so the slash comes early.
   out.set("application_name", "agent/" + options_.name.str());
-  out.set("options", isolation_option);
+  // A database's default role would take the superuser's rights away. Another account may get its
+  // rights from its default role.
+  const bool superuser = account.username == options_.superuser.username;
+  out.set("options", std::string(isolation_option) + (superuser ? " -c role=none" : ""));
   out.set("connect_timeout", "10");
   for (const auto& [key, value] : keepalive_options) out.set(key, value);
   return out;
@@ -525,7 +528,7 @@ Async<void> OtherServers::wait_for_checkpoint_on(ha::Upstream upstream, TimePoin
       // the client has gone. Without a time limit, each attempt would take up one more connection
       // until the checkpoint is complete.
       auto login = params_for(upstream, options_.superuser);
-      login.set("options", "-c statement_timeout=5s");
+      login.set("options", *login.find("options") + " -c statement_timeout=5s");
       auto superuser = co_await Connection::open(clock_, login, clock_.now() + 5s);
       if (superuser.has_value()) co_await (*superuser)->query("CHECKPOINT", clock_.now() + 5s);
       ask_at = clock_.now() + 5s;

@@ -179,7 +179,7 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
   Command command(programs_.path("pg_rewind"));
   command.arg("-D").arg(places_.data_dir()).arg("--progress");
   auto source = others_.params_for(upstream, others_.rewind_account());
-  source.set("options", fmt::format("-c statement_timeout=0 {}", isolation_option));
+  source.set("options", *source.find("options") + " -c statement_timeout=0");
   const auto conninfo = others_.conninfo_for(command, source);
   if (conninfo.has_error()) co_return conninfo.error();
   command.arg("--source-server=" + *conninfo);

@@ -209,7 +209,7 @@ Async<void> UpstreamLog::commit_until_flushed(ha::Upstream upstream) {
   const auto control = read_control_file(places_.data_dir());
   if (control.has_error()) co_return control.error();
   auto params = others_.params_for(upstream, others_.rewind_account());
-  params.set("options", fmt::format("-c synchronous_commit=local {}", isolation_option));
+  params.set("options", *params.find("options") + " -c synchronous_commit=local");
   const auto deadline = answer_due(clock_, options_, 5s);
   auto opened = co_await Connection::open(clock_, params, deadline);
   if (opened.has_error()) co_return opened.error();
