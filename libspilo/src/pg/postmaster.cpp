@@ -312,8 +312,8 @@ void Postmaster::ended(pid_t pid) {
   orphans_checked_ = ended.complete();
   clean_end_of_ = orphans_checked_ ? pid : 0;
   if (ended.killed > 0)
-    log_.warning("postmaster {} ended and left processes behind: {} killed, {} remaining",
-                 pid,
+    log_.warning("{} ended and left processes behind: {} killed, {} remaining",
+                 pid != 0 ? fmt::format("postmaster {}", pid) : "an earlier postmaster",
                  ended.killed,
                  ended.remaining);
 }
