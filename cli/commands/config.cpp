@@ -45,6 +45,11 @@ void require_valid(const json::Value& before, const json::Value& after) {
   throw Stop(Exit::error, text);
 }
 
+bool is_standby_cluster(const json::Value& document) {
+  const auto config = parse_dynamic_config(document);
+  return config && config->standby_cluster;
+}
+
 json::Value edited(App& app, const VerbOptions& options, const json::Value& before) {
   json::Value after = before;
   if (!options.replace_file.empty())
@@ -100,6 +105,10 @@ Exit edit_config(App& app, const VerbOptions& options) {
   require_valid(options.replace_file.empty() ? before : json::Value::object(), after);
   for (const auto& adjusted : adjustments_of_change(before, after))
     app.note(fmt::format("Warning: {}: {}", adjusted.path, adjusted.message));
+  if (is_standby_cluster(before) && !is_standby_cluster(after))
+    app.note(
+        "Warning: this change promotes the standby cluster. If the other site still has a primary, "
+        "both sites will accept writes.");
   const bool from_stdin = options.apply_file == "-" || options.replace_file == "-";
   if (from_stdin && !options.force) {
     app.say("Use --force option to apply changes");

@@ -105,3 +105,16 @@ TEST_CASE("a configuration that no node can read can be shown and replaced") {
   CHECK(world.ctl({"edit-config", "-s", "ttl=30", "--force"}).code == 0);
   CHECK(has(*world.get("config"), R"("ttl":30)"));
 }
+
+TEST_CASE("edit-config warns of a change that promotes a standby cluster") {
+  CliWorld world;
+  world.put_cluster();
+  const auto warns = [&](const std::string& setting) {
+    const auto ran = world.ctl({"edit-config", "--force", "-s", setting});
+    REQUIRE_MESSAGE(ran.code == 0, ran.err);
+    return has(ran.err, "promotes the standby cluster");
+  };
+  CHECK_FALSE(warns("standby_cluster.restore_command=cp /a/%f %p"));
+  CHECK_FALSE(warns("standby_cluster.restore_command=cp /b/%f %p"));
+  CHECK(warns("standby_cluster.restore_command=null"));
+}
