@@ -44,9 +44,10 @@ Exit remove(App& app, const VerbOptions& options) {
                           cluster.name(),
                           phrase)) != phrase)
     throw Stop(Exit::error, fmt::format("You did not exactly type \"{}\"", phrase));
-  if (picture.view.leader &&
-      app.ask("This cluster is running. Please type the name of its leader") !=
-          picture.view.leader->holder.str())
+  // The cluster may have started while the user was answering.
+  const auto leader = picture.view.leader ? picture.view.leader : cluster.load().view.leader;
+  if (leader && app.ask("This cluster is running. Please type the name of its leader") !=
+                    leader->holder.str())
     throw Stop(Exit::error, "You did not specify the current leader of the cluster");
 
   const InterruptNotice notice(change_was_sent, app.options().compat);
