@@ -3,7 +3,7 @@
 
 #include <fcntl.h>
 
-#include "../../libspilo/src/pg/file_descriptor.hpp"
+#include "../../libspilo/src/core/file_descriptor.hpp"
 #include "pg/pair.hpp"
 
 using namespace spilo;
@@ -14,7 +14,7 @@ TEST_CASE("the agent keeps its lock between two servers, and checks for another 
   Node node(bench, "n1");
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(node.stop());
-  pg::FileDescriptor other(::open(node.options.data_dir.c_str(), O_RDONLY | O_CLOEXEC));
+  FileDescriptor other(::open(node.options.data_dir.c_str(), O_RDONLY | O_CLOEXEC));
   struct flock byte {};
   byte.l_type = F_WRLCK;
   REQUIRE(::fcntl(other.get(), F_OFD_GETLK, &byte) == 0);
@@ -43,7 +43,7 @@ TEST_CASE("a server whose processes can't be seen is found by the files that it 
   CHECK(node.observe_until([&](const NodeView&) { return pg::has_invisible_server(view); }));
   {
     // With the lock of this PID namespace, the writer is a program that our last server has left.
-    const pg::FileDescriptor inherited(pg::open_server_lock(view));
+    const FileDescriptor inherited(pg::open_server_lock(view));
     CHECK(!pg::has_invisible_server(view));
   }
   REQUIRE_OK(node.stop());

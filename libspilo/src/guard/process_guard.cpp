@@ -1,7 +1,5 @@
 #include "spilo/guard/process_guard.hpp"
 
-#include <dirent.h>
-#include <dlfcn.h>
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
@@ -9,7 +7,6 @@
 #include <spawn.h>
 #include <sys/file.h>
 #include <sys/mman.h>
-#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -18,15 +15,11 @@
 #include <array>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <cerrno>
-#include <climits>
-#include <cstdlib>
 #include <cstring>
-#include <optional>
 #include <utility>
 #include <vector>
 
-#include "guard_page.hpp"
-#include "other_view.hpp"
+#include "link.hpp"
 #include "spilo/guard/end_server.hpp"
 
 extern char** environ;
@@ -34,45 +27,16 @@ extern char** environ;
 namespace spilo {
 namespace {
 
-namespace page_rules = guard;
-using page_rules::GuardPage;
+using guard::has_ended;
+using guard::Link;
+using guard::open_pidfd;
 
 Error system_error(std::string what) {
   const int code = errno;
   return Error(errc::command_failed, fmt::format("{}: {}", what, std::strerror(code)));
 }
 
-// Owns a file descriptor, and closes it at the end.
-class Fd {
- public:
-  explicit Fd(int fd = -1) noexcept : fd_(fd) {}
-  Fd(Fd&& other) noexcept : fd_(std::exchange(other.fd_, -1)) {}
-  Fd& operator=(Fd&& other) noexcept {
-    if (this != &other) reset(std::exchange(other.fd_, -1));
-    return *this;
-  }
-  ~Fd() { reset(); }
-  void reset(int fd = -1) noexcept {
-    if (fd_ >= 0) ::close(fd_);
-    fd_ = fd;
-  }
-  int get() const noexcept { return fd_; }
-  explicit operator bool() const noexcept { return fd_ >= 0; }
-
- private:
-  int fd_;
-};
-
-Fd open_pidfd(int pid) noexcept {
-  return Fd(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
-}
-
-bool has_ended(const Fd& pidfd) noexcept {
-  pollfd fd{pidfd.get(), POLLIN, 0};
-  return !pidfd || ::poll(&fd, 1, 0) != 0;
-}
-
-void send_signal(const Fd& pidfd, int signal) noexcept {
+void send_signal(const FileDescriptor& pidfd, int signal) noexcept {
   ::syscall(SYS_pidfd_send_signal, pidfd.get(), signal, nullptr, 0);
 }
 
@@ -80,112 +44,14 @@ bool process_runs(int pid) noexcept {
   return pid > 0 && !has_ended(open_pidfd(pid));
 }
 
-std::string read_text(const std::string& path) {
-  const Fd fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  std::array<char, 8192> buffer;
-  const auto n = fd ? ::read(fd.get(), buffer.data(), buffer.size()) : -1;
-  return n > 0 ? std::string(buffer.data(), static_cast<std::size_t>(n)) : std::string();
-}
-
-// A guard process and the page it shares.
-struct Link {
-  int pid = 0;
-  Fd process;
-  GuardPage* page = nullptr;
-
-  Link() = default;
-  Link(Link&& other) noexcept
-      : pid(other.pid),
-        process(std::move(other.process)),
-        page(std::exchange(other.page, nullptr)) {}
-  Link& operator=(Link&& other) noexcept {
-    std::swap(pid, other.pid);
-    std::swap(process, other.process);
-    std::swap(page, other.page);
-    return *this;
-  }
-  ~Link() {
-    if (page != nullptr) ::munmap(page, page_rules::page_bytes);
-  }
-};
-
-GuardPage* map_page(int fd) noexcept {
-  void* memory = ::mmap(nullptr, page_rules::page_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-  return memory == MAP_FAILED ? nullptr : static_cast<GuardPage*>(memory);
-}
-
-// Whether a guard that was started for the path `guarded` can end this agent's server. `folder` is
-// the guard's directory in /proc. Two different paths can lead to the same directory, through a
-// link. In another container, the same path can lead to another directory, and a guard in that
-// container can't see this agent's server.
-bool guards_here(const std::string& folder,
-                 const std::string& guarded,
-                 const std::string& data_dir) {
-  struct stat theirs {};
-  struct stat ours {};
-  if (::stat((folder + "ns/pid").c_str(), &theirs) == 0 &&
-      ::stat("/proc/self/ns/pid", &ours) == 0 && theirs.st_ino != ours.st_ino)
-    return false;
-  page_rules::DirectoryId there, here;
-  const int problem = page_rules::directory_id(data_dir.c_str(), here);
-  // Both paths must lead to the same directory. If it does not exist yet, the paths must be equal.
-  return page_rules::directory_id((folder + "root" + guarded).c_str(), there) == problem &&
-         there == here && (problem == 0 || guarded == data_dir);
-}
-
-// Returns the link to a process if it is a guard of this data directory. The process is recognized
-// by its name, its command line and its shared page. The link has no page if the system does not
-// let this agent open it. This is so for a guard that an earlier run of the agent has started in
-// another user namespace (PrivateUsers=yes in a systemd unit) or with more rights.
-std::optional<Link> look_at(int pid, const std::string& data_dir) {
-  const std::string folder = fmt::format("/proc/{}/", pid);
-  if (read_text(folder + "comm") != "spilo-guard\n") return std::nullopt;
-  const std::string arguments = read_text(folder + "cmdline");
-  const auto first = arguments.find('\0');
-  if (first == std::string::npos) return std::nullopt;
-  const std::string guarded = arguments.c_str() + first + 1;
-  Link link;
-  link.pid = pid;
-  link.process = open_pidfd(pid);
-  const std::string path = folder + fmt::format("fd/{}", page_rules::page_fd);
-  const Fd memory(::open(path.c_str(), O_RDWR | O_CLOEXEC));
-  struct stat info {};
-  if (!memory && (errno == EACCES || errno == EPERM)) {
-    const bool ours =
-        ::stat(folder.c_str(), &info) == 0 && info.st_uid == ::geteuid() && guarded == data_dir &&
-        guard::shares_our_processes(folder) &&
-        guard::mounted_at(folder, data_dir) == guard::mounted_at("/proc/self/", data_dir);
-    return ours ? std::optional(std::move(link)) : std::nullopt;
-  }
-  if (!memory || ::fstat(memory.get(), &info) != 0 || info.st_uid != ::geteuid() ||
-      info.st_size != static_cast<off_t>(page_rules::page_bytes) || has_ended(link.process) ||
-      !guards_here(folder, guarded, data_dir))
-    return std::nullopt;
-  link.page = map_page(memory.get());
-  if (link.page == nullptr || link.page->magic != page_rules::page_magic) return std::nullopt;
-  return link;
-}
-
-std::vector<Link> find_guards(const std::string& data_dir) {
-  std::vector<Link> found;
-  DIR* proc = ::opendir("/proc");
-  if (proc == nullptr) return found;
-  while (const dirent* entry = ::readdir(proc)) {
-    if (entry->d_name[0] < '1' || entry->d_name[0] > '9') continue;
-    if (auto link = look_at(std::atoi(entry->d_name), data_dir)) found.push_back(std::move(*link));
-  }
-  ::closedir(proc);
-  return found;
-}
-
 // Two agents that start at the same moment must not start two guards. So the parent folder of the
 // data directory is locked while an agent looks for a guard and starts one. An agent that has no
 // permission to open the folder goes on without the lock.
-Result<Fd> lock_folder(const std::string& data_dir) {
+Result<FileDescriptor> lock_folder(const std::string& data_dir) {
   const auto slash =
       data_dir.find_last_of('/', data_dir.find_last_not_of('/'));  // "/pg/data/" is in /pg
   const std::string folder = slash == 0 ? "/" : data_dir.substr(0, slash);
-  Fd fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  FileDescriptor fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!fd) return fd;
   for (int attempt = 0; ::flock(fd.get(), LOCK_EX | LOCK_NB) != 0; ++attempt) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fd;
@@ -201,9 +67,9 @@ Result<Fd> lock_folder(const std::string& data_dir) {
   return fd;
 }
 
-Result<Fd> make_page_memory() {
-  Fd memory(::memfd_create("spilo-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING));
-  if (!memory || ::ftruncate(memory.get(), page_rules::page_bytes) != 0 ||
+Result<FileDescriptor> make_page_memory() {
+  FileDescriptor memory(::memfd_create("spilo-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING));
+  if (!memory || ::ftruncate(memory.get(), guard::page_bytes) != 0 ||
       ::fcntl(memory.get(), F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0)
     return system_error("guard: creating the shared page");
   return memory;
@@ -214,13 +80,13 @@ Result<Fd> make_page_memory() {
 // child of the agent.
 Result<void> run_program(const std::string& program,
                          const GuardOptions& options,
-                         const Fd& memory) {
+                         const FileDescriptor& memory) {
   const std::string command = fmt::format("guard: starting {} for {}", program, options.data_dir);
   posix_spawn_file_actions_t actions;
   posix_spawnattr_t attributes;
   ::posix_spawn_file_actions_init(&actions);
   ::posix_spawnattr_init(&attributes);
-  ::posix_spawn_file_actions_adddup2(&actions, memory.get(), page_rules::page_fd);
+  ::posix_spawn_file_actions_adddup2(&actions, memory.get(), guard::page_fd);
   // If the agent's standard streams were closed, the guard would use their numbers for its own descriptors.
   for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; ++stream)
     ::posix_spawn_file_actions_addopen(&actions, stream, "/dev/null", O_RDWR, 0);
@@ -241,7 +107,7 @@ Result<void> run_program(const std::string& program,
   ::posix_spawnattr_destroy(&attributes);
   if (failed != 0)
     return Error(errc::command_failed, fmt::format("{}: {}", command, std::strerror(failed)));
-  const Fd process = open_pidfd(pid);
+  const FileDescriptor process = open_pidfd(pid);
   pollfd ended{process.get(), POLLIN, 0};
   const auto limit_ms = options.ready_limit / std::chrono::milliseconds(1);
   const bool in_time = ::poll(&ended, 1, static_cast<int>(limit_ms)) > 0;
@@ -260,51 +126,7 @@ Result<void> run_program(const std::string& program,
                        : fmt::format("{} did not get ready within {} ms", command, limit_ms));
 }
 
-std::string directory_of_running_program() {
-  std::array<char, 4096> target;
-  const auto n = ::readlink("/proc/self/exe", target.data(), target.size());
-  if (n <= 0) return {};
-  const std::string path(target.data(), static_cast<std::size_t>(n));
-  return path.substr(0, path.find_last_of('/'));
-}
-
-// The directory of the shared library that contains this code. Empty if the code is linked
-// statically.
-std::string directory_of_this_library() {
-  static const char here = 0;
-  Dl_info info{};
-  if (::dladdr(&here, &info) == 0 || info.dli_fname == nullptr ||
-      std::strstr(info.dli_fname, ".so") == nullptr)
-    return {};
-  std::array<char, PATH_MAX> target;
-  if (::realpath(info.dli_fname, target.data()) == nullptr) return {};
-  const std::string path(target.data());
-  return path.substr(0, path.find_last_of('/'));
-}
-
 }  // namespace
-
-Result<std::string> find_guard_program() {
-  std::vector<std::string> places;
-  if (const char* named = std::getenv("SPILO_GUARD_PATH"); named != nullptr && named[0] != '\0')
-    places.emplace_back(named);
-  if (const auto here = directory_of_running_program(); !here.empty()) {
-    places.push_back(here + "/spilo-guard");
-    places.push_back(here + "/../libexec/spilo/spilo-guard");
-  }
-  if (const auto library = directory_of_this_library(); !library.empty())
-    places.push_back(library + "/" SPILO_GUARD_FROM_LIBRARY);
-  places.emplace_back(SPILO_GUARD_INSTALLED);
-  std::string tried;
-  for (const auto& place : places) {
-    if (::access(place.c_str(), X_OK) == 0) return place;
-    tried += (tried.empty() ? "" : ", ") + place;
-  }
-  return Error(errc::not_found,
-               fmt::format("no executable spilo-guard (looked at {}); install it, set "
-                           "SPILO_GUARD_PATH, or turn the guard off with `guard: off`",
-                           tried));
-}
 
 struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Impl(boost::asio::any_io_executor ex, GuardOptions opts, Logger log)
@@ -349,7 +171,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         options.data_dir,
         link.page->fired_killed.load(),
         link.page->fired_remaining.load(),
-        deadline > page_rules::deadline_at_once
+        deadline > guard::deadline_at_once
             ? fmt::format(", done {:.1f} ms after the deadline", late_ms)
             : std::string(),
         error != 0 ? ": " : "",
@@ -369,7 +191,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
 
   // The error `conflict`: the owner of a guard is another agent, which runs.
   Result<void> check_owner(std::uint64_t of_guard) const {
-    const int other = page_rules::owner_pid(of_guard);
+    const int other = guard::owner_pid(of_guard);
     if (other == 0 || other == ::getpid() || !process_runs(other)) return {};
     return Error(errc::conflict,
                  fmt::format("guard of {}: it belongs to process {}, which runs: two agents on "
@@ -383,10 +205,10 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Result<bool> adopt(Link candidate) {
     auto expected = candidate.page->owner.load();
     for (;;) {
-      if (expected == page_rules::owner_leaving) return false;
+      if (expected == guard::owner_leaving) return false;
       if (auto free = check_owner(expected); !free) return free.error();
-      const auto mine = page_rules::make_owner(page_rules::owner_count(expected) + 1,
-                                               static_cast<std::uint32_t>(::getpid()));
+      const auto mine = guard::make_owner(guard::owner_count(expected) + 1,
+                                          static_cast<std::uint32_t>(::getpid()));
       if (!candidate.page->owner.compare_exchange_strong(expected, mine)) continue;
       const auto deadline = candidate.page->deadline_ns.load();
       logger.info("guard of {}: adopted process {}{}",
@@ -394,7 +216,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
                   candidate.pid,
                   deadline > 0
                       ? fmt::format(", which ends PostgreSQL in {} ms unless the lease is renewed",
-                                    (deadline - page_rules::boot_ns()) / 1'000'000)
+                                    (deadline - guard::boot_ns()) / 1'000'000)
                       : std::string());
       take(std::move(candidate), mine);
       return true;
@@ -411,19 +233,19 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     auto memory = make_page_memory();
     if (!memory) return memory.error();
     Link next;
-    next.page = map_page(memory->get());
+    next.page = guard::map_page(memory->get());
     if (next.page == nullptr) return system_error("guard: mapping the shared page");
     auto& page = *next.page;
-    page.magic = page_rules::page_magic;
-    page.layout = page_rules::page_layout;
-    const auto mine = page_rules::make_owner(1, static_cast<std::uint32_t>(::getpid()));
+    page.magic = guard::page_magic;
+    page.layout = guard::page_layout;
+    const auto mine = guard::make_owner(1, static_cast<std::uint32_t>(::getpid()));
     page.owner.store(mine);
     page.deadline_ns.store(deadline);
     if (auto started = run_program(program, options, *memory); !started) {
       // The guard itself might still become ready later. It then finds neither an owner nor a
       // deadline, and ends.
-      page.deadline_ns.store(page_rules::deadline_none);
-      page.owner.store(page_rules::owner_leaving);
+      page.deadline_ns.store(guard::deadline_none);
+      page.owner.store(guard::owner_leaving);
       return started;
     }
     next.pid = page.guard_pid.load();
@@ -431,14 +253,13 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     if (!next.process)
       return system_error(fmt::format("guard of {}: it died at once", options.data_dir));
     const auto protection = page.protection.load();
-    logger.info("guard of {}: process {} watches{}{}{}",
-                options.data_dir,
-                next.pid,
-                (protection & page_rules::has_locked_memory) != 0 ? ", memory locked" : "",
-                (protection & page_rules::has_realtime) != 0 ? ", real-time priority" : "",
-                (protection & page_rules::has_oom_exemption) != 0
-                    ? ", never chosen when memory is short"
-                    : "");
+    logger.info(
+        "guard of {}: process {} watches{}{}{}",
+        options.data_dir,
+        next.pid,
+        (protection & guard::has_locked_memory) != 0 ? ", memory locked" : "",
+        (protection & guard::has_realtime) != 0 ? ", real-time priority" : "",
+        (protection & guard::has_oom_exemption) != 0 ? ", never chosen when memory is short" : "");
     take(std::move(next), mine);
     return {};
   }
@@ -454,7 +275,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     auto lock = lock_folder(options.data_dir);
     std::vector<Link> obsolete;
     closed.clear();
-    for (auto& candidate : find_guards(options.data_dir)) {
+    for (auto& candidate : guard::find_guards(options.data_dir)) {
       if (candidate.page == nullptr) {
         logger.info(
             "guard of {}: process {} of an earlier run can't be taken over, because the system "
@@ -466,14 +287,13 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         continue;
       }
       const auto theirs = candidate.page->deadline_ns.load();
-      if (candidate.page->layout != page_rules::page_layout ||
-          candidate.page->revision.load() != page_rules::program_revision) {
+      if (candidate.page->layout != guard::page_layout ||
+          candidate.page->revision.load() != guard::program_revision) {
         // This guard is from another version of libspilo. A new guard takes over its deadline, then
         // the old guard is killed. It might not have ended the server yet, so the new guard also
         // takes over a deadline that has passed.
         if (auto free = check_owner(candidate.page->owner.load()); !free) return free.error();
-        const auto due =
-            theirs == page_rules::deadline_passed ? page_rules::deadline_at_once : theirs;
+        const auto due = theirs == guard::deadline_passed ? guard::deadline_at_once : theirs;
         if (due > 0 && (deadline <= 0 || due < deadline)) deadline = due;
         obsolete.push_back(std::move(candidate));
         continue;
@@ -496,7 +316,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Result<void> hold(TimePoint deadline) {
     // Zero and negative values have special meanings in the page.
     const auto ns =
-        std::max<std::int64_t>(deadline.time_since_epoch().count(), page_rules::deadline_at_once);
+        std::max<std::int64_t>(deadline.time_since_epoch().count(), guard::deadline_at_once);
     if (!alive() || !wake_up_guard()) {
       // Store the new deadline nevertheless, because the next guard takes over the stored one. With
       // the old deadline, the next guard would end a server whose lease has been renewed.
@@ -548,7 +368,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     const auto wakes = link.page->wakes_at_ns.load();
     if (deadline > 0 && deadline < wakes) {
       if (called_ns == 0) {
-        called_ns = page_rules::boot_ns();
+        called_ns = guard::boot_ns();
         wakes_when_called = wakes;
       }
       send_signal(link.process, SIGUSR1);
@@ -562,7 +382,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     if (wakes == 0) return 0;  // it has just started
     if (wakes != wakes_when_called) called_ns = 0;
     const auto due = called_ns != 0 ? std::min(called_ns, wakes) : wakes;
-    return page_rules::boot_ns() - due;
+    return guard::boot_ns() - due;
   }
 
   // Checks whether the guard does its work. If it does not, this function kills it and returns
@@ -576,7 +396,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
       seen_late_ns = 0;
       return true;
     }
-    const auto now = page_rules::boot_ns();
+    const auto now = guard::boot_ns();
     if (seen_late_ns == 0) {
       seen_late_ns = now;
       logger.warning("guard of {}: process {} may hang: its check of the deadline is {:.1f} s late",
@@ -624,7 +444,7 @@ ProcessGuard::~ProcessGuard() {
   // agent.
   auto expected = impl_->owner;
   impl_->link.page->owner.compare_exchange_strong(
-      expected, page_rules::make_owner(page_rules::owner_count(expected), 0));
+      expected, guard::make_owner(guard::owner_count(expected), 0));
   send_signal(impl_->link.process, SIGUSR1);
 }
 
@@ -640,9 +460,9 @@ Result<void> ProcessGuard::hold_until(TimePoint deadline) {
 }
 
 Result<void> ProcessGuard::hold_no_longer_than(TimePoint limit) {
-  const auto ns = impl_->link.page != nullptr ? impl_->link.page->deadline_ns.load()
-                                              : page_rules::deadline_none;
-  const bool later = ns == page_rules::deadline_none || ns > limit.time_since_epoch().count();
+  const auto ns =
+      impl_->link.page != nullptr ? impl_->link.page->deadline_ns.load() : guard::deadline_none;
+  const bool later = ns == guard::deadline_none || ns > limit.time_since_epoch().count();
   return later ? impl_->hold(limit) : Result<void>();
 }
 
@@ -650,7 +470,7 @@ Result<void> ProcessGuard::stand_down() {
   if (impl_->link.page == nullptr) return {};
   impl_->report_firing();
   impl_->end_moved_server();
-  impl_->set_deadline(page_rules::deadline_none);
+  impl_->set_deadline(guard::deadline_none);
   impl_->guard_told = true;
   impl_->end_closed();
   return {};
@@ -661,15 +481,15 @@ void ProcessGuard::watch_server(int postmaster_pid) {
   impl_->server_seen = postmaster_pid != 0;
   if (page != nullptr && postmaster_pid == 0) page->server_inode.store(0);
   if (postmaster_pid == 0) return;
-  page_rules::DirectoryId id;
+  guard::DirectoryId id;
   // Find the directory through the process, not through its path: a disk that does not answer must
   // not block the agent.
   const auto directory = fmt::format("/proc/{}/cwd", postmaster_pid);
-  const int problem = page_rules::directory_id(directory.c_str(), id);
+  const int problem = guard::directory_id(directory.c_str(), id);
   // If the kernel hides the process's directory, use the path of data_dir: see guard::is_hidden().
   const bool found =
       problem == 0 ||
-      (problem == EACCES && page_rules::directory_id(impl_->options.data_dir.c_str(), id) == 0 &&
+      (problem == EACCES && guard::directory_id(impl_->options.data_dir.c_str(), id) == 0 &&
        guard::is_server_process(postmaster_pid, id));
   if (page == nullptr || !found) return;
   page->server_inode.store(0);

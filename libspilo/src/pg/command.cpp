@@ -21,7 +21,7 @@
 #include <cstring>
 #include <set>
 
-#include "file_descriptor.hpp"
+#include "../core/file_descriptor.hpp"
 #include "files.hpp"
 #include "server_lock.hpp"
 

@@ -10,8 +10,8 @@
 #include <string_view>
 #include <vector>
 
+#include "../core/file_descriptor.hpp"
 #include "background.hpp"
-#include "file_descriptor.hpp"
 #include "file_watch.hpp"
 #include "places.hpp"
 #include "process_watch.hpp"

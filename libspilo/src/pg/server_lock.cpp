@@ -14,7 +14,7 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "file_descriptor.hpp"
+#include "../core/file_descriptor.hpp"
 #include "files.hpp"
 #include "postmaster.hpp"
 #include "spilo/guard/end_server.hpp"

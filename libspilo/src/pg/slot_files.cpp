@@ -14,9 +14,9 @@
 #include <filesystem>
 #include <utility>
 
+#include "../core/file_descriptor.hpp"
 #include "answer_due.hpp"
 #include "disk_work.hpp"
-#include "file_descriptor.hpp"
 #include "files.hpp"
 #include "wal_files.hpp"
 

@@ -5,14 +5,18 @@
 
 #include <utility>
 
-namespace spilo::pg {
+namespace spilo {
 
 class FileDescriptor {
  public:
-  explicit FileDescriptor(int fd) noexcept : fd_(fd) {}
+  explicit FileDescriptor(int fd = -1) noexcept : fd_(fd) {}
   ~FileDescriptor() { reset(); }
-  FileDescriptor(const FileDescriptor&) = delete;
-  FileDescriptor& operator=(const FileDescriptor&) = delete;
+  FileDescriptor(FileDescriptor&& other) noexcept : fd_(other.release()) {}
+  FileDescriptor& operator=(FileDescriptor&& other) noexcept {
+    reset(other.release());
+    return *this;
+  }
+  explicit operator bool() const noexcept { return fd_ >= 0; }
   int get() const noexcept { return fd_; }
   int release() noexcept { return std::exchange(fd_, -1); }
   void reset(int fd = -1) noexcept {
@@ -24,4 +28,4 @@ class FileDescriptor {
   int fd_;
 };
 
-}  // namespace spilo::pg
+}  // namespace spilo

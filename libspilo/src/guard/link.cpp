@@ -1,0 +1,107 @@
+#include "link.hpp"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
+
+#include <array>
+#include <cerrno>
+#include <cstdlib>
+#include <optional>
+
+#include "other_view.hpp"
+#include "spilo/guard/end_server.hpp"
+
+namespace spilo::guard {
+namespace {
+
+std::string read_text(const std::string& path) {
+  const FileDescriptor fd(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  std::array<char, 8192> buffer;
+  const auto n = fd ? ::read(fd.get(), buffer.data(), buffer.size()) : -1;
+  return n > 0 ? std::string(buffer.data(), static_cast<std::size_t>(n)) : std::string();
+}
+
+// Whether a guard that was started for the path `guarded` can end this agent's server. `folder` is
+// the guard's directory in /proc. Two different paths can lead to the same directory, through a
+// link. In another container, the same path can lead to another directory, and a guard in that
+// container can't see this agent's server.
+bool guards_here(const std::string& folder,
+                 const std::string& guarded,
+                 const std::string& data_dir) {
+  struct stat theirs {};
+  struct stat ours {};
+  if (::stat((folder + "ns/pid").c_str(), &theirs) == 0 &&
+      ::stat("/proc/self/ns/pid", &ours) == 0 && theirs.st_ino != ours.st_ino)
+    return false;
+  DirectoryId there, here;
+  const int problem = directory_id(data_dir.c_str(), here);
+  // Both paths must lead to the same directory. If it does not exist yet, the paths must be equal.
+  return directory_id((folder + "root" + guarded).c_str(), there) == problem && there == here &&
+         (problem == 0 || guarded == data_dir);
+}
+
+// Returns the link to a process if it is a guard of this data directory. The process is recognized
+// by its name, its command line and its shared page. The link has no page if the system does not
+// let this agent open it. This is so for a guard that an earlier run of the agent has started in
+// another user namespace (PrivateUsers=yes in a systemd unit) or with more rights.
+std::optional<Link> look_at(int pid, const std::string& data_dir) {
+  const std::string folder = fmt::format("/proc/{}/", pid);
+  if (read_text(folder + "comm") != "spilo-guard\n") return std::nullopt;
+  const std::string arguments = read_text(folder + "cmdline");
+  const auto first = arguments.find('\0');
+  if (first == std::string::npos) return std::nullopt;
+  const std::string guarded = arguments.c_str() + first + 1;
+  Link link;
+  link.pid = pid;
+  link.process = open_pidfd(pid);
+  const std::string path = folder + fmt::format("fd/{}", page_fd);
+  const FileDescriptor memory(::open(path.c_str(), O_RDWR | O_CLOEXEC));
+  struct stat info {};
+  if (!memory && (errno == EACCES || errno == EPERM)) {
+    const bool ours = ::stat(folder.c_str(), &info) == 0 && info.st_uid == ::geteuid() &&
+                      guarded == data_dir && shares_our_processes(folder) &&
+                      mounted_at(folder, data_dir) == mounted_at("/proc/self/", data_dir);
+    return ours ? std::optional(std::move(link)) : std::nullopt;
+  }
+  if (!memory || ::fstat(memory.get(), &info) != 0 || info.st_uid != ::geteuid() ||
+      info.st_size != static_cast<off_t>(page_bytes) || has_ended(link.process) ||
+      !guards_here(folder, guarded, data_dir))
+    return std::nullopt;
+  link.page = map_page(memory.get());
+  if (link.page == nullptr || link.page->magic != page_magic) return std::nullopt;
+  return link;
+}
+
+}  // namespace
+
+FileDescriptor open_pidfd(int pid) noexcept {
+  return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
+}
+
+bool has_ended(const FileDescriptor& pidfd) noexcept {
+  pollfd fd{pidfd.get(), POLLIN, 0};
+  return !pidfd || ::poll(&fd, 1, 0) != 0;
+}
+
+GuardPage* map_page(int fd) noexcept {
+  void* memory = ::mmap(nullptr, page_bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+  return memory == MAP_FAILED ? nullptr : static_cast<GuardPage*>(memory);
+}
+
+std::vector<Link> find_guards(const std::string& data_dir) {
+  std::vector<Link> found;
+  DIR* proc = ::opendir("/proc");
+  if (proc == nullptr) return found;
+  while (const dirent* entry = ::readdir(proc)) {
+    if (entry->d_name[0] < '1' || entry->d_name[0] > '9') continue;
+    if (auto link = look_at(std::atoi(entry->d_name), data_dir)) found.push_back(std::move(*link));
+  }
+  ::closedir(proc);
+  return found;
+}
+
+}  // namespace spilo::guard

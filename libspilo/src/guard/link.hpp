@@ -1,0 +1,44 @@
+// The agent's link to a guard process, and the search for guards that already run.
+#pragma once
+
+#include <sys/mman.h>
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "../core/file_descriptor.hpp"
+#include "guard_page.hpp"
+
+namespace spilo::guard {
+
+// A guard process and the page it shares.
+struct Link {
+  int pid = 0;
+  FileDescriptor process;
+  GuardPage* page = nullptr;
+
+  Link() = default;
+  Link(Link&& other) noexcept
+      : pid(other.pid),
+        process(std::move(other.process)),
+        page(std::exchange(other.page, nullptr)) {}
+  Link& operator=(Link&& other) noexcept {
+    std::swap(pid, other.pid);
+    std::swap(process, other.process);
+    std::swap(page, other.page);
+    return *this;
+  }
+  ~Link() {
+    if (page != nullptr) ::munmap(page, page_bytes);
+  }
+};
+
+FileDescriptor open_pidfd(int pid) noexcept;
+bool has_ended(const FileDescriptor& pidfd) noexcept;
+// Null: the page can't be mapped, and errno has the reason.
+GuardPage* map_page(int fd) noexcept;
+// Returns the guards of this data directory. A link has no page if this agent may not open it.
+std::vector<Link> find_guards(const std::string& data_dir);
+
+}  // namespace spilo::guard
