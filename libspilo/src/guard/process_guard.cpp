@@ -71,7 +71,7 @@ Result<FileDescriptor> make_page_memory() {
   FileDescriptor memory(::memfd_create("spilo-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING));
   if (!memory || ::ftruncate(memory.get(), guard::page_bytes) != 0 ||
       ::fcntl(memory.get(), F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0)
-    return system_error("guard: creating the shared page");
+    return system_error("creating the shared page");
   return memory;
 }
 
@@ -81,7 +81,7 @@ Result<FileDescriptor> make_page_memory() {
 Result<void> run_program(const std::string& program,
                          const GuardOptions& options,
                          const FileDescriptor& memory) {
-  const std::string command = fmt::format("guard: starting {} for {}", program, options.data_dir);
+  const std::string command = fmt::format("starting {} for {}", program, options.data_dir);
   posix_spawn_file_actions_t actions;
   posix_spawnattr_t attributes;
   ::posix_spawn_file_actions_init(&actions);
@@ -234,7 +234,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     if (!memory) return memory.error();
     Link next;
     next.page = guard::map_page(memory->get());
-    if (next.page == nullptr) return system_error("guard: mapping the shared page");
+    if (next.page == nullptr) return system_error("mapping the shared page");
     auto& page = *next.page;
     page.magic = guard::page_magic;
     page.layout = guard::page_layout;
