@@ -49,6 +49,16 @@ struct Cluster {  // a primary and its standby
     });
   }
 
+  // Stops the primary once the standby has received a second row.
+  void lose_primary_after_insert() {
+    REQUIRE_OK(a.sql("INSERT INTO t VALUES (2)"));
+    const auto end = a.observe().flushed;
+    REQUIRE(b.observe_until(
+        [&](const NodeView& view) { return view.received >= end && view.replay_paused; }));
+    REQUIRE_OK(a.stop(ha::StopMode::immediate));
+    REQUIRE(b.observe_until([](const NodeView& view) { return !view.streaming; }));
+  }
+
   Bench bench;
   std::string hangs = bench.directory / "hangs";
   std::string called = bench.directory / "called";
@@ -227,4 +237,24 @@ TEST_CASE(
   CHECK(wait_until([&] { return b.observe(1s).running(); }, 30s));
   CHECK(b.observe_until(Node::streams));
   CHECK_FALSE(cluster.works(*blocking));
+}
+
+TEST_CASE("an elected standby is not promoted at its recovery target") {
+  Cluster cluster;
+  auto& b = cluster.b;
+  REQUIRE_OK(b.sql("ALTER SYSTEM SET recovery_target_name = 'early'"));
+  REQUIRE_OK(b.stop());
+  const auto start = fmt::format(
+      "{}/pg_ctl start -w -D {} -l /dev/null >/dev/null", programs_directory(), b.options.data_dir);
+  REQUIRE(std::system(start.c_str()) == 0);
+  REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(cluster.a.sql("SELECT pg_create_restore_point('early')"));
+  cluster.lose_primary_after_insert();
+  ha::Task task{.kind = ha::TaskKind::promote};
+  SUBCASE("elected") {
+    task.needs_all_wal = true;
+  }
+  SUBCASE("named by an operator") {}
+  REQUIRE_OK(b.perform(task));
+  CHECK(b.value("SELECT count(*) FROM t") == (task.needs_all_wal ? "2" : "1"));
 }

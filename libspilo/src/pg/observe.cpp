@@ -517,7 +517,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
                      !postmaster.started_by_patroni();
     session.look_for_silence(*file);
     // resume_replay() can end PostgreSQL. Another member might then be promoted without the rest of the
-    // other site's archive. So leave the restart to the promotion: see raise_parameters().
+    // other site's archive. So leave the restart to the promotion: see correct_parameters().
     const bool awaits_promotion = configuration.keeps_site_restore_command() && !dynamic.pause;
     if (view.replay_paused && !awaits_promotion && clock.now() >= replay_looked_at + 30s) {
       replay_looked_at = clock.now();

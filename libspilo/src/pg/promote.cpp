@@ -19,21 +19,34 @@ pid_t to_pid(std::string_view text) {
   return value;
 }
 
+// The SQL condition that the running server has a recovery target.
+std::string has_target() {
+  std::string condition = "false";
+  for (const auto& [name, usual] : standby_targets())
+    if (usual.empty()) condition += fmt::format(" OR current_setting('{}') <> ''", name);
+  return condition;
+}
+
 }  // namespace
 
 // If this standby has paused its replay because the last primary had, for example, a higher
 // max_connections, PostgreSQL would end instead of being promoted. So it is restarted first, with
 // the values of that primary. In a synchronous mode, a standby that ignores the agent's file is
 // restarted, too: it would never use the names of its synchronous standbys.
-Async<void> PgController::Impl::raise_parameters(TimePoint deadline) {
+// With `needs_all_wal`, the restart also removes a recovery target, at which the promotion would end.
+Async<void> PgController::Impl::correct_parameters(bool needs_all_wal, TimePoint deadline) {
   const char* reason = "another program has started this standby with other settings";
   if (other_file.empty() || !dynamic.synchronous_mode) {
     const auto lacks = lacks_parameters();
     if (lacks.has_error()) co_return Result<void>{};  // the promotion itself shows whether it works
     const auto attempt = std::min(deadline, clock.now() + 2s);
-    const auto found = co_await session.ask("SELECT 1 WHERE " + *lacks, attempt);
-    if (found.has_error() || found->empty()) co_return Result<void>{};
-    reason = "the last primary had other parameters than this standby was started with";
+    const auto query = fmt::format("SELECT {}, {}", *lacks, needs_all_wal ? has_target() : "false");
+    const auto found = co_await session.ask(query, attempt);
+    if (found.has_error() || !(found->is_true(0, 0) || found->is_true(0, 1)))
+      co_return Result<void>{};
+    reason = found->is_true(0, 0)
+                 ? "the last primary had other parameters than this standby was started with"
+                 : "this standby was started with a recovery target";
   }
   log.info("{}: restarting PostgreSQL before its promotion", reason);
   auto wanted = followed_now();
@@ -131,7 +144,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   const bool observed = task.upstream.conn_url.empty() && seen && seen->running() &&
                         seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
   if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
-    const auto raised = co_await raise_parameters(deadline);
+    const auto raised = co_await correct_parameters(task.needs_all_wal, deadline);
     if (raised.has_error()) co_return raised.error().in("promote");
   }
   // The server may have got more of the other site's WAL since the last observation.

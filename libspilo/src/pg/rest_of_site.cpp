@@ -108,13 +108,13 @@ Async<bool> PgController::Impl::continue_replay(const NodeView* view) {
     const auto freed = co_await free_replay();
     co_return freed.has_value() && *freed;
   }
-  const auto lacks = lacks_parameters();  // then PostgreSQL would end: see raise_parameters()
+  const auto lacks = lacks_parameters();  // then PostgreSQL would end: see correct_parameters()
   if (lacks.has_error()) co_return lacks.error();
   const auto question = fmt::format("SELECT pg_wal_replay_resume() WHERE NOT ({})", *lacks);
   const auto resumed = co_await session.ask(question, answer_due(5s));
   if (resumed.has_error()) co_return resumed.error();
   if (!resumed->empty()) co_return true;
-  const auto raised = co_await raise_parameters(clock.now() + options.pg_ctl_timeout);
+  const auto raised = co_await correct_parameters(false, clock.now() + options.pg_ctl_timeout);
   if (raised.has_error()) co_return raised.error();
   co_return true;
 }
@@ -122,7 +122,7 @@ Async<bool> PgController::Impl::continue_replay(const NodeView* view) {
 // Lets this standby restore the newer timelines in the other site's archive, which a promotion would
 // ignore. PostgreSQL looks for them only every few seconds, and never while it waits for a silent
 // upstream. Also restores the rest of the present timeline, because a promotion fails if this WAL
-// raises a parameter: see raise_parameters(). Returns once the standby finds no more WAL.
+// raises a parameter: see correct_parameters(). Returns once the standby finds no more WAL.
 Async<void> PgController::Impl::restore_rest() {
   // A replica that was elected after `promote-cluster` has lost its restore_command.
   if (configuration.regain_site_restore_command()) {
