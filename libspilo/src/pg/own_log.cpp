@@ -142,6 +142,21 @@ Async<std::optional<Lsn>> OwnLog::last_record_end(ControlData control,
   co_return out;
 }
 
+Async<Lsn> OwnLog::find_damage(LogPosition start, Lsn end, TimePoint deadline) const {
+  const auto control = read_control_file(places_.data_dir());
+  if (control.has_error()) co_return control.error();
+  auto command = wal_dump(*control, start, end);
+  command.arg("--quiet");
+  const auto outcome = co_await run_program(clock_, command, deadline);
+  if (outcome.has_error()) co_return outcome.error();
+  // An incomplete record at `end` is no error.
+  constexpr std::string_view mark = "error in WAL record at ";
+  const auto found = outcome->output.find(mark);
+  if (found == std::string::npos) co_return Lsn{};
+  const auto rest = outcome->output.substr(found + mark.size());
+  co_return std::max(start.lsn, parse_lsn(rest.substr(0, rest.find(':'))).value_or(Lsn{}));
+}
+
 Async<bool> OwnLog::ends_with_split_record(ControlData control, TimePoint deadline) const {
   const std::uint64_t size = control.wal_segment_size;
   const auto end = log_end(places_.data_dir(), control);

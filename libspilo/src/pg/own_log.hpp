@@ -42,6 +42,9 @@ class OwnLog {
   Async<std::optional<Lsn>> last_record_end(ControlData control,
                                             Lsn near,
                                             TimePoint deadline) const;
+  // The position of the last intact record before a damaged one, between `start` and `end`. Zero:
+  // pg_waldump has found no such record.
+  Async<Lsn> find_damage(LogPosition start, Lsn end, TimePoint deadline) const;
   // Whether the WAL of this crashed primary may end with an incomplete record that crosses the end of
   // a segment, or that has more than 1 MB.
   Async<bool> ends_with_split_record(ControlData control, TimePoint deadline) const;

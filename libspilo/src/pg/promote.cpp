@@ -77,6 +77,22 @@ Async<void> PgController::Impl::correct_parameters(bool needs_all_wal, TimePoint
   co_return co_await start_server(false, std::move(wanted), left, std::move(limited));
 }
 
+// PostgreSQL takes a damaged record for the end of its WAL, and completes the promotion there. The
+// members with intact copies of the later commits would then be rewound.
+Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
+  if (!seen || seen->received <= seen->replayed || !(seen->replays || seen->replay_paused))
+    co_return Result<void>{};
+  const LogPosition start{seen->timeline, seen->replayed};
+  const auto received = seen->received;
+  const auto intact = co_await own_log.find_damage(start, received, deadline);
+  if (co_await cancelled()) co_return Error(errc::cancelled);
+  if (intact.has_error() || *intact == Lsn{}) co_return Result<void>{};
+  replay.note_damage(*intact, received);
+  co_return Error(
+      errc::command_failed,
+      fmt::format("this server's WAL is damaged after {}. Check its disk", to_text(*intact)));
+}
+
 // A standby can fetch the history of a timeline before it has the WAL up to the beginning of that
 // timeline. PostgreSQL would name that timeline as the parent of the new one. The new history would
 // then claim WAL that this server lacks, and other members would not be rewound far enough. A
@@ -130,6 +146,10 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     if (restored.has_error())
       log.warning("the archive may have commits that this server lacks: {}",
                   restored.error().text());
+  }
+  if (task.needs_all_wal && dynamic.synchronous_mode) {
+    const auto checked = co_await check_unreplayed_wal(answer_due(30s));
+    if (checked.has_error()) co_return checked.error().in("promote");
   }
   if (!options.pre_promote.empty()) {
     // The script gets up to 10 minutes, because it might have to fence another machine.

@@ -37,7 +37,10 @@ void ReplayWatch::look(NodeView& view, bool busy, bool restores, TimePoint now) 
   if (!idled || view.replayed != stalled_at_) stalled_since_ = now;
   stalled_at_ = view.replayed;
   stalled_ = idles_ && now >= stalled_since_ + 1s;
-  if (stalled_) view.received = view.replayed;
+  if (stalled_)
+    view.received = view.replayed;
+  else if (view.received != Lsn{} && view.received == damage_.received)
+    view.received = std::max(damage_.intact, view.replayed);
 }
 
 TimelineId ReplayWatch::waits_at_end_of(const NodeView* live,

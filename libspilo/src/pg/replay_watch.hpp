@@ -15,6 +15,9 @@ class ReplayWatch {
   // WAL that it already has. `restores`: it is busy, perhaps only with restore_command, after it has
   // replayed all segments that it has.
   void look(NodeView& view, bool busy, bool restores, TimePoint now);
+  // Notes that the WAL up to `received` is intact only up to `intact`. Until the standby gets
+  // more WAL, look() counts the rest only once it is replayed.
+  void note_damage(Lsn intact, Lsn received) noexcept { damage_ = {intact, received}; }
   bool busy() const noexcept { return busy_; }
   // True if the standby has received much more WAL than it has replayed, but does not replay now.
   bool idles() const noexcept { return idles_; }
@@ -45,6 +48,10 @@ class ReplayWatch {
   std::pair<Lsn, Lsn> waits_at_{};
   TimePoint first_wait_{};
   TimePoint last_wait_{};
+  struct {
+    Lsn intact{};
+    Lsn received{};
+  } damage_;
   bool idles_ = false;
   bool stalled_ = false;
   Lsn stalled_at_{};
