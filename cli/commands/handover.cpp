@@ -34,7 +34,7 @@ struct Request {
   std::string body() const {
     json::Value out = json::Value::object();
     if (!candidate.empty()) out.set("candidate", candidate);
-    if (!leader.empty() && switchover) out.set("leader", leader);
+    if (!leader.empty()) out.set(switchover ? "leader" : "led_by", leader);
     if (at) out.set("scheduled_at", codec::dump_wall_time(*at));
     return json::dump(out, json::Style::spaced);
   }
@@ -497,7 +497,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   choose_candidate(app, cluster, options, picture.view, request);
   if (is_switchover) choose_time(app, options, picture.view, request);
   ask_consent(app, cluster, options, picture.view, request);
-  // A failover's request does not name the leader. Without a leader, the candidate may lack any number of commits.
+  // Without a leader, the candidate may lack any number of commits. Patroni and older agents ignore `led_by`.
   if (!is_switchover && !options.force && holder(cluster.load().view) != holder(picture.view))
     throw Stop(app.refused(),
                "The leader has changed or was lost while the question was open. Nothing was "

@@ -208,6 +208,15 @@ TEST_CASE("operations: a failover request says who led") {
   CHECK(request == R"({"member":"n2","led_by":"n1"})");
 }
 
+TEST_CASE("operations: a failover is refused if the leader that the operator saw is gone") {
+  SimFixture f;
+  f.dcs.erase(f.scope, "leader");
+  refused(f,
+          f.run(f.operations.failover({}, NodeName("n2"), "", NodeName("n1"))),
+          412,
+          "n1 no longer leads: check the cluster, and repeat the request");
+}
+
 TEST_CASE("operations: checks of the arguments, in order") {
   SimFixture f;
   refused(f, failover(f, ""), 400, "Failover could be performed only to a specific candidate");

@@ -292,7 +292,7 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   Body body = read_body(request, Body::Rule::required);
   if (body.refused()) co_return body.take_refusal();
   const json::Value& document = body.document();
-  for (const char* key : {"leader", "candidate", "member", "scheduled_at"}) {
+  for (const char* key : {"leader", "candidate", "member", "scheduled_at", "led_by"}) {
     const auto* value = document.find(key);
     if (value != nullptr && !value->is_null() && !value->is_string())
       co_return text_reply(400, fmt::format("{} must be text, not {}", key, value->type_name()));
@@ -307,8 +307,9 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
     outcome = co_await operations_.switchover(
         std::move(leader), std::move(candidate), std::move(scheduled_at));
   } else {
+    NodeName led_by(document.get_string("led_by"));
     outcome = co_await operations_.failover(
-        std::move(leader), std::move(candidate), std::move(scheduled_at));
+        std::move(leader), std::move(candidate), std::move(scheduled_at), std::move(led_by));
   }
   co_return outcome_reply(outcome);
 }

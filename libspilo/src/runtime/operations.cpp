@@ -109,6 +109,7 @@ struct Operations::Request {
   std::optional<WallTime> scheduled_at;
   ClusterView view;     // as it was when the request was checked
   NodeName old_leader;  // holder of the lock at that time
+  NodeName led_by;      // the leader that the operator has seen
   dcs::Version written;
   std::uint64_t record = 0;  // number of the board's last decision before the request
   TimePoint started{};
@@ -161,22 +162,31 @@ asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 NodeName candidate,
                                                 std::string scheduled_at) {
   return change_leader(
-      Kind::switchover, std::move(leader), std::move(candidate), std::move(scheduled_at));
+      Kind::switchover, std::move(leader), std::move(candidate), std::move(scheduled_at), {});
 }
 
 asio::awaitable<Outcome> Operations::failover(NodeName leader,
                                               NodeName candidate,
                                               std::string scheduled_at) {
-  return change_leader(
-      Kind::failover, std::move(leader), std::move(candidate), std::move(scheduled_at));
+  return failover(std::move(leader), std::move(candidate), std::move(scheduled_at), {});
 }
 
-asio::awaitable<Outcome> Operations::change_leader(Kind kind,
-                                                   NodeName leader,
-                                                   NodeName candidate,
-                                                   std::string scheduled_at) {
+asio::awaitable<Outcome> Operations::failover(NodeName leader,
+                                              NodeName candidate,
+                                              std::string scheduled_at,
+                                              NodeName led_by) {
+  return change_leader(Kind::failover,
+                       std::move(leader),
+                       std::move(candidate),
+                       std::move(scheduled_at),
+                       std::move(led_by));
+}
+
+asio::awaitable<Outcome> Operations::change_leader(
+    Kind kind, NodeName leader, NodeName candidate, std::string scheduled_at, NodeName led_by) {
   co_await asio::this_coro::throw_if_cancelled(false);
   Request request;
+  request.led_by = std::move(led_by);
   request.kind = kind;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
@@ -233,6 +243,11 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
 
   if (!request.leader.empty() && request.old_leader != request.leader)
     co_return Outcome(412, "leader name does not match");
+  // Without a leader the candidate may lack any number of commits. The operator has not accepted this.
+  if (!request.led_by.empty() && request.old_leader != request.led_by)
+    co_return Outcome(412,
+                      fmt::format("{} no longer leads: check the cluster, and repeat the request",
+                                  request.led_by.str()));
   const bool sync = config_of(view).synchronous_mode && !view.sync.leader.empty();
   // In quorum mode any member can be the candidate. The votes of the other members can show that it
   // has all commits.

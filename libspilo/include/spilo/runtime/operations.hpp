@@ -81,6 +81,11 @@ class Operations {
   boost::asio::awaitable<Outcome> failover(NodeName leader,
                                            NodeName candidate,
                                            std::string scheduled_at);
+  // As above. `led_by` is the leader that the operator has seen. 412: that node no longer leads.
+  boost::asio::awaitable<Outcome> failover(NodeName leader,
+                                           NodeName candidate,
+                                           std::string scheduled_at,
+                                           NodeName led_by);
   // Reads the cluster from the store.
   Async<ClusterView> look(TimePoint deadline) {
     return store_.load(dcs::Freshness::linearizable, deadline);
@@ -107,10 +112,8 @@ class Operations {
   enum class Kind { switchover, failover };
   struct Request;
 
-  boost::asio::awaitable<Outcome> change_leader(Kind kind,
-                                                NodeName leader,
-                                                NodeName candidate,
-                                                std::string scheduled_at);
+  boost::asio::awaitable<Outcome> change_leader(
+      Kind kind, NodeName leader, NodeName candidate, std::string scheduled_at, NodeName led_by);
   boost::asio::awaitable<Outcome> carry_out(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> objection(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> write_request(Request& request);
