@@ -594,3 +594,21 @@ TEST_CASE("decide: a paused candidate says why a failover request must be repeat
   CHECK_MESSAGE(summary.find("made while n2 held the lock") != std::string::npos, summary);
   CHECK(summary.find("applies only if n2 leads again") != std::string::npos);
 }
+
+TEST_CASE("decide: the lag limit of a failover counts WAL from after the last heartbeat") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.cluster().failover.led_by = NodeName("n2");
+  c.unreachable("n2");
+  const auto leads = [&] {
+    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK_FALSE(leads());
+  c.answered("n3", 5'000'000);
+  CHECK_FALSE(leads());
+  c.answered("n3", 5'000'000).nofailover = true;
+  CHECK_FALSE(leads());
+  c.answered("n3", 5'000);
+  CHECK(leads());
+}

@@ -88,6 +88,14 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
+// Whether this node lacks more than maximum_lag_on_failover of the WAL of a member that has answered.
+bool lags_behind_any(const Plan& plan, const Probes& probes) {
+  return std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
+    return peer->reachable && peer->timeline == plan.node->timeline &&
+           plan.node->last_lsn() < plan.within_lag_of(peer->lsn);
+  });
+}
+
 // Whether the leader has handed over in a switchover, and the candidate has not told its state since.
 // The candidate answered that leader a moment ago, so it is probably only slow.
 bool candidate_is_slow(Plan& plan) {
@@ -155,6 +163,19 @@ bool race_by_request(Plan& plan) {
     const bool keeps_data = own && !own->promoted_by_hand();
     if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
     if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
+    // A lost leader has recorded its position only at its last heartbeat. Other members may have later WAL.
+    if (!request.led_by.empty() && !keeps_data && plan.cluster->term.end == Lsn{} &&
+        plan.standby == nullptr && !plan.confirmed_every_commit()) {
+      const auto probes = probe(plan, other_members(plan), round_began(plan));
+      plan.wake_at(round_began(plan) + round_of(plan));
+      if (lags_behind_any(plan, probes))
+        return plan.say(
+            "named to lead while {} led, but this node lacks more than maximum_lag_on_failover of "
+            "another member's WAL. To accept this loss, repeat the command",
+            request.led_by.str());
+      if (!probes.waiting_for.empty())
+        return plan.say("named to lead; asking {} how much WAL it has", probes.waiting_for.str());
+    }
     if (plan.timeline_too_old())
       return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
                       to_int(plan.node->timeline),
