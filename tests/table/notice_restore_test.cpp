@@ -625,3 +625,18 @@ TEST_CASE("machine: a node keeps the leader's position until an emptied store ha
   look(machine, c, t0 + 3s);
   CHECK(machine.memory().optime_heard == Lsn{});
 }
+
+TEST_CASE("machine: a restore does not erase a last leader that the agent knows only from `term`") {
+  auto c = healthy();
+  c.nobody_leads();
+  ha::Machine machine(c.id);
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.number = 3;
+  term.reserved = c.cluster().timeline();
+  REQUIRE_FALSE(doubts_after_read(machine, c, t0));
+  term.holder = c.id.node;
+  term.number = 2;
+  REQUIRE(doubts_after_read(machine, c, t0 + 1s));
+  CHECK(machine.memory().last_leader == NodeName("n2"));
+}

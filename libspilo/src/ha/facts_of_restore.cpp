@@ -171,6 +171,10 @@ void AddEvent::keep_configuration(ClusterView& view, bool restored_now) const {
   const bool emptied = !before.term.has_grant() && m_.term_before_loss.has_grant();
   const auto& term = emptied ? m_.term_before_loss : before.term;
   const auto& status = emptied ? m_.status_before_loss : before.status;
+  // An agent that started while the lock was free knows the last leader only from `term`.
+  if (restored_now && m_.last_leader.empty() && term.holder != view.term.holder &&
+      term.holder != id_.node && !term.released)
+    m_.last_leader = term.holder;
   // This site was promoted since the backup. So the standby leader's position is in another site's WAL.
   if (view.term.follows_outside && !term.follows_outside && term.has_grant() && f_.node &&
       f_.node->timeline > view.term.timeline)

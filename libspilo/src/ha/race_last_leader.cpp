@@ -401,8 +401,10 @@ bool doubts_failsafe_list(Plan& plan) {
     return false;
   const auto& last = last_leader(plan);
   if (last.empty() || last == plan.id.node || plan.cluster->term.released_by(last) ||
-      !last_primary(plan))
+      plan.standby != nullptr)
     return false;
+  // A restored store may lack the address of a leader that joined after the backup.
+  if (!plan.restored && !last_primary(plan)) return false;
   // A refused connection is weak evidence, because the leader may be restarting its server. The refusal
   // counts in two cases: a restored list is usually still right, and a Patroni leader may keep no list.
   const bool refused =
