@@ -8,7 +8,10 @@
 #include <boost/asio/detached.hpp>
 #include <boost/asio/post.hpp>
 
+#include <cstring>
+
 #include "pg/parts.hpp"
+#include "spilo/pg/control_file.hpp"
 
 namespace spilo::test {
 namespace {
@@ -123,6 +126,27 @@ TEST_CASE("slot files: the default role of the leader's database does not preven
   REQUIRE_OK(a.sql("CREATE ROLE app; ALTER DATABASE postgres SET role app"));
   REQUIRE_OK(copy_slot(a, b));
   CHECK(b.value("SELECT slot_name FROM pg_replication_slots") == "reader");
+}
+
+TEST_CASE("slot files: a copy does not inherit PostgreSQL's flag `synced`") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  start_with_slot(a, b);
+  if (a.value("SELECT current_setting('server_version_num')::int < 170000") == "t") return;
+  // Set the flag as a promoted server has it.
+  REQUIRE_OK(a.stop());
+  const auto path = a.options.data_dir + "/pg_replslot/reader/state";
+  auto state = slurp(path);
+  state.at(193) = 1;
+  const auto sum = pg::crc32c(std::string_view(state).substr(8));
+  std::memcpy(&state[4], &sum, sizeof sum);
+  std::ofstream(path) << state;
+  REQUIRE_OK(a.perform(ha::Task{.kind = ha::TaskKind::start, .as_primary = true}));
+  const auto* flag = "SELECT synced FROM pg_replication_slots WHERE slot_name = 'reader'";
+  REQUIRE(a.value(flag) == "t");
+  REQUIRE_OK(copy_slot(a, b));
+  CHECK(b.value(flag) == "f");
 }
 
 TEST_CASE("slot files: a copy can decode changes from before a rewrite of the catalogues") {

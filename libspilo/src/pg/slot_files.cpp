@@ -18,6 +18,7 @@
 #include "answer_due.hpp"
 #include "disk_work.hpp"
 #include "files.hpp"
+#include "spilo/pg/control_file.hpp"
 #include "wal_files.hpp"
 
 namespace spilo::pg {
@@ -47,6 +48,19 @@ bool is_logical(std::string_view state) {
 }
 Lsn restart_of(std::string_view state) {
   return Lsn{in_state<std::uint64_t>(state, 96)};
+}
+
+// Since PostgreSQL 17 (version 5 of the file), a slot that was once copied by sync_replication_slots
+// keeps the flag `synced`. On a standby only PostgreSQL can advance such a slot, and it drops the
+// slot unless the flag `failover` is set. So clear `synced` if PostgreSQL would not maintain the copy.
+void clear_outdated_synced_flag(std::string& state, bool postgres_syncs) {
+  constexpr std::size_t checksum = 4, version = 8, synced = 193, failover = 194;
+  if (in_state<std::uint32_t>(state, version) != 5 || state.size() <= failover ||
+      state[synced] == 0 || (postgres_syncs && state[failover] != 0))
+    return;
+  state[synced] = 0;
+  const auto sum = crc32c(std::string_view(state).substr(version));
+  std::memcpy(state.data() + checksum, &sum, sizeof sum);
 }
 
 std::string missing_wal(const std::string& slot, Lsn from) {
@@ -96,8 +110,8 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
   for (const auto& name : names) {
     const auto statement = fmt::format(
         "SELECT encode(pg_read_binary_file('pg_replslot/' || slot_name || '/state'), 'hex'), "
-        "confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = {} AND slot_type = "
-        "'logical'",
+        "confirmed_flush_lsn, current_setting('sync_replication_slots', true) = 'on' "
+        "FROM pg_replication_slots WHERE slot_name = {} AND slot_type = 'logical'",
         sql_literal(name));
     const auto state = co_await connection->query(statement, deadline);
     if (state.has_error())
@@ -110,6 +124,7 @@ Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
     SlotCopy copy;
     copy.name = name;
     copy.state = bytes_of(state->text(0, 0));
+    clear_outdated_synced_flag(copy.state, state->is_true(0, 2));
     copy.confirmed = parse_lsn(state->text(0, 1)).value_or(Lsn{});
     const auto from = restart_of(copy.state);
     if (from == Lsn{}) {
