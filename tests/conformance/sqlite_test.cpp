@@ -182,6 +182,20 @@ TEST_CASE("sqlite: a key is free if its session was deleted by hand") {
             .has_value());
 }
 
+TEST_CASE("sqlite: versions still grow after the counter was deleted by hand") {
+  TempDir folder;
+  SqliteSubject subject(folder);
+  auto& store = subject.client(Scope("demo"), "boot one");
+  REQUIRE(renew(subject, store, 1h).has_value());
+  const auto next_version = [&] {
+    REQUIRE(put(subject, store, "leader", dcs::Binding::session).has_value());
+    return read(subject, store).value().find("leader")->version.count;
+  };
+  const auto before = next_version();
+  run_sql(folder / "store.db", "DELETE FROM meta");
+  CHECK(next_version() > before);
+}
+
 TEST_CASE("sqlite: containers with boot ids of their own see each other's sessions") {
   TempDir folder;
   SqliteSubject subject(folder);

@@ -92,7 +92,10 @@ struct StoreFile::Tables {
              "WHERE owner IS NOT NULL AND owner NOT IN (SELECT id FROM sessions)");
     make(delete_bound, "DELETE FROM keys WHERE owner = ?1");
     make(delete_session, "DELETE FROM sessions WHERE id = ?1");
-    make(count_up, "UPDATE meta SET counter = counter + 1 RETURNING counter");
+    // A person may have emptied the table.
+    make(count_up,
+         "INSERT INTO meta VALUES (1, coalesce((SELECT max(changed) FROM scopes), 0) + 1) "
+         "ON CONFLICT (id) DO UPDATE SET counter = counter + 1 RETURNING counter");
     make(mark, "INSERT INTO scopes VALUES (?1, ?2) ON CONFLICT (scope) DO UPDATE SET changed = ?2");
     make(get_session, "SELECT expires_ns FROM sessions WHERE id = ?1 AND " + alive("sessions"));
     make(add_session, "INSERT INTO sessions VALUES (?1, ?2, ?3, ?4, ?5)");
