@@ -49,7 +49,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_name();
   boost::asio::awaitable<void> end_second_primary(ClusterView view);
   boost::asio::awaitable<std::string> node_elsewhere(ClusterView view);
-  bool speak_without_store();
+  bool rest_may_block() const;
+  boost::asio::awaitable<bool> speak_without_store();
   void end_leaderless_primary();
   Async<bool> stop_wait();
   boost::asio::awaitable<void> wait_or_stop(TimePoint until);

@@ -58,6 +58,7 @@ bool Node::Impl::open_rest() {
   api = std::make_unique<rest::RestApi>(
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   own_question.serve(*api);
+  if (rest_may_block()) logger.info("looking up {} (restapi.listen)", config.restapi.listen.host);
   auto listening = rest::HttpServer::listen(
       executor, clock, node::server_options(config.restapi), own_question, logger);
   if (listening.has_error()) {

@@ -1,6 +1,8 @@
 // What a node waits for before it takes part in its cluster: its data directory, the store, and its name.
 #include <fmt/format.h>
 
+#include <boost/asio/ip/address.hpp>
+
 #include "impl.hpp"
 #include "living_leader.hpp"
 #include "parts.hpp"
@@ -57,6 +59,8 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
       clock.now() + (last_config ? last_config->timing : config.identity.timing).ttl;
   while (!stopping()) {
     const bool overdue = clock.now() >= leases_over;
+    // end_leaderless_primary() needs an observation. Do not wait for one without a limit.
+    const bool checked = overdue && (board.get()->node || clock.now() >= leases_over + 2min);
     if (overdue && !(last_config && last_config->pause)) end_leaderless_primary();
     auto deadline = clock.now() + patience;
     // A store that does not answer must not delay end_leaderless_primary().
@@ -65,10 +69,11 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     if (view.has_value()) co_return std::move(*view);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
     // Without its REST interface the agent exits, but not before it has ended a primary without a lease.
-    if (!speak_without_store()) lacks_rest = true;
+    const bool speaks = co_await speak_without_store();
+    if (!speaks) lacks_rest = true;
     const auto node = board.get()->node;
     const bool may_write = !node || (node->alive() && node->role == NodeView::Role::primary);
-    refused = lacks_rest && (!may_write || overdue);
+    refused = lacks_rest && (!may_write || checked);
     if (refused) break;
     const auto problem = view.error().text();
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
@@ -76,7 +81,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     // Give up only 1 s after leases_over, for two reasons. A permission that was just granted may
     // not have reached all members of the store yet. And end_leaderless_primary() must run first.
     const auto& error = view.error();
-    refused = (error.is(errc::denied) || error.is(errc::unsupported)) && overdue &&
+    refused = (error.is(errc::denied) || error.is(errc::unsupported)) && checked &&
               clock.now() >= leases_over + 1s;
     if (refused) {
       logger.write(LogLevel::critical, problem);
@@ -160,11 +165,19 @@ awaitable<std::string> Node::Impl::node_elsewhere(ClusterView view) {
       name.str());
 }
 
+// Whether open_rest() will look up `restapi.listen`. A silent name service then blocks the agent.
+bool Node::Impl::rest_may_block() const {
+  const auto& host = config.restapi.listen.host;
+  boost::system::error_code is_name;
+  boost::asio::ip::make_address(host, is_name);
+  return !server && is_name && !host.empty() && host != "*" && host != "localhost";
+}
+
 // Opens the REST interface before the store has answered. This is needed if a leader has lost the
 // store, too: it needs the promise of every member, even of one whose agent has just started.
 // Returns false if the interface can't be opened.
-bool Node::Impl::speak_without_store() {
-  if (stand_in) return true;
+awaitable<bool> Node::Impl::speak_without_store() {
+  if (stand_in) co_return true;
   // The stand-in does not find a server whose data directory was moved away. That server may have no
   // guard, and a replica may be promoted while the store does not answer this node.
   postgres->end_moved_server();
@@ -179,7 +192,9 @@ bool Node::Impl::speak_without_store() {
   stand_in = std::make_unique<node::StandIn>(
       executor, clock, *postgres, board, std::move(identity), last, std::move(upstream), logger);
   background->start(stand_in->run());
-  return open_rest();
+  // After its first observation, the stand-in ends a primary that never had a lease.
+  if (rest_may_block()) co_await stand_in->refresh(5s, clock.now() + 3s);
+  co_return open_rest();
 }
 
 void Node::Impl::end_leaderless_primary() {
