@@ -252,40 +252,35 @@ TEST_CASE("an elected standby is not promoted at its recovery target") {
   cluster.lose_primary_after_insert();
   ha::Task task{.kind = ha::TaskKind::promote};
   SUBCASE("elected") {
-    task.needs_all_wal = true;
+    task.removes_target = true;
   }
   SUBCASE("named by an operator") {}
   REQUIRE_OK(b.perform(task));
-  CHECK(b.value("SELECT count(*) FROM t") == (task.needs_all_wal ? "2" : "1"));
+  CHECK(b.value("SELECT count(*) FROM t") == (task.removes_target ? "2" : "1"));
 }
 
-TEST_CASE("a synchronous standby is not promoted with damaged WAL") {
+TEST_CASE("the first promotion of a standby with damaged WAL fails") {
   Cluster cluster;
   auto& b = cluster.b;
-  DynamicConfig dynamic;
-  dynamic.synchronous_mode = true;
-  b.controller->configure(dynamic);
   REQUIRE_OK(b.sql("SELECT pg_wal_replay_pause()"));
   REQUIRE_OK(cluster.a.sql("CREATE TABLE fills_some_pages AS SELECT generate_series(1, 9000)"));
+  // The header of a page can split only one of the two words.
   const auto file = cluster.a.value(
       "SELECT pg_walfile_name(pg_logical_emit_message(true, 'x', 'FLIPME FLIPME'))");
   cluster.lose_primary_after_insert();
-  const ha::Task task{.kind = ha::TaskKind::promote, .needs_all_wal = true};
-  SUBCASE("intact") {
-    REQUIRE_OK(b.perform(task));
-    CHECK(b.value("SELECT count(*) FROM t") == "2");
+  const auto received = b.observe().received;
+  const auto path = b.options.data_dir + "/pg_wal/" + file;
+  const auto place = slurp(path).find("FLIPME");
+  REQUIRE(place != std::string::npos);
+  std::fstream(path).seekp(static_cast<std::streamoff>(place)).put('!');
+  SUBCASE("the replay is paused") {}
+  SUBCASE("the replay has reached the damage") {
+    REQUIRE_OK(b.sql("SELECT pg_wal_replay_resume()"));
+    REQUIRE(b.observe_until([](const NodeView& view) { return !view.replays; }));
   }
-  SUBCASE("damaged") {
-    const auto received = b.observe().received;
-    const auto path = b.options.data_dir + "/pg_wal/" + file;
-    const auto wal = slurp(path);
-    // The header of a page can split only one of the two words.
-    const auto place = wal.find("FLIPME");
-    REQUIRE(place != std::string::npos);
-    std::fstream(path).seekp(static_cast<std::streamoff>(place)).put('!');
-    CHECK(b.perform(task).has_error());
-    const auto view = b.observe();
-    CHECK(view.role == NodeView::Role::replica);
-    CHECK(view.received < received);
-  }
+  CHECK(b.perform(ha::TaskKind::promote).has_error());
+  const auto view = b.observe();
+  CHECK(view.role == NodeView::Role::replica);
+  CHECK(view.received < received);
+  REQUIRE_OK(b.perform(ha::TaskKind::promote));
 }

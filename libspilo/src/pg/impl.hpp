@@ -165,7 +165,7 @@ struct PgController::Impl {
   // ---- promote.cpp ----
   Async<void> promote(ha::Task task);
   Async<void> check_unreplayed_wal(TimePoint deadline);
-  Async<void> correct_parameters(bool needs_all_wal, TimePoint deadline);
+  Async<void> correct_parameters(bool removes_target, TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);
   Async<void> restart_standby(std::optional<Following> wanted,
                               TimePoint deadline,

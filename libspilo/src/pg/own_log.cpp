@@ -149,7 +149,9 @@ Async<Lsn> OwnLog::find_damage(LogPosition start, Lsn end, TimePoint deadline) c
   command.arg("--quiet");
   const auto outcome = co_await run_program(clock_, command, deadline);
   if (outcome.has_error()) co_return outcome.error();
-  // An incomplete record at `end` is no error.
+  // pg_waldump reports a damaged first record like an incomplete one, which ends with a full page.
+  if (outcome->output.find("could not find a valid record") != std::string::npos)
+    co_return to_int(end) % control->wal_block_size == 0 ? Lsn{} : start.lsn;
   constexpr std::string_view mark = "error in WAL record at ";
   const auto found = outcome->output.find(mark);
   if (found == std::string::npos) co_return Lsn{};

@@ -33,14 +33,15 @@ std::string has_target() {
 // max_connections, PostgreSQL would end instead of being promoted. So it is restarted first, with
 // the values of that primary. In a synchronous mode, a standby that ignores the agent's file is
 // restarted, too: it would never use the names of its synchronous standbys.
-// With `needs_all_wal`, the restart also removes a recovery target, at which the promotion would end.
-Async<void> PgController::Impl::correct_parameters(bool needs_all_wal, TimePoint deadline) {
+// With `removes_target`, the restart also removes a recovery target, at which the promotion would end.
+Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoint deadline) {
   const char* reason = "another program has started this standby with other settings";
   if (other_file.empty() || !dynamic.synchronous_mode) {
     const auto lacks = lacks_parameters();
     if (lacks.has_error()) co_return Result<void>{};  // the promotion itself shows whether it works
     const auto attempt = std::min(deadline, clock.now() + 2s);
-    const auto query = fmt::format("SELECT {}, {}", *lacks, needs_all_wal ? has_target() : "false");
+    const auto query =
+        fmt::format("SELECT {}, {}", *lacks, removes_target ? has_target() : "false");
     const auto found = co_await session.ask(query, attempt);
     if (found.has_error() || !(found->is_true(0, 0) || found->is_true(0, 1)))
       co_return Result<void>{};
@@ -78,10 +79,10 @@ Async<void> PgController::Impl::correct_parameters(bool needs_all_wal, TimePoint
 }
 
 // PostgreSQL takes a damaged record for the end of its WAL, and completes the promotion there. The
-// members with intact copies of the later commits would then be rewound.
+// members with intact copies of the later commits would then be rewound. So the first attempt fails, and
+// this node takes part in the next election only with its intact WAL.
 Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
-  if (!seen || seen->received <= seen->replayed || !(seen->replays || seen->replay_paused))
-    co_return Result<void>{};
+  if (!seen || seen->received <= seen->replayed) co_return Result<void>{};
   const LogPosition start{seen->timeline, seen->replayed};
   const auto received = seen->received;
   const auto intact = co_await own_log.find_damage(start, received, deadline);
@@ -130,6 +131,8 @@ Async<void> PgController::Impl::restart_standby(std::optional<Following> wanted,
 }
 
 Async<void> PgController::Impl::promote(ha::Task task) {
+  const auto checked = co_await check_unreplayed_wal(answer_due(30s));
+  if (checked.has_error()) co_return checked.error().in("promote");
   bool may_lack_wal = task.upstream.remote;
   if (!task.upstream.conn_url.empty()) {
     const auto received = co_await receive_rest(task);
@@ -147,10 +150,6 @@ Async<void> PgController::Impl::promote(ha::Task task) {
       log.warning("the archive may have commits that this server lacks: {}",
                   restored.error().text());
   }
-  if (task.needs_all_wal && dynamic.synchronous_mode) {
-    const auto checked = co_await check_unreplayed_wal(answer_due(30s));
-    if (checked.has_error()) co_return checked.error().in("promote");
-  }
   if (!options.pre_promote.empty()) {
     // The script gets up to 10 minutes, because it might have to fence another machine.
     auto ready = co_await run_script("pre_promote", options.pre_promote, 10min, false);
@@ -164,7 +163,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   const bool observed = task.upstream.conn_url.empty() && seen && seen->running() &&
                         seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
   if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
-    const auto raised = co_await correct_parameters(task.needs_all_wal, deadline);
+    const auto raised = co_await correct_parameters(task.removes_target, deadline);
     if (raised.has_error()) co_return raised.error().in("promote");
   }
   // The server may have got more of the other site's WAL since the last observation.

@@ -130,8 +130,8 @@ struct Task {
   // For tasks that start or configure a replica: hide the archive's newer timelines, because the
   // other site may lack the last commits of this site.
   bool own_wal_first = false;
-  // For promote: this server was elected for its WAL, so the promotion must not end before that WAL does.
-  bool needs_all_wal = false;
+  // For promote: remove a recovery target first, because this server was elected for all its WAL.
+  bool removes_target = false;
   bool operator==(const Task&) const = default;
 };
 
