@@ -546,3 +546,18 @@ TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has 
   }
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
+
+TEST_CASE("decide: a new agent waits for all members if the store has forgotten the last grant") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.last_leader = NodeName();
+  c.memory.restored_at = t0 - 1min;
+  c.memory.newest_grant = c.cluster().term.number + 1;
+  c.memory.remembered.members = {NodeName("n2"), NodeName("n3")};
+  c.answered("n2", 900);  // the backup's leader
+  c.unreachable("n3");
+  const auto waiting = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(waiting.find("n3 has not reported") != std::string::npos, waiting);
+  c.answered("n3", 900);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}

@@ -268,6 +268,8 @@ void AddEvent::compare_with_last_run(const ClusterMemory& kept) {
   m_.store_went_back = older || went_back_since || forgot_promotion ||
                        elected_after_restore(view.term.election, kept);
   if (!older) return;  // a node was granted the lock since the restore
+  // The first read has shown the backup's leader, not the last one.
+  if (number < kept.newest_grant) m_.last_leader_session = SessionId{};
   // The standby leader's position is in another site's WAL, so it does not show this node's lag.
   if (forgot_promotion) view.status.optime = std::min(view.status.optime, f_.node->last_lsn());
   // Replace the older configuration in the restored store, as in keep_configuration(). But keep the

@@ -179,6 +179,24 @@ bool is_renamed_replica(const Plan& plan) {
   });
 }
 
+// Waits for all members if a restored store has forgotten a grant, and this agent has seen no leader
+// since its start. The backup then names the wrong leader, or lacks the right one's address.
+bool any_member_may_lead(Plan& plan) {
+  const auto& mem = plan.mem;
+  const bool knows_leader = !mem.last_leader_session.empty() || mem.last_term.has_grant();
+  if (!plan.restored || knows_leader || plan.standby != nullptr ||
+      plan.cluster->term.number >= mem.newest_grant)
+    return false;
+  const auto silent = members_to_hear(plan, round_began(plan));
+  return !silent.empty() &&
+         plan.say(
+             "not racing: the restored store does not know the last leader, and {} has not "
+             "reported its WAL position. That member may still lead in failsafe mode. If its "
+             "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+             silent,
+             plan.id.node.str());
+}
+
 // Lets this replica follow a leader that has lost the store, if it follows no server. This node's
 // agent or server has restarted since that leader's key expired. Commits may wait for this standby.
 bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromise& promise) {
@@ -399,6 +417,7 @@ bool doubts_failsafe_list(Plan& plan) {
   const bool missing = !plan.cluster->failsafe && !plan.store_is_blank();
   if (!(plan.restored || missing) || !plan.failsafe_is_stored() || must_hear_all(plan))
     return false;
+  if (any_member_may_lead(plan)) return true;
   const auto& last = last_leader(plan);
   if (last.empty() || last == plan.id.node || plan.cluster->term.released_by(last) ||
       plan.standby != nullptr)
