@@ -90,7 +90,7 @@ bool race_synchronous(Plan& plan) {
   if (plan.named_in_failover()) return false;
   const auto& sync = plan.cluster->sync;
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
-  if (had_all && plan.node->replays_own_log)
+  if (had_all && plan.node->replays_own_log && !plan.node->replay_paused)
     return plan.say("not racing: this server still replays its own WAL");
   return plan.say(
       "not racing: this node may lack acknowledged commits, because {}. If no complete member "
