@@ -432,3 +432,19 @@ TEST_CASE("decide: timeline numbers that a store may have forgotten are left out
   c.memory.newest_grant = 5;
   CHECK(reserved() >= 2 + 16);
 }
+
+TEST_CASE("decide: a leader writes a lost `status` before its next heartbeat") {
+  auto c = healthy();
+  c.i_lead();
+  c.node().flushed = Lsn{1100};
+  c.memory.status_at = c.cluster().read_started - 1ms;
+  const auto writes = [&] {
+    return std::ranges::any_of(ha::decide(c.id, c.facts, c.memory).effects, [](const auto& effect) {
+      const auto* write = std::get_if<ha::WriteKey>(&effect);
+      return write != nullptr && write->kind == ha::InFlight::status;
+    });
+  };
+  CHECK_FALSE(writes());
+  c.cluster().status = {};
+  CHECK(writes());
+}

@@ -121,7 +121,10 @@ void keep_status(Plan& plan) {
   // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
   // the data of this node for a backup.
   const bool went_back = plan.leads_standby && status.optime < plan.cluster->status.optime;
-  const bool untold = (plan.cluster->status.paused != status.paused || went_back) &&
+  // Without a position, the next leader assumes that no node has led since the store was lost. This
+  // node would then not be rewound: see losses_with_our_grant().
+  const bool lost = vanished && status.optime != Lsn{};
+  const bool untold = (plan.cluster->status.paused != status.paused || went_back || lost) &&
                       plan.cluster->read_started > plan.mem.status_at;
   if (status == plan.mem.status_written && !vanished && !untold) return;
   const auto due = plan.mem.status_at + plan.t.loop_wait;
