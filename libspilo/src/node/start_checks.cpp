@@ -123,19 +123,22 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_name() {
 }
 
 // Does the work of the rule `lock-taken` while this node can't use its name or its port. If the
-// lock has our name, it may be the previous run's. Then end only a server that has never led.
+// last grant may be the previous run's, end only a server that has never led.
 awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
-  if (!alone || !view.leader || (view.config && view.config->pause)) co_return;
+  if (!view.config) view.config = postgres->last_config();
+  if (!alone || (view.config && view.config->pause)) co_return;
   const auto node = co_await postgres->observe(clock.now() + 2s);
   if (node.has_error() || node->postmaster_pid == 0 || node->role != NodeView::Role::primary)
     co_return;
   const auto* key = view.member(config.identity.node);
   const bool is_new = node->never_led || (key != nullptr && is_other_boot(key->home, node->home));
-  if (view.leader->holder == config.identity.node && !is_new) co_return;
-  logger.error(
-      "ending PostgreSQL at once: this server is a primary, but the lock of {} belongs to "
-      "another server",
-      view.leader->holder.str());
+  // A leader in failsafe mode has no key, but `term` names it.
+  const auto& holder = view.leader ? view.leader->holder : view.term.holder;
+  const bool taken = holder != config.identity.node && (view.leader || view.term.has_grant());
+  if (!taken && !is_new) co_return;
+  logger.error("ending PostgreSQL at once: this server is a primary, but {}",
+               taken ? fmt::format("the lock of {} belongs to another server", holder.str())
+                     : "it has no lease");
   const auto ended = postgres->kill_now();
   if (ended.has_error()) logger.error("{}", ended.error().text());
 }
