@@ -295,7 +295,12 @@ class Handover {
     std::string leads;
     do {
       const auto now = app_.wait(cluster_.read(app_.in(2s)));
-      if (now.has_error()) return outcome;
+      if (now.has_error()) {
+        app_.note(
+            "Warning: the cluster can't be read, so the promotion is not confirmed. Check with "
+            "`spiloctl list`.");
+        return outcome;
+      }
       leads = holder(now->view);
       const auto* member = now->view.member(NodeName(leads));
       if (member != nullptr && is_ready(*member)) {
