@@ -96,3 +96,25 @@ TEST_CASE("decide: a replica whose promotion has failed reports a full disk") {
     CHECK_MESSAGE(summary.ends_with("Free some space") == low, summary);
   }
 }
+
+TEST_CASE("decide: a promotion keeps a recovery target that an operator may rely on") {
+  auto c = healthy();
+  c.i_lead();
+  c.node() = healthy().node();
+  c.cluster().term.reserved = TimelineId{3};
+  const auto removes_target = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* order = effect_of<ha::StartTask>(decision);
+    REQUIRE_MESSAGE((order != nullptr && order->task.kind == ha::TaskKind::promote),
+                    decision.summary);
+    return order->task.removes_target;
+  };
+  CHECK(removes_target());
+  SUBCASE("this node was named") {
+    c.request("", "n1");
+  }
+  SUBCASE("this server recovers a backup") {
+    c.node().recovers_backup = c.node().replay_paused = true;
+  }
+  CHECK_FALSE(removes_target());
+}

@@ -99,9 +99,11 @@ Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
 // then claim WAL that this server lacks, and other members would not be rewound far enough. A
 // restart removes the history file: see TimelineMarks::remove_unused().
 Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoint deadline) {
-  // A standby that still restores WAL from the archive may reach that timeline.
-  if (!seen || !seen->running() || (seen->replays && configuration.restores()) ||
-      seen->last_lsn() == Lsn{} || !marks.knows_unreached(first_free, seen->last_lsn()))
+  // A standby that still restores WAL from the archive may reach that timeline. A restart would also
+  // remove the target of a backup's recovery.
+  if (!seen || !seen->running() || seen->recovers_backup ||
+      (seen->replays && configuration.restores()) || seen->last_lsn() == Lsn{} ||
+      !marks.knows_unreached(first_free, seen->last_lsn()))
     co_return Result<void>{};
   log.info(
       "restarting PostgreSQL before its promotion: it has the history of a timeline, but none of "
