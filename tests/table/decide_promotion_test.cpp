@@ -109,6 +109,7 @@ TEST_CASE("decide: a promotion keeps a recovery target that an operator may rely
                     decision.summary);
     return order->task.removes_target;
   };
+  c.cluster().status = {};  // as in an emptied store
   CHECK(removes_target());
   SUBCASE("this node was named") {
     c.request("", "n1");

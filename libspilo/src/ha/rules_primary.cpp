@@ -555,9 +555,8 @@ bool promote(Plan& plan) {
             .reason = "we hold the lock",
             .others_may_be_ahead = has_readers && !plan.mem.had_whole_log};
   const auto& term = plan.cluster->term;
-  // An operator may have stopped the replay on purpose, to rescue old rows or to begin a cluster there.
-  task.removes_target = !plan.named_in_failover() && !node.recovers_backup &&
-                        !term.follows_outside && plan.cluster->status.optime != Lsn{};
+  // An operator may have stopped the replay on purpose, to rescue old rows.
+  task.removes_target = !plan.named_in_failover() && !node.recovers_backup && !term.follows_outside;
   // A site that may have commits of its own must not connect to the external server. But it still
   // restores the rest of the archive.
   if (term.follows_outside && plan.outside == nullptr)
