@@ -215,7 +215,8 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
     if (paused)
       co_return Error(errc::unavailable,
                       "the replay is paused on this server, so PostgreSQL does not connect. If a "
-                      "person has paused the replay, run `SELECT pg_wal_replay_resume()` here");
+                      "person has paused the replay, run `SELECT pg_wal_replay_resume()` here. If "
+                      "the replay has reached a recovery target, run `spiloctl restart` instead");
     auto why = server_log.last_words_of_receiver();
     if (why.empty())
       why =
