@@ -609,6 +609,14 @@ TEST_CASE("decide: the lag limit of a failover counts WAL from after the last he
   CHECK_FALSE(leads());
   c.answered("n3", 5'000'000).nofailover = true;
   CHECK_FALSE(leads());
-  c.answered("n3", 5'000);
+  CHECK(std::ranges::any_of(ha::decide(c.id, c.facts, c.memory).effects, [](const auto& effect) {
+    const auto* write = std::get_if<ha::WriteKey>(&effect);
+    return write != nullptr && write->kind == ha::InFlight::failover;
+  }));
+  c.config().synchronous_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n3")}, .version = {9, 9}};
+  c.answered("n3", 5'000).has_more = true;
+  CHECK_FALSE(leads());
+  c.answered("n3", 5'000).has_more = false;
   CHECK(leads());
 }

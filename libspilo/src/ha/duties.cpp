@@ -328,11 +328,11 @@ void keep_config(Plan& plan) {
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 
-// Deletes a switchover request if this node is the candidate and did not get the lock in time.
+// Deletes a request if this node is the candidate, and lags too much or did not get the lock in time.
 // While an attempt to take the lock is on its way, the request must stay: the store grants the lock
 // only if the request is unchanged.
 void withdraw_request(Plan& plan) {
-  if (plan.candidate_is_late && !plan.expects(InFlight::acquire))
+  if (plan.withdraws_request && !plan.expects(InFlight::acquire))
     write(plan, InFlight::failover, keys::failover, "{}", plan.cluster->failover.version);
 }
 

@@ -39,7 +39,7 @@ struct Plan {
   std::string summary;
   std::string_view conclusion;     // Decision::conclusion
   bool interim = false;            // Decision::interim
-  bool candidate_is_late = false;  // this node was named to lead, and has not got the lock in time
+  bool withdraws_request = false;  // this node was named to lead, but is late or lags too much
   bool must_publish = false;       // publish() writes the member key even if it is unchanged
 
   // ---- what follows from the facts -----------------------------------------------------------

@@ -88,12 +88,36 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
-// Whether this node lacks more than maximum_lag_on_failover of the WAL of a member that has answered.
-bool lags_behind_any(const Plan& plan, const Probes& probes) {
-  return std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-    return peer->reachable && peer->timeline == plan.node->timeline &&
-           plan.node->last_lsn() < plan.within_lag_of(peer->lsn);
-  });
+// Applies maximum_lag_on_failover to a candidate that was named while a leader held the lock. A lost
+// leader has recorded its position only at its last heartbeat, and other members may have later WAL.
+bool may_lag_behind_others(Plan& plan) {
+  if (plan.request.led_by.empty() || plan.cluster->term.end != Lsn{} || plan.standby != nullptr ||
+      plan.confirmed_every_commit())
+    return false;
+  const auto probes = probe(plan, other_members(plan), round_began(plan));
+  plan.wake_at(round_began(plan) + round_of(plan));
+  for (const auto* peer : probes.answers) {
+    if (!peer->reachable || peer->timeline != plan.node->timeline ||
+        plan.node->last_lsn() >= plan.within_lag_of(peer->lsn))
+      continue;
+    // Delete the request, or it would take effect as soon as that member stops answering.
+    plan.withdraws_request = true;
+    const auto why = fmt::format(
+        "failover refused: this node lacks more than maximum_lag_on_failover of the WAL of {}. To "
+        "accept this loss, repeat the command",
+        peer->node.str());
+    if (plan.may_send(InFlight::failover)) plan.emit(Warn{why});
+    return plan.say("{}", why);
+  }
+  for (const auto* peer : probes.answers)
+    if ((peer->has_more || peer->starting) && plan.synchronous &&
+        plan.cluster->sync.names(peer->node))
+      return plan.say(
+          "named to lead, but the synchronous standby {} has not replayed its WAL yet, and may "
+          "have more commits. To accept their loss, repeat the command",
+          peer->node.str());
+  return !probes.waiting_for.empty() &&
+         plan.say("named to lead; asking {} how much WAL it has", probes.waiting_for.str());
 }
 
 // Whether the leader has handed over in a switchover, and the candidate has not told its state since.
@@ -137,7 +161,7 @@ bool race_named(Plan& plan) {
   auto& since = plan.mem.could_race_since;
   if (since < plan.mem.unlocked_since) since = plan.now;
   plan.wake_at(since + 2s);
-  plan.candidate_is_late = plan.now >= since + 2s;
+  plan.withdraws_request = plan.now >= since + 2s;
   return false;
 }
 
@@ -163,19 +187,7 @@ bool race_by_request(Plan& plan) {
     const bool keeps_data = own && !own->promoted_by_hand();
     if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
     if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
-    // A lost leader has recorded its position only at its last heartbeat. Other members may have later WAL.
-    if (!request.led_by.empty() && !keeps_data && plan.cluster->term.end == Lsn{} &&
-        plan.standby == nullptr && !plan.confirmed_every_commit()) {
-      const auto probes = probe(plan, other_members(plan), round_began(plan));
-      plan.wake_at(round_began(plan) + round_of(plan));
-      if (lags_behind_any(plan, probes))
-        return plan.say(
-            "named to lead while {} led, but this node lacks more than maximum_lag_on_failover of "
-            "another member's WAL. To accept this loss, repeat the command",
-            request.led_by.str());
-      if (!probes.waiting_for.empty())
-        return plan.say("named to lead; asking {} how much WAL it has", probes.waiting_for.str());
-    }
+    if (!keeps_data && may_lag_behind_others(plan)) return true;
     if (plan.timeline_too_old())
       return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
                       to_int(plan.node->timeline),
