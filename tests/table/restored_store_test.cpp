@@ -541,8 +541,11 @@ TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has 
     CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
     c.facts.last_primary_denied_at = t0;
   }
-  SUBCASE("an operator names this node") {
+  SUBCASE("an operator names this node after the restore") {
     c.request("", "n1");
+    c.memory.request_seen_at = c.memory.named_since = c.memory.restored_at;  // from the backup
+    CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+    c.memory.request_seen_at = t0;
   }
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }

@@ -134,11 +134,11 @@ const FailoverRequest& request_in_force(const Facts& facts, const Memory& memory
   const bool was_primary = !term.follows_outside || paused == from;
   const bool lost = unlocked && !from.empty() && term.holder == from && !term.released &&
                     (was_primary || facts.cluster->member(from) == nullptr);
-  // In a restored store, a request from the time of a leader may be as old as the backup. So is the
-  // position that its candidate must have reached. A request that has appeared since is new.
+  // In a restored store, a request may be as old as the backup. A request that has appeared since is new.
+  // While no node leads, an operator can also renew a failover request by repeating it.
+  const bool renewable = request.leader.empty() && request.led_by.empty();
   const bool old = unlocked && memory.restored_at != TimePoint{} &&
-                   memory.named_since <= memory.restored_at &&
-                   !(request.leader.empty() && request.led_by.empty());
+                   (renewable ? memory.request_seen_at : memory.named_since) <= memory.restored_at;
   if (lost || old) return none;
   if (!request.scheduled_at) return request;
   // The leader releases the lock when its own clock shows the scheduled time. Our clock might be
