@@ -460,6 +460,11 @@ class Handover {
         seen = now->view.index;
         const std::string leads = holder(now->view);
         if (!leads.empty() && leads != holder(before_.view)) return arrived(request_, leads);
+        // The candidate of a failover deletes the request if it lags too much.
+        if (leads.empty() && !request_.switchover && !now->view.failover.requested())
+          return {Exit::failed,
+                  "Failover failed: the request was refused or withdrawn. The members may still "
+                  "elect a leader: see `spiloctl why`."};
         if (!leads.empty() && !now->view.failover.requested()) {
           Outcome out;
           out.code = Exit::failed;

@@ -235,6 +235,18 @@ TEST_CASE(
   CHECK(has(waiting.out, "status unknown after 1 seconds"));
 }
 
+TEST_CASE("a failover whose request is deleted while no member leads has failed") {
+  CliWorld world;
+  world.put_cluster();
+  auto running = world.start({"failover", "--candidate", "n2", "--force"});
+  REQUIRE(wait_until([&] { return world.get("failover").has_value(); }, std::chrono::seconds(30)));
+  world.put("leader", "");
+  world.put("failover", "{}");
+  const auto ran = running.wait();
+  CHECK(ran.code == 4);
+  CHECK_MESSAGE(has(ran.out, "refused or withdrawn"), ran.out);
+}
+
 TEST_CASE("--no-wait returns after the request; a scheduled one can be flushed") {
   CliWorld world;
   world.put_cluster();
