@@ -564,3 +564,16 @@ TEST_CASE("decide: a new agent waits for all members if the store has forgotten 
   c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
+
+TEST_CASE("decide: a named former leader asks about promises if `failsafe` is from a backup") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.memory.restored_at = t0 - 1min;
+  c.memory.last_term.number = 1;
+  c.request("", "n1");
+  c.unreachable("n2");
+  for (const bool promised : {true, false}) {
+    c.answered("n3", 900).promised = promised;
+    CHECK((effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr) == promised);
+  }
+}

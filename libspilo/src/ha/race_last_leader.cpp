@@ -557,7 +557,9 @@ bool others_have_promised(Plan& plan) {
   // streams must ask.
   const auto entry = plan.cluster->failsafe->find(plan.id.node);
   const bool replaced = entry != plan.cluster->failsafe->end() && entry->second != plan.id.api_url;
-  if (!replaced && (plan.mem.last_term.has_grant() || has_followed)) return false;
+  // A restored list may name this node although the leader has removed it since.
+  const bool unasked = replaced || (plan.restored && last_leader(plan) != plan.id.node);
+  if (!unasked && (plan.mem.last_term.has_grant() || has_followed)) return false;
   auto others = listed_in_failsafe(plan);
   // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
   if (replaced) {
@@ -569,7 +571,7 @@ bool others_have_promised(Plan& plan) {
   const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
   auto& reported_at = plan.mem.promise_reported_at;
   if (promised != probes.answers.end()) {
-    if (replaced) reported_at = plan.now;
+    if (unasked) reported_at = plan.now;
     ask_again(plan, (*promised)->node, times::observe_changes);  // the promise may end soon
     if ((*promised)->node == plan.id.node)
       return plan.say(
@@ -583,7 +585,7 @@ bool others_have_promised(Plan& plan) {
   // An agent forgets its promise when it restarts, and may not answer for a moment. The leader relies
   // on that promise all the same, and soon gets a new one.
   const auto over = reported_at + plan.longest_lease();
-  if (replaced && reported_at != TimePoint{} && reported_at >= plan.mem.unlocked_since &&
+  if (unasked && reported_at != TimePoint{} && reported_at >= plan.mem.unlocked_since &&
       plan.now < over) {
     plan.wake_at(over);
     return plan.say(
