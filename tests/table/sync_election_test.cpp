@@ -523,6 +523,10 @@ TEST_CASE("decide: a standby without enough votes tells why the others give none
     c.unreachable("n3");
     reason = "n3 does not answer (connection refused)";
   }
+  SUBCASE("the voter's server does not answer its agent") {
+    c.answered("n3", 0).reachable = false;
+    reason = "The agent of n3 runs, but its PostgreSQL has not reported";
+  }
   SUBCASE("the voter has more WAL, but no guard") {
     c.answered("n3", 1001).watchdog_failed = true;
     reason = "n3 may have commits that this node lacks, but must not lead";

@@ -453,6 +453,11 @@ std::string why_no_votes(const Plan& plan, const Probes& probes, const Probes& o
     if (!sync.names(peer->node)) continue;
     if (!peer->answered)
       silent += fmt::format(" {} does not answer ({}).", peer->node.str(), peer->problem);
+    if (peer->answered && !peer->reachable && !peer->no_data)
+      silent += fmt::format(
+          " The agent of {} runs, but its PostgreSQL has not reported a position yet. That member "
+          "may have more commits.",
+          peer->node.str());
     if (peer->has_more)
       silent += fmt::format(
           " {} still replays its own WAL, and may have more commits. End the queries there that "
