@@ -577,3 +577,12 @@ TEST_CASE("decide: a named former leader asks about promises if `failsafe` is fr
     CHECK((effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr) == promised);
   }
 }
+
+TEST_CASE("machine: a node notes a reported promise before an operator names it") {
+  auto c = healthy();
+  ha::Machine machine(c.id);
+  auto status = c.answered("n3", 900);
+  status.promised = true;
+  machine.step(t0, WallTime{}, ha::PeerAnswered{status});
+  CHECK(machine.memory().promise_reported_at == t0);
+}

@@ -54,6 +54,7 @@ void AddEvent::operator()(FailsafeAnswered& event) {
 
 void AddEvent::operator()(PeerAnswered& event) {
   m_.unrecorded.add(event.status.unrecorded);
+  if (event.status.promised) m_.promise_reported_at = f_.now;
   f_.asked.erase(event.status.node);
   f_.peers[event.status.node] = std::move(event.status);
 }

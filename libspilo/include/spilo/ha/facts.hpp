@@ -373,7 +373,7 @@ struct LockMemory {
   // When this primary last found the paused leader's server running beside it without the lock.
   TimePoint led_beside_at{};
   std::map<NodeName, ServerOfPause> servers_of_pause;  // kept until a node leads after the pause
-  // When a member last reported a failsafe promise while `failsafe` did not list this machine.
+  // When a member last reported a failsafe promise.
   TimePoint promise_reported_at{};
   // The highest position in the last leader's requests for a failsafe promise, or in a key `status` that
   // the store has lost since. Zero: `status` is newer.
