@@ -565,10 +565,15 @@ TEST_CASE("decide: a new agent waits for all members if the store has forgotten 
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
-TEST_CASE("decide: a named former leader asks about promises if `failsafe` is from a backup") {
+TEST_CASE("decide: a named former leader asks about promises if `failsafe` is in doubt") {
   auto c = healthy();
   c.nobody_leads();
-  c.memory.restored_at = t0 - 1min;
+  SUBCASE("restored") {
+    c.memory.restored_at = t0 - 1min;
+  }
+  SUBCASE("missing") {
+    c.cluster().failsafe.reset();
+  }
   c.memory.last_term.number = 1;
   c.request("", "n1");
   c.unreachable("n2");

@@ -551,39 +551,48 @@ bool may_live_elsewhere(Plan& plan) {
 bool others_have_promised(Plan& plan) {
   // An agent that has led is no clone. A replica that streams asks the leader's server itself.
   const bool has_followed = !plan.mem.last_leader.empty() && plan.node->streaming;
-  if (!failsafe_counts(plan) || plan.standby != nullptr || plan.busy(InFlight::acquire))
+  // Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
+  const bool lacks_list = !plan.cluster->failsafe && plan.config.failsafe_mode &&
+                          plan.named_in_failover() && !plan.cluster->term.released;
+  if (!(failsafe_counts(plan) || lacks_list) || plan.standby != nullptr ||
+      plan.busy(InFlight::acquire))
     return false;
   // If a new machine has our name, the leader asks that machine. So even an agent that has led or
   // streams must ask.
-  const auto entry = plan.cluster->failsafe->find(plan.id.node);
-  const bool replaced = entry != plan.cluster->failsafe->end() && entry->second != plan.id.api_url;
-  // A restored list may name this node although the leader has removed it since.
-  const bool unasked = replaced || (plan.restored && last_leader(plan) != plan.id.node);
+  const auto& list = plan.cluster->failsafe;
+  const auto listed_at =
+      list && list->contains(plan.id.node) ? list->at(plan.id.node) : plan.id.api_url;
+  const bool replaced = listed_at != plan.id.api_url;
+  // If the key is missing or restored, the leader's own list may lack this node, and have other members.
+  const bool unknown_list = (plan.restored || lacks_list) && last_leader(plan) != plan.id.node;
+  const bool unasked = replaced || unknown_list;
   if (!unasked && (plan.mem.last_term.has_grant() || has_followed)) return false;
-  auto others = listed_in_failsafe(plan);
+  auto others = list ? listed_in_failsafe(plan) : std::vector<Member>();
+  if (unknown_list)
+    for (const auto* member : other_members(plan))
+      if (!list || !list->contains(member->name)) others.push_back(*member);
   // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
   if (replaced) {
     auto& namesake = others.emplace_back();
     namesake.name = plan.id.node;
-    namesake.api_url = entry->second;
+    namesake.api_url = listed_at;
   }
   const auto probes = probe_now(plan, others);
   const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
-  auto& reported_at = plan.mem.promise_reported_at;
   if (promised != probes.answers.end()) {
-    if (unasked) reported_at = plan.now;
     ask_again(plan, (*promised)->node, times::observe_changes);  // the promise may end soon
     if ((*promised)->node == plan.id.node)
       return plan.say(
           "not racing: a leader that does not reach the store relies on the failsafe promise of "
           "the machine at {}, which has this node's name",
-          entry->second);
+          listed_at);
     return plan.say(
         "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
         (*promised)->node.str());
   }
   // An agent forgets its promise when it restarts, and may not answer for a moment. The leader relies
   // on that promise all the same, and soon gets a new one.
+  const auto reported_at = plan.mem.promise_reported_at;
   const auto over = reported_at + plan.longest_lease();
   if (unasked && reported_at != TimePoint{} && reported_at >= plan.mem.unlocked_since &&
       plan.now < over) {
