@@ -413,3 +413,22 @@ TEST_CASE("decide: a backup that a person has recovered is not adopted as the la
   c.node().history.back().switch_lsn = Lsn{900};
   CHECK_FALSE(takes_lock());
 }
+
+TEST_CASE("decide: a standby cluster starts a named backup without ending its recovery") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.node().process = NodeView::Process::stopped;
+  c.node().from_backup = true;
+  c.request("", "n1");
+  const auto recovers = [&] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* order = effect_of<ha::StartTask>(decision);
+    REQUIRE_MESSAGE(order != nullptr, decision.summary);
+    return order->task.recovers_backup;
+  };
+  CHECK(recovers());
+  c.config().standby_cluster.emplace().restore_command = "cp /archive/%f %p";
+  c.cluster().term.follows_outside = true;
+  c.facts.led_itself = false;
+  CHECK_FALSE(recovers());
+}

@@ -322,8 +322,9 @@ Async<void> PgController::Impl::finish_restore(ha::Task task) {
         options.data_dir,
         upstream.name.empty() ? "" : " of ",
         upstream.name.str(),
-        upstream.remote ? "first remove standby_cluster from its configuration"
-                        : "stop all its nodes first");
+        upstream.remote || dynamic.standby_cluster
+            ? "first remove standby_cluster from its configuration"
+            : "stop all its nodes first");
     co_return Result<void>{};
   }
   log.warning(
