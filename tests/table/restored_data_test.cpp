@@ -431,4 +431,6 @@ TEST_CASE("decide: a standby cluster starts a named backup without ending its re
   c.cluster().term.follows_outside = true;
   c.facts.led_itself = false;
   CHECK_FALSE(recovers());
+  c.cluster().term = {};
+  CHECK_FALSE(recovers());
 }

@@ -326,8 +326,7 @@ bool start_server(Plan& plan) {
         "waiting: this server was a primary, and the store does not know its cluster yet{}",
         initialize ? ": a node has claimed to create one" : "");
   // The recovery of a backup begins a timeline, on which a standby cluster would get no more WAL.
-  const bool follows =
-      plan.leader_other || (plan.standby != nullptr && plan.cluster->term.follows_outside);
+  const bool follows = plan.leader_other || plan.standby != nullptr;
   plan.start(Task{.kind = TaskKind::start,
                   .follow = !archive_only,
                   .recovers_backup = plan.node->from_backup && !follows,
