@@ -26,6 +26,16 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        },
        "race-elsewhere",
        {}},
+      {"a named candidate also waits in that ttl if the key failsafe is missing",
+       [](Case& c) {
+         nobody_leads_and(c, t0 - 1s);
+         c.cluster().failsafe.reset();
+         c.request("", "n1");
+         c.unreachable("n2");
+         c.answered("n3", 900);
+       },
+       "race-elsewhere",
+       {}},
       {"a node that is not named asks all members in the first ttl of its agent",
        [](Case& c) {
          nobody_leads_and(c, t0 - 1s);

@@ -508,6 +508,25 @@ bool overrides_failsafe(const Plan& plan) {
 
 namespace {
 
+// Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
+bool is_named_without_list(const Plan& plan) {
+  return !plan.cluster->failsafe && plan.config.failsafe_mode && plan.named_in_failover() &&
+         !plan.cluster->term.released;
+}
+
+// The leader's own list may still have this node, so a promise of the previous agent may still count.
+bool keeps_forgotten_promise(Plan& plan) {
+  const auto until = plan.forgotten_promises_end();
+  if (!is_named_without_list(plan) || plan.now >= until || last_leader(plan) == plan.id.node ||
+      plan.mem.remembered.newest_grant == 0)
+    return false;
+  plan.wake_at(until);
+  return plan.say(
+      "not racing yet: this agent has just started, and the last leader may rely on this node's "
+      "failsafe promise for another {:.1f}s",
+      in_seconds(until - plan.now));
+}
+
 // Returns true if this node must wait because another member might still lead.
 //
 // In failsafe mode, a leader that does not reach the store relies on the promises of the members
@@ -551,9 +570,7 @@ bool may_live_elsewhere(Plan& plan) {
 bool others_have_promised(Plan& plan) {
   // An agent that has led is no clone. A replica that streams asks the leader's server itself.
   const bool has_followed = !plan.mem.last_leader.empty() && plan.node->streaming;
-  // Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
-  const bool lacks_list = !plan.cluster->failsafe && plan.config.failsafe_mode &&
-                          plan.named_in_failover() && !plan.cluster->term.released;
+  const bool lacks_list = is_named_without_list(plan);
   if (!(failsafe_counts(plan) || lacks_list) || plan.standby != nullptr ||
       plan.busy(InFlight::acquire))
     return false;
@@ -609,7 +626,7 @@ bool others_have_promised(Plan& plan) {
 
 bool race_elsewhere(Plan& plan) {
   return plan.unlocked && plan.standby == nullptr && plan.node->role == NodeView::Role::replica &&
-         !plan.id.tags.nofailover && may_live_elsewhere(plan);
+         !plan.id.tags.nofailover && (may_live_elsewhere(plan) || keeps_forgotten_promise(plan));
 }
 
 }  // namespace spilo::ha
