@@ -29,7 +29,7 @@ scenarios(logical_slots etcd logical_slots)
 foreach(store etcd zookeeper consul)
   scenarios(patronictl ${store} patronictl)
 endforeach()
-scenarios(nodes sqlite same_name_twice foreign_system adopt_directory adopt_server two_clusters)
+scenarios(nodes sqlite same_name_twice second_primary_without_rest foreign_system adopt_directory adopt_server two_clusters)
 scenarios(standby_cluster sqlite standby_cluster reload_during_first_copy)
 scenarios(programs sqlite programs)
 

@@ -49,6 +49,30 @@ scenario_same_name_twice() {
   check "the first one is untouched" soon leader_is one
 }
 
+# An agent must end a second primary even if its REST interface can't start, or waits for the name service.
+scenario_second_primary_without_rest() {
+  own_cluster second
+  node_create new
+  node_create old
+  node_start new
+  make_server old
+  run_server old
+  need "a leader" soon leader_is new
+  # This port is in use. The agent takes 127.1 for a host name, but the lookup needs no network.
+  edit old "s/listen: 127.0.0.1:${REST_PORT[old]}/listen: '127.1:${PG_PORT[new]}'/"
+  check "the agent exits with 1" spilod_ends 1 old
+  check "it ends its primary before the lookup" grep -zq "ending PostgreSQL at once.*looking up 127.1" "$WORK/old.log"
+
+  node_kill new TERM
+  need "the leader stops, and deletes its key" node_gone new
+  # The killed postmaster may still be a zombie, which PostgreSQL takes for a running server.
+  as_user rm -f "$WORK/old/data/postmaster.pid" "$WORK/old/.s.PGSQL.${PG_PORT[old]}.lock"
+  run_server old
+  run_server new
+  check "without a leader key, the agent exits with 1" spilod_ends 1 old
+  check "and ends its primary, too ($(tail -1 "$WORK/old.log"))" eval '! server_runs old'
+}
+
 # A node has the data of another cluster. It must neither overwrite these data nor start a server with them.
 scenario_foreign_system() {
   own_cluster foreign
