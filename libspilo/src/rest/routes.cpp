@@ -105,7 +105,8 @@ constexpr std::array table = {
           "failover",
           Action::failover,
           authorised,
-          "promotes `candidate`, also without a leader",
+          "promotes `candidate`, also without a leader; with `led_by`, only if that member still "
+          "leads",
           "200, 400, 412, 503"},
     Route{"POST",
           "reinitialize",
