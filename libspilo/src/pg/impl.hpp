@@ -50,6 +50,7 @@
 #include "spilo/pg/controller.hpp"
 #include "spilo/pg/give_way.hpp"
 #include "spilo/pg/rejoin.hpp"
+#include "subscriptions.hpp"
 #include "sync_commits.hpp"
 #include "tablespaces.hpp"
 #include "timeline_marks.hpp"
@@ -351,6 +352,7 @@ struct PgController::Impl {
                     tell};
   UnarchivedWal unarchived_wal{places, programs, configuration, clock, background, log, tell};
   NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
+  Subscriptions subscriptions{session, clock, background, log};
   ReplayWatch replay;
   PendingRestart pending;
 

@@ -151,6 +151,11 @@ bool may_end_with_split_record(const std::string& data_dir, const NodeView& view
                       : to_int(view.received) % size == 0;
 }
 
+void add_problem(NodeView& view, std::string_view problem) {
+  if (!problem.empty() && !view.configuration_problem.empty()) view.configuration_problem += "; ";
+  view.configuration_problem += problem;
+}
+
 int to_number(std::string_view text) {
   int value = 0;
   std::from_chars(text.data(), text.data() + text.size(), value);
@@ -431,10 +436,13 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.started_as_before = started_as_before;
   replay_lacks_parameters = replay_lacks_parameters && view.replay_paused;
   if (replay_lacks_parameters)
-    view.configuration_problem +=
-        std::string(view.configuration_problem.empty() ? "" : "; ") +
+    add_problem(
+        view,
         "the replay has stopped, because the primary has a higher max_connections or another "
-        "parameter of this kind: restart this member (`spiloctl restart`)";
+        "parameter of this kind: restart this member (`spiloctl restart`)");
+  // A primary that has just opened needs the kept connection to set its synchronous standbys.
+  if (dynamic.synchronous_mode && !replica && !view.just_opened)
+    add_problem(view, subscriptions.warning());
 }
 
 // Reports a server that does not use the agent's configuration file, or whose command line
