@@ -493,6 +493,18 @@ TEST_CASE("decide: a lock that may be lost does not count") {
   });
 }
 
+TEST_CASE("decide: a leader that returns drops a failover that was requested in its absence") {
+  auto c = healthy();
+  c.i_lead();
+  c.cluster().leader.reset();
+  c.memory.unlocked_since = t0;
+  c.memory.reclaim_until = t0 + 1s;
+  c.request("", "n3");
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.served_request == c.cluster().failover.version);
+  c.cluster().failover.led_by = NodeName("n1");
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.served_request == dcs::Version{});
+}
+
 TEST_CASE("decide: a failed handover does not cancel a scheduled switchover") {
   auto c = healthy();
   hand_over_failed(c);  // the reason of the failure: there was no guard
