@@ -505,6 +505,23 @@ TEST_CASE("decide: a leader that returns drops a failover that was requested in 
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.served_request == dcs::Version{});
 }
 
+TEST_CASE("decide: a handover from a full disk continues after a crash if no commit is lost") {
+  auto c = healthy();
+  c.i_lead();
+  c.crashed();
+  c.node().flushed = Lsn{1100};
+  c.memory.handover = ha::Handover{.candidate = NodeName("n3"), .started = t0, .disk_full = true};
+  const auto releases = [&] {
+    return effect_of<ha::ReleaseLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  c.answered("n3", 1000);
+  CHECK_FALSE(releases());
+  c.answered("n3", 1100);
+  CHECK(releases());
+  c.memory.handover->disk_full = false;
+  CHECK_FALSE(releases());
+}
+
 TEST_CASE("decide: a failed handover does not cancel a scheduled switchover") {
   auto c = healthy();
   hand_over_failed(c);  // the reason of the failure: there was no guard

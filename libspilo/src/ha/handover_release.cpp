@@ -67,6 +67,23 @@ TimePoint last_received(Plan& plan) {
   return handover.received_at;
 }
 
+// On a full disk, the checkpoint of the handover can crash PostgreSQL. After a restart the server might
+// refuse all logins, and could not hand over any more. So release the lock if no commit is lost by that.
+bool release_after_crash(Plan& plan, TimePoint since) {
+  const auto& handover = *plan.mem.handover;
+  const auto end = plan.node->flushed;
+  if (!handover.disk_full || plan.paused || end == Lsn{}) return false;
+  // The election finds a synchronous standby with every acknowledged commit.
+  const auto required = plan.synchronous ? plan.within_lag_of(end) : end;
+  const auto candidates = find_candidate(plan, handover.candidate, required, since);
+  if (candidates.best == nullptr)
+    return !candidates.waiting_for.empty() &&
+           plan.say("asking {} whether it has everything", candidates.waiting_for.str());
+  release_with_status(plan);
+  return plan.say("handing the lock over: PostgreSQL has crashed on its full disk, and {} can lead",
+                  candidates.best->node.str());
+}
+
 }  // namespace
 
 // The server was stopped for a handover. Releases the lock once the candidate has the whole log.
@@ -81,13 +98,13 @@ bool handover_release(Plan& plan) {
     return plan.say("giving the lock away: no standby confirmed commits here");
   }
   const auto required = plan.node->checkpoint_end;
-  // If the server did not shut down in order, it is unknown which position the candidate must have
-  // reached. So give up the handover.
+  const auto since = plan.f.last_task ? plan.f.last_task->finished : plan.now;
+  // If the server did not shut down in order, it may not have sent the end of its log.
   if (required == Lsn{}) {
+    if (release_after_crash(plan, since)) return true;
     call_off(plan);
     return false;
   }
-  const auto since = plan.f.last_task ? plan.f.last_task->finished : plan.now;
   auto candidates = find_candidate(plan, handover.candidate, required, since);
   // The cluster might have been paused after the handover began. In pause only a named candidate
   // takes the lock.

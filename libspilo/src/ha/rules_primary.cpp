@@ -387,6 +387,7 @@ bool disk_full(Plan& plan) {
       if (waits_for_store(plan, member.name)) return true;
       plan.mem.disk_full_left_at = plan.now;
       hand_over(plan, member.name, *candidates.best);
+      plan.mem.handover->disk_full = true;
       return plan.say("demoting myself, the disk is full; {} has room and can lead",
                       member.name.str());
     }

@@ -310,6 +310,7 @@ struct Handover {
   // The end of the candidate's log after this server has shut down, and when it last grew.
   Lsn received{};
   TimePoint received_at{};
+  bool disk_full = false;  // this primary hands over because its disk is full
   bool operator==(const Handover&) const = default;
 };
 
