@@ -315,3 +315,27 @@ TEST_CASE("decide: a grant in a restored store writes the `losses` that the back
   CHECK(*lock->losses == c.memory.remembered.losses);
   CHECK(lock->next.origin != "before-loss");
 }
+
+TEST_CASE("decide: a replica that has run without standby.signal is not started for an election") {
+  auto c = healthy();
+  c.node().home = "data@boot";
+  c.node().remembered = ha::decide(c.id, c.facts, c.memory).memory.remembered;
+  c.nobody_leads();
+  c.stopped();
+  c.node().role = NodeView::Role::primary;
+  c.node().home = "data@next";
+  const auto starts = [&] {
+    return effect_of<ha::StartTask>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
+  };
+  CHECK_FALSE(starts());
+  SUBCASE("unless an operator names it") {
+    c.request("", "n1");
+  }
+  SUBCASE("unless it was promoted") {
+    c.node().timeline = TimelineId{to_int(c.node().timeline) + 1};
+  }
+  SUBCASE("unless it has other data") {
+    c.node().home = "copy@next";
+  }
+  CHECK(starts());
+}

@@ -253,6 +253,25 @@ bool waits_with_backup(Plan& plan) {
       in_seconds(until - plan.now));
 }
 
+// A promotion begins a new timeline. But a replica that runs without standby.signal writes its own WAL on
+// the leader's timeline. It can then have the longest log, although it lacks commits. Only the control
+// file shows this, and a start as a standby would overwrite that file.
+bool waits_with_own_wal(Plan& plan) {
+  const auto& node = *plan.node;
+  // The person may have created standby.signal again.
+  const bool wrote = node.role == NodeView::Role::primary || node.control_state == "shut down";
+  const bool unpromoted = node.remembered.followed == node.timeline &&
+                          same_data(node.remembered.followed_home, node.home);
+  if (!plan.unlocked || !wrote || !unpromoted || plan.standby != nullptr ||
+      plan.on_old_timeline() || plan.named_in_failover())
+    return false;
+  return plan.say(
+      "waiting for a leader to follow: this replica has run without standby.signal, so its WAL "
+      "position does not show which commits it has. If no other member can lead: `spiloctl "
+      "failover --candidate {}`",
+      plan.id.node.str());
+}
+
 bool start_server(Plan& plan) {
   if (!plan.node->down()) return false;
   if (plan.backing_off()) {
@@ -316,7 +335,7 @@ bool start_server(Plan& plan) {
     return plan.say("comparing histories with {}, before this server goes on from the archive",
                     leader.name.str());
   }
-  if (waits_with_backup(plan)) return true;
+  if (waits_with_backup(plan) || waits_with_own_wal(plan)) return true;
   // The store does not know the cluster yet, and a replica can't register it there. So do not start
   // a former primary as a replica.
   const auto& initialize = plan.cluster->initialize;

@@ -59,6 +59,14 @@ bool shares_history(const Plan& plan) {
   return on_its_timeline && leader->role == "primary" && plan.node->streaming;
 }
 
+// Notes that these data are a replica's: see waits_with_own_wal().
+void note_followed(Plan& plan, const ClusterMemory& last) {
+  if (plan.lock_held && plan.node->accepts_writes()) return;
+  const bool follows = plan.standby == nullptr && shares_history(plan);
+  plan.mem.remembered.followed = follows ? plan.node->timeline : last.followed;
+  plan.mem.remembered.followed_home = follows ? plan.node->home : last.followed_home;
+}
+
 // Whether this replica is on a newer timeline than its running leader. It has then followed a member
 // that a person has promoted.
 bool has_left_leader(Plan& plan) {
@@ -254,6 +262,7 @@ void remember_cluster(Plan& plan) {
     if (one.refused_at != TimePoint{}) plan.mem.remembered.refused_after_pause.insert(name);
   }
   note_status(plan, last, forgotten);
+  note_followed(plan, last);
   std::erase_if(seen, [&](const auto& one) {
     return !plan.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);
   });
