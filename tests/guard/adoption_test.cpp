@@ -34,6 +34,16 @@ TEST_CASE_FIXTURE(Fixture, "an agent that comes back in time adopts the guard, d
   CHECK(wait_until([&] { return !runs(guard_pid); }, patience));
 }
 
+TEST_CASE_FIXTURE(Fixture, "an agent reads the deadline of a guard that it has not adopted") {
+  CHECK(deadline_of_earlier_guard(server.data_dir()) == TimePoint{});
+  auto guard = make_guard();
+  const auto deadline = clock.now() + 60s;
+  REQUIRE(ok(guard->hold_until(deadline)));
+  CHECK(deadline_of_earlier_guard(server.data_dir()) == deadline);
+  REQUIRE(ok(guard->stand_down()));
+  CHECK(deadline_of_earlier_guard(server.data_dir()) == TimePoint{});
+}
+
 TEST_CASE_FIXTURE(Fixture, "an adopted guard keeps its deadline without a call of the new agent") {
   const auto begun = clock.now();
   auto agent = start_agent(lease, 100ms);

@@ -128,6 +128,13 @@ Result<void> run_program(const std::string& program,
 
 }  // namespace
 
+TimePoint deadline_of_earlier_guard(const std::string& data_dir) {
+  for (const auto& link : guard::find_guards(data_dir))
+    if (const auto ns = link.page != nullptr ? link.page->deadline_ns.load() : 0; ns > 0)
+      return TimePoint(Duration(ns));
+  return {};
+}
+
 struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Impl(boost::asio::any_io_executor ex, GuardOptions opts, Logger log)
       : options(std::move(opts)), logger(std::move(log)), death(std::move(ex)) {
