@@ -496,6 +496,20 @@ TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
   CHECK_FALSE(a.controller->last_config().has_value());
 }
 
+TEST_CASE("the end of a pause is saved even if no new file can be written") {
+  Bench bench;
+  Node a(bench, "n1");
+  const auto saved = a.options.data_dir + "/patroni.dynamic.json";
+  std::filesystem::create_directories(saved + ".tmp");
+  std::ofstream(saved) << R"({"pause":true,"ttl":20})";
+  auto config = *a.controller->last_config();
+  a.controller->configure(config);
+  config.pause = false;
+  a.controller->configure(config);
+  CHECK(a.observe_until([&](const NodeView&) { return !a.controller->last_config()->pause; }, 20s));
+  CHECK(a.controller->last_config()->timing.ttl == 20s);
+}
+
 TEST_CASE("a copy has this cluster's configuration before its first start") {
   Bench bench;
   Source source(bench);

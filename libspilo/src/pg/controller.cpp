@@ -10,6 +10,7 @@
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
+#include "saved_pause.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::pg {
@@ -305,6 +306,10 @@ void PgController::configure(const DynamicConfig& config) {
   // changed since the last call, so repeat the call before `standby_cluster` is removed.
   if (impl_->dynamic.standby_cluster && !config.standby_cluster && impl_->programs.major() != 0)
     impl_->apply_settings();
+  if (impl_->dynamic.pause && !config.pause)
+    impl_->background.spawn(
+        end_saved_pause(impl_->writer, impl_->configuration.dynamic_config_path()),
+        "save the end of the pause");
   impl_->dynamic = config;
   if (!config.synchronous_mode) {
     impl_->sync_commits.note_drop();
