@@ -252,3 +252,25 @@ TEST_CASE("decide: the position of a site that keeps commits omits an incomplete
   CHECK(recorded(false) == Lsn{1100});
   CHECK(recorded(true) == Lsn{1140});
 }
+
+TEST_CASE("machine: an agent that has missed a promotion forgets the former standby leader") {
+  auto c = healthy();
+  standby(c);
+  auto& term = c.cluster().term;
+  term.holder = NodeName("n2");
+  term.follows_outside = true;
+  c.id.tags.nofailover = true;  // a node that requests the lock ignores its reads
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  c.cluster().leader.reset();
+  c.cluster().members.resize(1);
+  const auto role_at = [&](TimePoint at) {
+    look(machine, c, at);
+    return machine.facts().known_members.at(NodeName("n2")).role;
+  };
+  CHECK(role_at(t0 + 1s) == "standby_leader");
+  ++term.number;
+  ++term.version.count;
+  term.follows_outside = false;
+  CHECK(role_at(t0 + 2s) != "standby_leader");
+}

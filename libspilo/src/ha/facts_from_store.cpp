@@ -233,6 +233,11 @@ void AddEvent::operator()(ClusterRead& event) {
     const auto resumed = f_.known_members.find(f_.cluster->status.paused);
     if (resumed != f_.known_members.end()) resumed->second.pause = false;
   }
+  // This agent may have missed a promotion of its site. The former role of a member whose key has expired
+  // must not override `term`: see standby_in_force().
+  if (f_.cluster && view.term.number > f_.cluster->term.number && !view.term.follows_outside)
+    for (auto& [name, member] : f_.known_members)
+      if (member.role == "standby_leader") member.role = "replica";
   for (const auto& member : view.members) f_.known_members[member.name] = member;
   if (!view.failover.requested()) {
     m_.request_seen_at = TimePoint{};
