@@ -305,3 +305,15 @@ TEST_CASE("decide: an unlisted candidate still waits after a member has forgotte
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, heard)) == nullptr);
 }
+
+TEST_CASE("decide: a named node waits for a reported promise if `failsafe` is empty") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.cluster().failsafe->clear();
+  c.unreachable("n2");
+  auto& member = c.answered("n3", 900);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  member.promised = true;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+}

@@ -510,7 +510,9 @@ namespace {
 
 // Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
 bool is_named_without_list(const Plan& plan) {
-  return !plan.cluster->failsafe && plan.config.failsafe_mode && plan.named_in_failover() &&
+  // A backup from a time without failsafe mode has an empty list.
+  const auto& list = plan.cluster->failsafe;
+  return (!list || list->empty()) && plan.config.failsafe_mode && plan.named_in_failover() &&
          !plan.cluster->term.released;
 }
 
