@@ -164,6 +164,21 @@ bool leaves_lock_to_paused(Plan& plan) {
       plan.id.node.str());
 }
 
+// Ends a primary that a person or a service has started while this node joins another leader. A copy can
+// take hours, and that leader may continue in failsafe mode without a key.
+bool ends_primary_beside_task(Plan& plan) {
+  const auto& running = *plan.f.task;
+  const bool joins = plan.task_running(TaskKind::rejoin) || plan.task_running(TaskKind::clone);
+  if (!joins || running.leader.empty() || running.leader == plan.id.node || plan.paused ||
+      was_paused(plan))
+    return false;
+  // pg_rewind and restore programs also run in the data directory.
+  if (plan.node->postmaster_pid == 0 && !plan.node->running()) return false;
+  plan.kill("it runs as a primary without the lock");
+  return plan.say("ending PostgreSQL at once: it runs as a primary, although {} may still lead",
+                  running.leader.str());
+}
+
 }  // namespace
 
 // Whether this server only counts as a primary because the disk has told a new agent nothing about it
@@ -183,7 +198,8 @@ bool was_paused(const Plan& plan) {
 // takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
 // store does not know the cluster yet.
 bool adopt_primary(Plan& plan) {
-  if (!plan.unlocked || !plan.writable || plan.mem.was_primary || plan.f.task) return false;
+  if (!plan.unlocked || !plan.writable || plan.mem.was_primary) return false;
+  if (plan.f.task) return ends_primary_beside_task(plan);
   if (role_is_assumed(plan)) return false;
   if (plan.mem.bootstrapped_here) {
     plan.take_lock();
