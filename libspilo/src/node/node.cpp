@@ -117,6 +117,8 @@ Async<void> Node::Impl::stop_without_store() {
   const auto view = board.get()->node;
   const bool replica = view && view->role == NodeView::Role::replica;
   stop.timeout = replica ? 2min : (last ? last->timing : config.identity.timing).ttl;
+  // On a primary, the script before_stop may run only within the previous agent's lease.
+  postgres->may_write_until(deadline_of_earlier_guard(config.postgresql.data_dir));
   const auto stopped = co_await postgres->perform(std::move(stop));
   if (stopped.has_value()) co_return stopped;
   logger.error("PostgreSQL did not stop in order ({}), ending it at once", stopped.error().text());
