@@ -102,12 +102,12 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
   moving_ = true;
   const auto deadline = clock_.now() + 10min;
   const auto configured = dynamic_.logical_slots;
+  const auto signal = places_.data_dir() + "/standby.signal";
   std::set<std::string> databases;
   for (const auto& slot : plan.logical) databases.insert(slot.database);
   for (const auto& database : databases) {
     if (background_.closed()) break;
-    const bool standby =
-        exists(places_.data_dir() + "/standby.signal");  // a promotion may come between
+    const bool standby = exists(signal);  // a promotion may come between
     auto params = session_.params(*file, false);
     params.set("dbname", database);
     auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
@@ -136,11 +136,18 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
           standby ? move(slot) : make(slot);  // g++ 12 destroys it twice beside co_await
       const auto done = co_await connection->query(statement, deadline);
       if (done.has_value()) continue;
-      log_.warning("logical slot {}: {}", slot.name, done.error().text());
+      // A promotion removes standby.signal, and then renames the last WAL segment. An advance can fail
+      // because of that, although the slot is intact.
+      if (standby && !exists(signal)) break;
       // Files that this copy of the slot needs are missing. Drop it, because a new copy might have
       // them.
-      const bool useless = connection->sqlstate() == "58P01" || connection->sqlstate() == "55000";
-      if (standby && useless) co_await connection->query(drop(slot.name), deadline);
+      const bool useless =
+          standby && (connection->sqlstate() == "58P01" || connection->sqlstate() == "55000");
+      log_.warning("{}logical slot {}: {}",
+                   useless ? "dropping the copy of " : "",
+                   slot.name,
+                   done.error().text());
+      if (useless) co_await connection->query(drop(slot.name), deadline);
     }
   }
   moving_ = false;
