@@ -328,6 +328,7 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
     return effect_of<ha::StartTask>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
   };
   CHECK_FALSE(starts());
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).conclusion.empty());  // so the log shows it
   SUBCASE("unless an operator names it") {
     c.request("", "n1");
   }

@@ -72,13 +72,15 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   outvote_strangers(plan);
   publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
+  // The log must show advice for an operator, even if the same rule has made the previous decision.
+  const bool advises = plan.conclusion.find("`spiloctl ") != std::string_view::npos;
   return Decision{.effects = std::move(plan.effects),
                   .memory = std::move(plan.mem),
                   .wake_at = plan.wake,
                   .rule = plan.rule,
                   .summary = std::move(plan.summary),
                   .needs_operator = plan.needs_operator,
-                  .conclusion = varies ? plan.conclusion : std::string_view(),
+                  .conclusion = varies || advises ? plan.conclusion : std::string_view(),
                   .interim = plan.interim};
 }
 
