@@ -321,8 +321,7 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
   c.node().home = "data@boot";
   c.node().remembered = ha::decide(c.id, c.facts, c.memory).memory.remembered;
   c.nobody_leads();
-  c.stopped();
-  c.node().role = NodeView::Role::primary;
+  c.crashed();
   c.node().home = "data@next";
   const auto starts = [&] {
     return effect_of<ha::StartTask>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
@@ -331,6 +330,9 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).conclusion.empty());  // so the log shows it
   SUBCASE("unless an operator names it") {
     c.request("", "n1");
+  }
+  SUBCASE("unless it has crashed as a standby") {
+    c.node().control_state = "in archive recovery";
   }
   SUBCASE("unless it was promoted") {
     c.node().timeline = TimelineId{to_int(c.node().timeline) + 1};

@@ -10,10 +10,13 @@ constexpr int crashes_in_place = 3;       // within ten minutes; then another no
 constexpr int hopeless_attempts = 5;      // one after the other, within half a minute
 constexpr Duration hopeless_guard = 30s;  // no guard could be started for so long
 
+bool has_state_of_primary(const NodeView& node) {
+  return node.control_state == "in production" || node.control_state == "in crash recovery" ||
+         node.control_state == "shutting down" || node.control_state == "shut down";
+}
+
 bool was_in_production(const NodeView& node) {
-  return node.role == NodeView::Role::primary &&
-         (node.control_state == "in production" || node.control_state == "in crash recovery" ||
-          node.control_state == "shutting down" || node.control_state == "shut down");
+  return node.role == NodeView::Role::primary && has_state_of_primary(node);
 }
 
 // Whether another node should lead, because this primary has crashed too often, or was down,
@@ -258,8 +261,8 @@ bool waits_with_backup(Plan& plan) {
 // file shows this, and a start as a standby would overwrite that file.
 bool waits_with_own_wal(Plan& plan) {
   const auto& node = *plan.node;
-  // The person may have created standby.signal again.
-  const bool wrote = node.role == NodeView::Role::primary || node.control_state == "shut down";
+  // The role does not show this if the person has created standby.signal again.
+  const bool wrote = has_state_of_primary(node);
   const bool unpromoted = node.remembered.followed == node.timeline &&
                           same_data(node.remembered.followed_home, node.home);
   if (!plan.unlocked || !wrote || !unpromoted || plan.standby != nullptr ||
@@ -267,7 +270,7 @@ bool waits_with_own_wal(Plan& plan) {
     return false;
   return plan.say(
       "waiting for a leader to follow: this replica has run without standby.signal, so its WAL "
-      "position does not show which commits it has. If no other member can lead: `spiloctl "
+      "position does not show which commits it has. If no other member has the data: `spiloctl "
       "failover --candidate {}`",
       plan.id.node.str());
 }
