@@ -184,7 +184,12 @@ TEST_CASE("operations: a failover needs no leader") {
   SUBCASE("the candidate runs") {}
   SUBCASE("the candidate is down until an operator chooses its backup") {
     PeerStatus restored;
-    restored.from_backup = true;
+    SUBCASE("it has a backup") {
+      restored.from_backup = true;
+    }
+    SUBCASE("it has run without standby.signal") {
+      restored.starts_if_named = true;
+    }
     f.peers.answers["n2"] = restored;
   }
   f.dcs.erase(f.scope, "leader");

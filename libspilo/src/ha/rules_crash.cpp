@@ -10,11 +10,6 @@ constexpr int crashes_in_place = 3;       // within ten minutes; then another no
 constexpr int hopeless_attempts = 5;      // one after the other, within half a minute
 constexpr Duration hopeless_guard = 30s;  // no guard could be started for so long
 
-bool has_state_of_primary(const NodeView& node) {
-  return node.control_state == "in production" || node.control_state == "in crash recovery" ||
-         node.control_state == "shutting down" || node.control_state == "shut down";
-}
-
 bool was_in_production(const NodeView& node) {
   return node.role == NodeView::Role::primary && has_state_of_primary(node);
 }
@@ -260,12 +255,7 @@ bool waits_with_backup(Plan& plan) {
 // the leader's timeline. It can then have the longest log, although it lacks commits. Only the control
 // file shows this, and a start as a standby would overwrite that file.
 bool waits_with_own_wal(Plan& plan) {
-  const auto& node = *plan.node;
-  // The role does not show this if the person has created standby.signal again.
-  const bool wrote = has_state_of_primary(node);
-  const bool unpromoted = node.remembered.followed == node.timeline &&
-                          same_data(node.remembered.followed_home, node.home);
-  if (!plan.unlocked || !wrote || !unpromoted || plan.standby != nullptr ||
+  if (!plan.unlocked || !ran_without_standby_signal(*plan.node) || plan.standby != nullptr ||
       plan.on_old_timeline() || plan.named_in_failover())
     return false;
   return plan.say(

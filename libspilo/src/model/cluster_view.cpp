@@ -4,12 +4,25 @@
 
 #include "spilo/model/sync_names.hpp"
 
+#include "spilo/model/node_view.hpp"
+
 namespace spilo {
 
 bool SyncState::names(const NodeName& standby) const noexcept {
   return !leader.empty() && std::ranges::any_of(voters, [&](const NodeName& voter) {
     return same_node(voter, standby);
   });
+}
+
+bool has_state_of_primary(const NodeView& node) noexcept {
+  return node.control_state == "in production" || node.control_state == "in crash recovery" ||
+         node.control_state == "shutting down" || node.control_state == "shut down";
+}
+
+bool ran_without_standby_signal(const NodeView& node) noexcept {
+  // The role does not show this if a person has created standby.signal again.
+  return has_state_of_primary(node) && node.remembered.followed == node.timeline &&
+         same_data(node.remembered.followed_home, node.home);
 }
 
 bool same_data(std::string_view one, std::string_view other) noexcept {

@@ -52,7 +52,7 @@ Outcome with_reason(int status, std::string text, std::string reason) {
 
 // Returns why this member can't be promoted. Empty if it can.
 std::string limitation(const PeerStatus& status) {
-  if (!status.reachable && !status.from_backup)
+  if (!status.reachable && !status.from_backup && !status.starts_if_named)
     return fmt::format("{}: not reachable{}{}",
                        status.node.str(),
                        status.problem.empty() ? "" : ", ",

@@ -72,6 +72,7 @@ struct PeerStatus {
   dcs::Version standby_read{};
   bool no_data = false;  // its agent has found an empty data directory, and misses no volume
   UnrecordedPositions unrecorded{};
+  bool starts_if_named = false;  // its server is down until an operator names this member
   bool operator==(const PeerStatus&) const = default;
 };
 
