@@ -311,6 +311,12 @@ TEST_CASE("decide: a named node waits for a reported promise if `failsafe` is em
   c.nobody_leads();
   c.request("", "n1");
   c.cluster().failsafe->clear();
+  SUBCASE("another node has led last") {}
+  SUBCASE("a restored store names this node as the last leader") {
+    c.memory.restored_at = t0 - 1min;
+    c.memory.last_leader = NodeName();
+    c.cluster().term.holder = c.id.node;
+  }
   c.unreachable("n2");
   auto& member = c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);

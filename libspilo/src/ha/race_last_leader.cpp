@@ -583,7 +583,8 @@ bool others_have_promised(Plan& plan) {
       list && list->contains(plan.id.node) ? list->at(plan.id.node) : plan.id.api_url;
   const bool replaced = listed_at != plan.id.api_url;
   // If the key is missing or restored, the leader's own list may lack this node, and have other members.
-  const bool unknown_list = (plan.restored || lacks_list) && last_leader(plan) != plan.id.node;
+  // A restored store may wrongly name this node as the last leader.
+  const bool unknown_list = plan.restored || (lacks_list && last_leader(plan) != plan.id.node);
   const bool unasked = replaced || unknown_list;
   if (!unasked && (plan.mem.last_term.has_grant() || has_followed)) return false;
   auto others = list ? listed_in_failsafe(plan) : std::vector<Member>();
