@@ -213,7 +213,7 @@ TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == "1");
 }
 
-TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during a promotion") {
+TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during a failover") {
   Bench bench;
   Node a(bench, "n1");
   DynamicConfig dynamic;
@@ -221,25 +221,30 @@ TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
   REQUIRE_OK(a.sql("SELECT pg_create_logical_replication_slot('reader', 'test_decoding')"));
   bool promoted = false;
+  bool lacks_wal = false;
   SUBCASE("the server stays a standby") {}
+  SUBCASE("a segment is missing while the server does not stream") {
+    lacks_wal = true;
+  }
   SUBCASE("its promotion has removed standby.signal") {
     promoted = true;
   }
-  // A real promotion causes this error only for some milliseconds, so replace the function.
+  // A real failover causes such an error only for some milliseconds, so replace the function.
   std::ofstream(a.options.data_dir + "/standby.signal").flush();
   REQUIRE_OK(a.sql(
       "ALTER FUNCTION pg_replication_slot_advance RENAME TO original; "
       "CREATE FUNCTION pg_catalog.pg_replication_slot_advance(name, pg_lsn) RETURNS void AS $$ "
       "BEGIN COPY (SELECT WHERE false) TO PROGRAM '" +
-      std::string(promoted ? "rm" : "ls") +
-      " standby.signal'; RAISE undefined_file; END $$ LANGUAGE plpgsql"));
+      std::string(promoted ? "rm" : "ls") + " standby.signal'; RAISE SQLSTATE '" +
+      (lacks_wal ? "58P01" : "55000") + "'; END $$ LANGUAGE plpgsql"));
   SlotPlan plan;
   plan.logical = {{.name = "reader", .database = "postgres", .confirmed = Lsn{1ULL << 40}},
                   {.name = "last", .database = "unknown"}};
   REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
   REQUIRE(a.observe_until(
       [&](const NodeView&) { return a.logged.find("in database unknown") != std::string::npos; }));
-  CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == (promoted ? "1" : "0"));
+  CHECK(a.value("SELECT count(*) FROM pg_replication_slots") ==
+        (promoted || lacks_wal ? "1" : "0"));
 }
 
 TEST_CASE("slot files: a logical slot stays if the change of its plugin is undone or paused") {

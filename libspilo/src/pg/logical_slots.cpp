@@ -139,15 +139,17 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
       // A promotion removes standby.signal, and then renames the last WAL segment. An advance can fail
       // because of that, although the slot is intact.
       if (standby && !exists(signal)) break;
-      // Files that this copy of the slot needs are missing. Drop it, because a new copy might have
-      // them.
-      const bool useless =
-          standby && (connection->sqlstate() == "58P01" || connection->sqlstate() == "55000");
-      log_.warning("{}logical slot {}: {}",
-                   useless ? "dropping the copy of " : "",
-                   slot.name,
-                   done.error().text());
-      if (useless) co_await connection->query(drop(slot.name), deadline);
+      log_.warning("logical slot {}: {}", slot.name, done.error().text());
+      // Drop a copy that is invalid or lacks its WAL, because a new copy might work. But a standby that
+      // does not stream may only be replacing a segment by the archive's, and may be promoted next.
+      const bool lacks_wal = connection->sqlstate() == "58P01";
+      if (!standby || !(lacks_wal || connection->sqlstate() == "55000")) continue;
+      const auto drop_copy =
+          drop(slot.name,
+               lacks_wal ? "(SELECT status = 'streaming' FROM pg_stat_wal_receiver)" : "true");
+      const auto dropped = co_await connection->query(drop_copy, deadline);
+      if (dropped.has_value() && !dropped->empty())
+        log_.warning("dropped the unusable copy of logical slot {}", slot.name);
     }
   }
   moving_ = false;
