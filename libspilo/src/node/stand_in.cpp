@@ -35,7 +35,10 @@ boost::asio::awaitable<void> StandIn::run(TimePoint guard_deadline) {
   // Nothing replaces that guard if it is killed. A living guard goes first: it lets the server send its last WAL.
   auto expires = guard_deadline == TimePoint{} ? TimePoint::max() : guard_deadline + 100ms;
   while (!ended_) {
-    auto view = co_await postgres_.observe(clock_.now() + 2s);
+    // A server that hangs must not delay its end.
+    const auto now = clock_.now();
+    const TimePoint limit = std::clamp<TimePoint>(expires, now + 100ms, now + 2s);
+    auto view = co_await postgres_.observe(limit);
     if (ended_) break;
     const bool expired = clock_.now() >= expires;
     if (expired) expires = TimePoint::max();
@@ -43,6 +46,8 @@ boost::asio::awaitable<void> StandIn::run(TimePoint guard_deadline) {
       show(std::move(*view));
       end_without_lease(expired);
       co_await start_replica();
+    } else if (expired && board_.get()->node) {
+      end_without_lease(true);
     }
     if (ended_ ||
         !co_await pause_until(clock_, std::min<TimePoint>(clock_.now() + 1s, expires), wake_))
