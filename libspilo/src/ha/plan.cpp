@@ -391,7 +391,7 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   order.request = wanted;
   // The grant also settles a request that may come from the backup of the store, or that names this node.
   if (restored && cluster->failover.requested()) mem.served_request = cluster->failover.version;
-  // The operator of a failover without a leader accepts a loss only because no node leads.
+  // An operator who has seen no leader has not asked a leader to hand over. So settle that request, too.
   const bool leaderless = request.requested() && request.leader.empty() && request.led_by.empty();
   if (!cluster->leader && (named_in_failover() || leaderless)) mem.served_request = request.version;
   // Each grant gets a higher number than all earlier ones, even if the store has forgotten some

@@ -32,10 +32,10 @@ StandIn::StandIn(boost::asio::any_io_executor executor,
 
 boost::asio::awaitable<void> StandIn::run(TimePoint guard_deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  // Nothing replaces that guard if it is killed. A living guard goes first: it lets the server send its last WAL.
+  // The previous agent's guard may be killed. A living guard must act first, so that the server sends its last WAL.
   auto expires = guard_deadline == TimePoint{} ? TimePoint::max() : guard_deadline + 100ms;
   while (!ended_) {
-    // A server that hangs must not delay its end.
+    // The observation of a hung server must not delay end_without_lease().
     const auto now = clock_.now();
     const TimePoint limit = std::clamp<TimePoint>(expires, now + 100ms, now + 2s);
     auto view = co_await postgres_.observe(limit);
