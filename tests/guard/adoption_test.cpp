@@ -8,6 +8,7 @@
 
 #include "../../libspilo/src/guard/guard_page.hpp"
 #include "guard/fixture.hpp"
+#include "spilo/guard/earlier_guard.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
@@ -34,14 +35,61 @@ TEST_CASE_FIXTURE(Fixture, "an agent that comes back in time adopts the guard, d
   CHECK(wait_until([&] { return !runs(guard_pid); }, patience));
 }
 
-TEST_CASE_FIXTURE(Fixture, "an agent reads the deadline of a guard that it has not adopted") {
-  CHECK(deadline_of_earlier_guard(server.data_dir()) == TimePoint{});
-  auto guard = make_guard();
+TEST_CASE_FIXTURE(Fixture, "a guard that dies before its adoption is replaced, with its deadline") {
+  GuardOptions options;
+  options.data_dir = server.data_dir();
+  options.ready_limit = patience;
+  CHECK(EarlierGuard(io.get_executor(), options).deadline() == TimePoint{});
   const auto deadline = clock.now() + 60s;
-  REQUIRE(ok(guard->hold_until(deadline)));
-  CHECK(deadline_of_earlier_guard(server.data_dir()) == deadline);
-  REQUIRE(ok(guard->stand_down()));
-  CHECK(deadline_of_earlier_guard(server.data_dir()) == TimePoint{});
+  REQUIRE(ok(make_guard()->hold_until(deadline)));
+  auto earlier = std::make_unique<EarlierGuard>(io.get_executor(), options);
+  CHECK(earlier->deadline() == deadline);
+
+  const auto kill_guard = [&] {
+    ::kill(guard_pid, SIGKILL);
+    REQUIRE(wait_until([&] { return !runs(guard_pid); }, patience));
+  };
+  // The second round kills the replacement.
+  for (int round = 0; round < 2; ++round) {
+    kill_guard();
+    io.poll();
+    CHECK(make_guard()->deadline() == deadline);
+  }
+  kill_guard();
+  earlier.reset();  // the executor has not reported this death
+  const auto adopted = make_guard();
+  CHECK(adopted->deadline() == deadline);
+  CHECK(ok(adopted->stand_down()));
+}
+
+TEST_CASE_FIXTURE(Fixture,
+                  "the server ends at the deadline of a guard that fails before its adoption") {
+  GuardOptions options;
+  options.data_dir = server.data_dir();
+  options.ready_limit = patience;
+  auto first = make_guard();
+  first->watch_server(guard::postmaster_pid(server.data_dir().c_str()));
+  REQUIRE(ok(first->hold_until(clock.now() + 2s)));
+  first.reset();
+  const auto elsewhere = server.data_dir() + ".moved";
+  std::filesystem::rename(server.data_dir(), elsewhere);
+  int signal = SIGKILL;
+  SUBCASE("the guard is killed") {}
+  SUBCASE("no other guard starts") {
+    options.program = "/bin/false";
+  }
+  SUBCASE("the guard is frozen") {
+    signal = SIGSTOP;
+  }
+  const EarlierGuard earlier(io.get_executor(), options);
+  ::kill(guard_pid, signal);
+  CHECK(wait_until(
+      [&] {
+        io.poll();
+        return !guard::server_processes_exist(elsewhere.c_str());
+      },
+      patience));
+  if (signal == SIGSTOP) ::kill(guard_pid, SIGCONT);
 }
 
 TEST_CASE_FIXTURE(Fixture, "an adopted guard keeps its deadline without a call of the new agent") {

@@ -92,7 +92,7 @@ TEST_CASE("without a store only a stopped replica of the leader that asks is sta
                              std::nullopt,
                              "10.0.0.1:5432",
                              Logger());
-      boost::asio::co_spawn(world.executor(node), stand_in.run({}), boost::asio::detached);
+      boost::asio::co_spawn(world.executor(node), stand_in.run(), boost::asio::detached);
       world.run_for(3s);
       CHECK(postgres.tasks.empty());
       // The status must show the address of the leader, because only known members may ask for a
@@ -117,16 +117,11 @@ TEST_CASE("without a store a primary that certainly has no lease is ended, unles
   postgres.view.never_led = true;
   DynamicConfig last;
   bool ends = false;
-  bool guarded = false;
   SUBCASE("no agent has led with this server") {
     ends = true;
   }
   SUBCASE("an agent may have led with it") {
     postgres.view.never_led = false;
-  }
-  SUBCASE("its guard does not end it at the deadline") {
-    postgres.view.never_led = false;
-    guarded = true;
   }
   SUBCASE("the cluster was paused when last seen") {
     last.pause = true;
@@ -136,12 +131,9 @@ TEST_CASE("without a store a primary that certainly has no lease is ended, unles
   StatusBoard board;
   node::StandIn stand_in(
       world.executor(node), world.clock(node), postgres, board, ha::Identity(), last, "", Logger());
-  const auto deadline = guarded ? world.clock(node).now() + 200ms : TimePoint{};
-  boost::asio::co_spawn(world.executor(node), stand_in.run(deadline), boost::asio::detached);
+  boost::asio::co_spawn(world.executor(node), stand_in.run(), boost::asio::detached);
   world.run_for(100ms);
   CHECK(postgres.view.running() != ends);
-  world.run_for(300ms);
-  CHECK(postgres.view.running() != (ends || guarded));
   stand_in.end();
   world.run_for(3s);
 }

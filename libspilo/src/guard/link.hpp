@@ -9,6 +9,8 @@
 
 #include "../core/file_descriptor.hpp"
 #include "guard_page.hpp"
+#include "spilo/core/time.hpp"
+#include "spilo/guard/end_server.hpp"
 
 namespace spilo::guard {
 
@@ -31,6 +33,21 @@ struct Link {
   }
   ~Link() {
     if (page != nullptr) ::munmap(page, page_bytes);
+  }
+  // The deadline, even if the guard has died. Zero: none, unknown, or the guard has acted on it.
+  TimePoint deadline() const noexcept {
+    const auto ns = page != nullptr ? page->deadline_ns.load() : 0;
+    return ns > 0 ? TimePoint(Duration(ns)) : TimePoint();
+  }
+  // The working directory of the guarded server; inode 0: unknown. Both functions need a page.
+  DirectoryId directory() const noexcept {
+    return {page->server_device.load(), page->server_inode.load(), page->server_born_ns.load()};
+  }
+  void set_directory(const DirectoryId& id) noexcept {
+    page->server_inode.store(0);
+    page->server_device.store(id.device);
+    page->server_born_ns.store(id.born_ns);
+    page->server_inode.store(id.inode);
   }
 };
 

@@ -128,13 +128,6 @@ Result<void> run_program(const std::string& program,
 
 }  // namespace
 
-TimePoint deadline_of_earlier_guard(const std::string& data_dir) {
-  for (const auto& link : guard::find_guards(data_dir))
-    if (const auto ns = link.page != nullptr ? link.page->deadline_ns.load() : 0; ns > 0)
-      return TimePoint(Duration(ns));
-  return {};
-}
-
 struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Impl(boost::asio::any_io_executor ex, GuardOptions opts, Logger log)
       : options(std::move(opts)), logger(std::move(log)), death(std::move(ex)) {
@@ -352,10 +345,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   // Ends a server that runs on in a directory that was moved away before the agent restarted. The
   // agent does not notice such a server, and without a deadline the guard would not end it.
   void end_moved_server() {
-    guard::DirectoryId guarded;
-    guarded.inode = link.page->server_inode.load();
-    guarded.device = link.page->server_device.load();
-    guarded.born_ns = link.page->server_born_ns.load();
+    const auto guarded = link.directory();
     if (guarded.inode == 0 || !guard::server_processes_exist(guarded)) return;
     guard::DirectoryId here;
     const int problem = guard::directory_id(options.data_dir.c_str(), here);
@@ -499,10 +489,7 @@ void ProcessGuard::watch_server(int postmaster_pid) {
       (problem == EACCES && guard::directory_id(impl_->options.data_dir.c_str(), id) == 0 &&
        guard::is_server_process(postmaster_pid, id));
   if (page == nullptr || !found) return;
-  page->server_inode.store(0);
-  page->server_device.store(id.device);
-  page->server_born_ns.store(id.born_ns);
-  page->server_inode.store(id.inode);
+  impl_->link.set_directory(id);
   impl_->end_closed();
 }
 
@@ -523,8 +510,7 @@ unsigned ProcessGuard::fired() const noexcept {
 }
 
 TimePoint ProcessGuard::deadline() const noexcept {
-  const auto ns = impl_->link.page != nullptr ? impl_->link.page->deadline_ns.load() : 0;
-  return ns > 0 ? TimePoint(Duration(ns)) : TimePoint();
+  return impl_->link.deadline();
 }
 
 }  // namespace spilo

@@ -7,6 +7,7 @@
 
 #include "own_question.hpp"
 #include "spilo/core/assert.hpp"
+#include "spilo/guard/earlier_guard.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/node/data_dir_lock.hpp"
 #include "spilo/node/node.hpp"
@@ -92,6 +93,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   CallSet::Id registration = 0;
   std::unique_ptr<ClusterStore> cluster_store;
   std::unique_ptr<pg::PgController> postgres;
+  std::optional<EarlierGuard> earlier_guard;  // only until the supervisor runs
   std::unique_ptr<Guard> guard;
   std::unique_ptr<Watchdog> watchdog;
   std::unique_ptr<net::HttpPeers> peers;

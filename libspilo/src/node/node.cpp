@@ -118,7 +118,7 @@ Async<void> Node::Impl::stop_without_store() {
   const bool replica = view && view->role == NodeView::Role::replica;
   stop.timeout = replica ? 2min : (last ? last->timing : config.identity.timing).ttl;
   // On a primary, the script before_stop may run only within the previous agent's lease.
-  postgres->may_write_until(deadline_of_earlier_guard(config.postgresql.data_dir));
+  postgres->may_write_until(earlier_guard->deadline());
   const auto stopped = co_await postgres->perform(std::move(stop));
   if (stopped.has_value()) co_return stopped;
   logger.error("PostgreSQL did not stop in order ({}), ending it at once", stopped.error().text());
@@ -132,6 +132,7 @@ awaitable<int> Node::Impl::work() {
   if (!make_parts()) co_return 1;
   const bool may_go_on = co_await lock_data_dir();
   if (!may_go_on) co_return 1;
+  if (alone) earlier_guard.emplace(executor, node::guard_options(config), logger);
   auto view = co_await wait_for_name();
   if (stand_in) stand_in->end();
   background->cancel_all();  // do not wait for a server that is starting
@@ -178,6 +179,7 @@ awaitable<int> Node::Impl::work() {
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
+  earlier_guard.reset();
   const auto status = co_await supervisor->run();
   background->cancel(addresses);
   background->cancel(certificates);
@@ -270,6 +272,7 @@ Async<int> Node::run() {
   impl->peers.reset();
   impl->watchdog.reset();
   impl->guard.reset();
+  impl->earlier_guard.reset();
   impl->postgres.reset();
   impl->cluster_store.reset();
   impl->registry.reset();

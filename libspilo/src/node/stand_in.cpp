@@ -30,28 +30,17 @@ StandIn::StandIn(boost::asio::any_io_executor executor,
       logger_(std::move(logger)),
       wake_(std::move(executor)) {}
 
-boost::asio::awaitable<void> StandIn::run(TimePoint guard_deadline) {
+boost::asio::awaitable<void> StandIn::run() {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  // The previous agent's guard may be killed. A living guard must act first, so that the server sends its last WAL.
-  auto expires = guard_deadline == TimePoint{} ? TimePoint::max() : guard_deadline + 100ms;
   while (!ended_) {
-    // The observation of a hung server must not delay end_without_lease().
-    const auto now = clock_.now();
-    const TimePoint limit = std::clamp<TimePoint>(expires, now + 100ms, now + 2s);
-    auto view = co_await postgres_.observe(limit);
+    auto view = co_await postgres_.observe(clock_.now() + 2s);
     if (ended_) break;
-    const bool expired = clock_.now() >= expires;
-    if (expired) expires = TimePoint::max();
     if (view.has_value()) {
       show(std::move(*view));
-      end_without_lease(expired);
+      end_without_lease();
       co_await start_replica();
-    } else if (expired && board_.get()->node) {
-      end_without_lease(true);
     }
-    if (ended_ ||
-        !co_await pause_until(clock_, std::min<TimePoint>(clock_.now() + 1s, expires), wake_))
-      break;
+    if (ended_ || !co_await pause_until(clock_, clock_.now() + 1s, wake_)) break;
   }
 }
 
@@ -101,19 +90,11 @@ boost::asio::awaitable<void> StandIn::start_replica() {
 
 // Ends a primary that a person or a service has started, for example at boot. No earlier agent has
 // led with it. So there is no lease to wait for, and another node may lead.
-// `expired`: the previous agent's lease has just expired, so end any primary.
-void StandIn::end_without_lease(bool expired) {
-  const auto status = board_.get();
-  const auto& node = *status->node;
-  if (expired && node.alive() && node.role == NodeView::Role::primary)
-    logger_.error("ending PostgreSQL: its lease has expired, and its guard has not ended it yet");
-  else if (!paused_ && node.never_led)
-    logger_.error(
-        "ending PostgreSQL: it was started or promoted without this agent, so it has no lease, and "
-        "another node may lead. If a service of the system starts PostgreSQL, disable that "
-        "service");
-  else
-    return;
+void StandIn::end_without_lease() {
+  if (paused_ || !board_.get()->node->never_led) return;
+  logger_.error(
+      "ending PostgreSQL: it was started or promoted without this agent, so it has no lease, and "
+      "another node may lead. If a service of the system starts PostgreSQL, disable that service");
   const auto ended = postgres_.kill_now();
   if (ended.has_error()) logger_.error("{}", ended.error().text());
 }

@@ -37,8 +37,7 @@ class StandIn {
 
   // Observes PostgreSQL once a second. Ends soon after end(), or immediately if the call is also
   // cancelled.
-  // `guard_deadline`: when the previous agent's guard ends the primary. Zero: unknown.
-  boost::asio::awaitable<void> run(TimePoint guard_deadline);
+  boost::asio::awaitable<void> run();
   void end();
   // Completes when the status board shows an observation that is at most `age` old, but not later
   // than at the deadline.
@@ -58,7 +57,7 @@ class StandIn {
   std::vector<FailsafeQuestion> promised() const;
   void show(NodeView view);
   boost::asio::awaitable<void> start_replica();
-  void end_without_lease(bool expired);
+  void end_without_lease();
 
   Clock& clock_;
   Postgres& postgres_;

@@ -7,7 +7,6 @@
 #include "living_leader.hpp"
 #include "parts.hpp"
 #include "spilo/guard/end_server.hpp"
-#include "spilo/guard/process_guard.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo {
@@ -195,8 +194,7 @@ awaitable<bool> Node::Impl::speak_without_store() {
   }
   stand_in = std::make_unique<node::StandIn>(
       executor, clock, *postgres, board, std::move(identity), last, std::move(upstream), logger);
-  const auto deadline = alone ? deadline_of_earlier_guard(config.postgresql.data_dir) : TimePoint{};
-  background->start(stand_in->run(deadline));
+  background->start(stand_in->run());
   // After its first observation, the stand-in ends a primary that never had a lease.
   if (rest_may_block()) co_await stand_in->refresh(5s, clock.now() + 3s);
   co_return open_rest();

@@ -44,10 +44,6 @@ struct GuardOptions {
 // If it is in none of them, the error errc::not_found lists all places.
 Result<std::string> find_guard_program();
 
-// Returns the deadline of a guard that an earlier agent has left, and leaves that guard alone. Zero: there
-// is no such guard, or it has no deadline that this agent can read.
-TimePoint deadline_of_earlier_guard(const std::string& data_dir);
-
 // Call these functions from one strand only, on the executor that was given to the constructor.
 // Destroy the object before that executor's context.
 //
