@@ -323,3 +323,25 @@ TEST_CASE("decide: a named node waits for a reported promise if `failsafe` is em
   member.promised = true;
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }
+
+TEST_CASE("decide: a named node waits for a reported promise, whatever a backup may show") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.memory.last_leader = NodeName();
+  c.cluster().term.holder = c.id.node;
+  c.memory.last_term = c.cluster().term;
+  SUBCASE("the lock has expired") {}
+  SUBCASE("failsafe mode was off") {
+    c.config().failsafe_mode = false;
+    c.cluster().failsafe.reset();
+  }
+  SUBCASE("the lock was released") {
+    c.cluster().term.released = true;
+  }
+  c.unreachable("n2");
+  c.unreachable("n3");
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  c.memory.promise_reported_at = t0;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+}

@@ -70,6 +70,16 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "race-by-request",
        {}},
+      {"a named former leader waits for a member's promise: the store may be a backup",
+       [&](Case& c) {
+         all_answer(c);
+         c.memory.last_leader = c.cluster().term.holder = c.id.node;
+         c.memory.last_term = c.cluster().term;
+         c.cluster().failover.candidate = c.id.node;
+         c.answered("n3", 1000).promised = true;
+       },
+       "race-by-request",
+       {}},
       {"a clone of the leader asks at the address of the grant even if that is its own address",
        [&](Case& c) {
          replaced(c);

@@ -572,19 +572,19 @@ bool may_live_elsewhere(Plan& plan) {
 bool others_have_promised(Plan& plan) {
   // An agent that has led is no clone. A replica that streams asks the leader's server itself.
   const bool has_followed = !plan.mem.last_leader.empty() && plan.node->streaming;
-  const bool lacks_list = is_named_without_list(plan);
-  if (!(failsafe_counts(plan) || lacks_list) || plan.standby != nullptr ||
-      plan.busy(InFlight::acquire))
-    return false;
+  // If `failsafe` is missing or restored, the leader's own list may lack this node, and have other members.
+  // An agent that has missed an election can't recognise a restore. A member's newer timeline then keeps
+  // this node from leading, but not always if an operator names this node.
+  const bool unknown_list = plan.restored || (plan.named_in_failover() && !has_just_released(plan));
+  // The backup may be from a time without failsafe mode.
+  const bool possible = failsafe_counts(plan) || unknown_list;
+  if (!possible || plan.standby != nullptr || plan.busy(InFlight::acquire)) return false;
   // If a new machine has our name, the leader asks that machine. So even an agent that has led or
   // streams must ask.
   const auto& list = plan.cluster->failsafe;
   const auto listed_at =
       list && list->contains(plan.id.node) ? list->at(plan.id.node) : plan.id.api_url;
   const bool replaced = listed_at != plan.id.api_url;
-  // If the key is missing or restored, the leader's own list may lack this node, and have other members.
-  // A restored store may wrongly name this node as the last leader.
-  const bool unknown_list = plan.restored || (lacks_list && last_leader(plan) != plan.id.node);
   const bool unasked = replaced || unknown_list;
   if (!unasked && (plan.mem.last_term.has_grant() || has_followed)) return false;
   auto others = list ? listed_in_failsafe(plan) : std::vector<Member>();
