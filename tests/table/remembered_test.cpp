@@ -320,6 +320,11 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
   auto c = healthy();
   c.node().home = "data@boot";
   c.node().remembered = ha::decide(c.id, c.facts, c.memory).memory.remembered;
+  // A standby cluster takes the same note, for the election after its promotion.
+  auto site = healthy();
+  site.config().standby_cluster.emplace().host = "10.1.0.1";
+  CHECK(ha::decide(site.id, site.facts, site.memory).memory.remembered.followed ==
+        site.node().timeline);
   c.nobody_leads();
   c.crashed();
   c.node().home = "data@next";

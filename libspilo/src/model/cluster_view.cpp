@@ -2,9 +2,8 @@
 
 #include <algorithm>
 
-#include "spilo/model/sync_names.hpp"
-
 #include "spilo/model/node_view.hpp"
+#include "spilo/model/sync_names.hpp"
 
 namespace spilo {
 
