@@ -246,6 +246,29 @@ TEST_CASE("machine: a person promotes the server of a replica") {
   CHECK_FALSE(machine.memory().own_history);
 }
 
+TEST_CASE(
+    "machine: a requested copy that is cancelled has failed, unless another one replaces it") {
+  for (const bool replaced : {false, true}) {
+    auto c = healthy();
+    ha::Machine machine(c.id);
+    const auto step = [&](ha::Event event) { machine.step(t0, WallTime{}, std::move(event)); };
+    c.node().observed_at = t0;
+    step(ha::LeaseRenewed{SessionId("s1"), t0 + 10s});
+    step(ha::ClusterRead{c.cluster()});
+    ha::OperatorRequest request;
+    request.id = 1;
+    request.kind = ha::OperatorRequest::Kind::reinitialize;
+    request.force = true;
+    step(ha::OperatorAsked{request});
+    step(ha::PostgresObserved{c.node()});
+    REQUIRE((machine.facts().task && machine.facts().task->task.force));
+    ++request.id;
+    if (replaced) step(ha::OperatorAsked{request});
+    step(ha::TaskDone{machine.facts().task->id, Error(errc::cancelled, "copy")});
+    CHECK(machine.memory().last_copy_problem.empty() == replaced);
+  }
+}
+
 TEST_CASE("machine: after a failed write of `status` the next one waits for a read") {
   auto c = healthy();
   c.i_lead();

@@ -324,8 +324,12 @@ void AddEvent::operator()(TaskDone& event) {
   if (!f_.last_task->task.copy_slots.empty()) m_.slots_failure = f_.last_task->failure;
   if (kind == TaskKind::restart || kind == TaskKind::rejoin || kind == TaskKind::clone)
     m_.leaving_sync_since = TimePoint{};
-  // A copy that was cancelled for another task has no result to report.
-  const bool replaced = f_.last_task->failure && f_.last_task->failure->is(errc::cancelled);
+  // If a copy was cancelled for another copy, report only the result of the new one.
+  const bool replaced = f_.last_task->failure && f_.last_task->failure->is(errc::cancelled) &&
+                        std::ranges::any_of(f_.requests, [&](const OperatorRequest& request) {
+                          return request.kind == OperatorRequest::Kind::reinitialize &&
+                                 request.force && !(m_.serving && m_.serving->id == request.id);
+                        });
   if (f_.last_task->task.force && !replaced &&
       (kind == TaskKind::rejoin || kind == TaskKind::clone)) {
     m_.last_copy = f_.last_task->id;
