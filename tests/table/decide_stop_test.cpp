@@ -146,6 +146,23 @@ TEST_CASE("decide: an orderly stop") {
   });
 }
 
+TEST_CASE("decide: an agent is told to stop, and knows no lease of its primary") {
+  auto c = healthy();
+  c.i_lead();
+  c.facts.session = SessionId();
+  c.facts.stop_requested = true;
+  c.facts.store_answers = false;
+  c.facts.store_answered_at = t0;
+  SUBCASE("clients can't write during a checkpoint") {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* stop = effect_of<ha::StartTask>(decision);
+    REQUIRE(stop != nullptr);
+    CHECK_FALSE(stop->task.checkpoint_first);
+  }
+  c.facts.store_answered_at = c.memory.started_at = t0 - 20s;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lease-unknown");
+}
+
 TEST_CASE("decide: a replica that hangs") {
   // The server has hung for an hour, and no node has led for `time`.
   const auto hangs = [](Case& c, Duration time) {

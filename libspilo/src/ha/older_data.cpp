@@ -149,7 +149,7 @@ void stop_or_kill(Plan& plan, std::string why, bool older) {
   // `status` lacks the WAL since the last heartbeat. So it does not prove that a server which was
   // started without the agent has the newest data.
   if (older || silent || plan.node->never_led ||
-      plan.node->last_lsn() < plan.cluster->status.optime)
+      (plan.cluster != nullptr && plan.node->last_lsn() < plan.cluster->status.optime))
     plan.kill(std::move(why));
   else
     plan.start(Task{.kind = TaskKind::stop, .reason = std::move(why)});

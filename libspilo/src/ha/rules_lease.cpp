@@ -83,9 +83,39 @@ bool lease_expiring(Plan& plan) {
       missing_promises(plan));
 }
 
+// After a restart of the agent, the lease of a running primary is unknown until the lock is bound
+// to the agent's new session, or another node holds the lock. Until then, the guard kills the
+// server at the deadline that the previous run of the agent has set. If there is no such deadline,
+// this rule kills the server once the store has not answered for retry_timeout.
+// A recorded pause sets `deadline` to zero, so this rule does not apply then.
+bool lease_unknown(Plan& plan) {
+  const bool store_speaks =
+      plan.cluster != nullptr && plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
+  if (!plan.writable || plan.deadline || store_speaks) return false;
+  if (!plan.f.node_current() || was_paused(plan)) return false;
+  const auto silent_since = plan.cluster == nullptr
+                                ? plan.mem.started_at
+                                : std::max(plan.mem.started_at, plan.f.store_answered_at);
+  const auto until = std::max(silent_since + plan.t.retry_timeout, plan.f.guard_deadline);
+  if (plan.now < until) {
+    plan.wake_at(until);
+    return false;
+  }
+  plan.kill("no lease is known and the store does not answer");
+  return plan.say(
+      "ending PostgreSQL: it is a primary, no lease is known, and the store does not answer ({})",
+      plan.f.store_problem);
+}
+
 // ---- the agent is told to stop -----------------------------------------------------------------
 
 bool rebind_lock(Plan& plan);
+
+// Whether the server may be a primary that neither this agent nor a guard would end at a deadline.
+bool lacks_deadline(const Plan& plan) {
+  return (plan.writable || plan.node == nullptr) && !plan.deadline &&
+         plan.f.guard_deadline == TimePoint{};
+}
 
 bool stop_paused(Plan& plan) {
   if (!plan.f.stop_requested || !plan.paused) return false;
@@ -129,6 +159,11 @@ bool stop_server(Plan& plan) {
                     last->failure->text());
   }
   if (leave_sync(plan)) return plan.say("stopping; waiting until no commit waits for this standby");
+  // Another node may lead, and clients could write here during a checkpoint.
+  if (lacks_deadline(plan)) {
+    stop_or_kill(plan, "the agent stops, and knows no lease");
+    return plan.say("stopping PostgreSQL without a checkpoint: this primary has no known lease");
+  }
   const bool primary = plan.node->role == NodeView::Role::primary;
   // Give a replica two minutes to stop. No other node waits for this, and the restartpoint that the
   // replica writes at shutdown makes its next start faster.
@@ -175,30 +210,6 @@ bool stop_exit(Plan& plan) {
 bool observing(Plan& plan) {
   if (plan.f.node_current()) return false;
   return plan.say("looking at PostgreSQL");
-}
-
-// After a restart of the agent, the lease of a running primary is unknown until the lock is bound
-// to the agent's new session, or another node holds the lock. Until then, the guard kills the
-// server at the deadline that the previous run of the agent has set. If there is no such deadline,
-// this rule kills the server once the store has not answered for retry_timeout.
-// A recorded pause sets `deadline` to zero, so this rule does not apply then.
-bool lease_unknown(Plan& plan) {
-  const bool store_speaks =
-      plan.cluster != nullptr && plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
-  if (!plan.writable || plan.deadline || store_speaks) return false;
-  if (was_paused(plan)) return false;
-  const auto silent_since = plan.cluster == nullptr
-                                ? plan.mem.started_at
-                                : std::max(plan.mem.started_at, plan.f.store_answered_at);
-  const auto until = std::max(silent_since + plan.t.retry_timeout, plan.f.guard_deadline);
-  if (plan.now < until) {
-    plan.wake_at(until);
-    return false;
-  }
-  plan.kill("no lease is known and the store does not answer");
-  return plan.say(
-      "ending PostgreSQL: it is a primary, no lease is known, and the store does not answer ({})",
-      plan.f.store_problem);
 }
 
 bool waiting_for_store(Plan& plan) {
@@ -347,6 +358,10 @@ constexpr std::array lease_table = {
         "lease-expiring",
         "If a lease is not renewed, its primary is stopped in order just before the lease expires.",
         lease_expiring},
+    RuleEntry{"lease-unknown",
+              "After a restart of the agent, a primary without a known lease is killed if the "
+              "store does not answer for retry_timeout.",
+              lease_unknown},
 };
 constexpr std::array stop_table = {
     RuleEntry{"stop-paused",
@@ -372,10 +387,6 @@ constexpr std::array lock_table = {
     RuleEntry{"observing",
               "The agent decides nothing on an outdated observation of PostgreSQL.",
               observing},
-    RuleEntry{"lease-unknown",
-              "After a restart of the agent, a primary without a known lease is killed if the "
-              "store does not answer for retry_timeout.",
-              lease_unknown},
     RuleEntry{"waiting-for-store",
               "The agent starts nothing before it has read the store once.",
               waiting_for_store},
