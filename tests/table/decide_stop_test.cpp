@@ -159,6 +159,10 @@ TEST_CASE("decide: an agent is told to stop, and knows no lease of its primary")
     REQUIRE(stop != nullptr);
     CHECK_FALSE(stop->task.checkpoint_first);
   }
+  SUBCASE("the agent stays during a pause that it has not recorded") {
+    c.config().pause = true;
+    CHECK(effect_of<ha::Exit>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  }
   c.facts.store_answered_at = c.memory.started_at = t0 - 20s;
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lease-unknown");
 }

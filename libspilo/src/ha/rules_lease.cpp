@@ -122,7 +122,7 @@ bool stop_paused(Plan& plan) {
   // A restarted agent can record the pause only after it has taken its lock again.
   const bool inherited = plan.f.guard_deadline != TimePoint{} && plan.f.node_current();
   if (!plan.unfenced() && inherited && rebind_lock(plan)) return true;
-  if (!plan.unfenced() && (plan.f.store_answers || plan.deadline))
+  if (!plan.unfenced() && (plan.f.store_answers || plan.deadline || lacks_deadline(plan)))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
   plan.emit(Exit{.status = 0, .why = "told to stop while paused", .end_session = false});
   return plan.say(
