@@ -46,6 +46,15 @@ TEST_CASE("decide: an outage of the store with failsafe") {
        },
        "keep-lock",
        {"ask-failsafe n2 n3"}},
+      {"a leader that needs no promises does not extend a lease that has expired",
+       [](Case& c) {
+         c.i_lead();
+         c.cluster().failsafe = {{c.id.node, c.id.api_url}};
+         c.facts.store_answers = false;
+         c.facts.session_valid_until = c.memory.failsafe_until = t0 - 1s;
+       },
+       "lease-over",
+       {"kill-server: the lease has expired"}},
       {"a leader without the store asks for no promises in the first third of its lease",
        [](Case& c) {
          c.i_lead();

@@ -41,6 +41,9 @@ bool may_ask(Plan& plan) {
   if (!plan.failsafe_is_stored() || plan.unfenced() || !plan.writable || plan.f.stop_requested)
     return false;
   if (plan.cluster == nullptr || plan.mem.promises_given_up) return false;
+  // After the deadline, an operator may have promoted a node that is not listed. A leader that needs no
+  // promises must not extend its lease then.
+  if (plan.deadline && plan.now >= *plan.deadline) return false;
   if (plan.leads_without_key()) return is_listed(plan);
   if (!plan.lock_mine) return false;
   // The lock must have been granted to this run of the agent. Otherwise a late write of the
