@@ -319,6 +319,7 @@ TEST_CASE("decide: a grant in a restored store writes the `losses` that the back
 TEST_CASE("decide: a replica that has run without standby.signal is not started for an election") {
   auto c = healthy();
   c.node().home = "data@boot";
+  c.node().streaming = false;  // it gets its WAL from an archive
   c.node().remembered = ha::decide(c.id, c.facts, c.memory).memory.remembered;
   // A standby cluster takes the same note, for the election after its promotion.
   auto site = healthy();

@@ -293,6 +293,7 @@ bool start_server(Plan& plan) {
   const auto upstream =
       was_primary && !tagged.remote && !tagged.conn_url.empty() ? leader_of(plan) : tagged;
   if (!upstream.conn_url.empty()) {
+    if (waits_with_own_wal(plan)) return true;
     const auto* leader = plan.leader_member();
     if (leader != nullptr && !upstream.remote && leader->name == upstream.name &&
         leader->role != "primary" && leader->role != "promoted" &&

@@ -62,9 +62,9 @@ bool shares_history(const Plan& plan) {
 // Notes that these data are a replica's: see waits_with_own_wal().
 void note_followed(Plan& plan, const ClusterMemory& last) {
   if (plan.lock_held && plan.node->accepts_writes()) return;
-  const bool follows = plan.standby == nullptr
-                           ? shares_history(plan)
-                           : plan.node->running() && plan.node->role == NodeView::Role::replica;
+  // A replica can also get all its WAL from an archive, so it need not stream.
+  const bool follows = (plan.leader_other || plan.standby != nullptr) && plan.node->running() &&
+                       plan.node->role == NodeView::Role::replica;
   plan.mem.remembered.followed = follows ? plan.node->timeline : last.followed;
   plan.mem.remembered.followed_home = follows ? plan.node->home : last.followed_home;
 }
