@@ -213,6 +213,26 @@ TEST_CASE("slot files: only a usable plugin replaces a logical slot") {
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots") == "1");
 }
 
+TEST_CASE("slot files: a slot stays in a LATIN1 database whose name is not ASCII") {
+  Bench bench;
+  Node a(bench, "n1");
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE DATABASE \"bücher\" ENCODING LATIN1 LOCALE 'C' TEMPLATE template0"));
+  SlotPlan plan;
+  // The second slot is created after the first one was checked.
+  for (const char* name : {"reader", "second"}) {
+    plan.logical.push_back({.name = name, .database = "bücher", .plugin = "pgoutput"});
+    REQUIRE(a.observe_until([&](const NodeView&) {
+      REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
+      return a.value(fmt::format("SELECT count(*) FROM pg_replication_slots WHERE slot_name = '{}'",
+                                 name)) == "1";
+    }));
+  }
+  CHECK(a.logged.find("dropped logical slot") == std::string::npos);
+}
+
 TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during a failover") {
   Bench bench;
   Node a(bench, "n1");

@@ -40,10 +40,11 @@ std::string drop(const std::string& name, std::string_view condition = "true") {
       condition);
 }
 
-// Returns the condition that a slot's plugin or database is not the configured one.
+// Returns the condition that a slot's plugin or database is not the configured one. It must run in the
+// configured database. PostgreSQL would convert a literal name to that database's encoding, but not the
+// name in the catalog.
 std::string differs_from(const LogicalSlot& slot) {
-  return fmt::format(
-      "plugin <> {} OR database <> {}", sql_literal(slot.plugin), sql_literal(slot.database));
+  return fmt::format("plugin <> {} OR database <> current_database()", sql_literal(slot.plugin));
 }
 
 // Returns a statement that gives a row if the slot must be replaced, and fails if the new slot can't
