@@ -16,6 +16,20 @@ struct Creation : Parts {
 
 }  // namespace
 
+TEST_CASE("new cluster: a password that is not ASCII works with the encoding LATIN1") {
+  Bench bench;
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  for (auto* node : {&a, &b}) {
+    node->options.initdb = {{"encoding", "LATIN1"}, {"locale", "C"}};
+    node->options.replication.password = "grün";
+    node->controller->reconfigure(node->options);
+  }
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  CHECK(a.value("SHOW server_encoding") == "LATIN1");
+  REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
+}
+
 TEST_CASE("new cluster: a failed initdb leaves no password behind, and can be repeated") {
   Bench bench;
   Node node(bench, "n1");

@@ -88,6 +88,13 @@ Async<void> NewCluster::create_users() {
       clock_, session_.params(*file, true), answer_due(clock_, options_, 10s));
   if (opened.has_error()) co_return opened.error().in("create users");
   const auto connection = std::move(*opened);
+  // A login compares the bytes of names and passwords, so the server must not convert them here. Only
+  // a single-byte encoding accepts all bytes.
+  const std::string keep_bytes =
+      "SELECT set_config('client_encoding', 'SQL_ASCII', false) "
+      "WHERE pg_encoding_max_length(pg_char_to_encoding(getdatabaseencoding())) = 1";
+  const auto kept = co_await connection->query(keep_bytes, answer_due(clock_, options_, 10s));
+  if (kept.has_error()) co_return kept.error().in("create users");
   // Do not let a DO block choose between CREATE and ALTER: after an error, the server would log its
   // statement, with the password. So the agent first asks which roles exist.
   const auto known = [](const Credentials& account) {
