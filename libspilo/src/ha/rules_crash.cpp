@@ -467,7 +467,8 @@ constexpr std::array crash_table = {
               note_following},
     RuleEntry{"handover-release",
               "In a handover the lock is released once the candidate has every commit.",
-              handover_release},
+              handover_release,
+              Outcome::varies},
     RuleEntry{
         "fail-over-after-crash",
         "If a primary is down for too long and another member can lead, the lock is released.",
