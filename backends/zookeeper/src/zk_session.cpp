@@ -283,6 +283,7 @@ Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   const auto late = [this](const Error& error, std::string why) {
     if (error.is(errc::cancelled)) return Error(errc::cancelled, "zookeeper: while connecting");
+    if (why.empty()) why = "no server has answered yet";
     return Error(errc::unavailable,
                  fmt::format("zookeeper {}: not connected: {}", to_text(options_.servers), why));
   };
