@@ -272,6 +272,16 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "switchover",
        {}},
+      {"the candidate of a standby cluster also needs the WAL that the leader has not replayed",
+       [](Case& c) {
+         i_lead_it(c);
+         c.request("n1", "n3");
+         c.node().observed_at = c.memory.request_seen_at;
+         c.node().own_log_end = Lsn{2000};
+         c.answered("n3", 1000);
+       },
+       "switchover",
+       {}},
       {"a switchover of a standby cluster is refused if its candidate does not catch up",
        [](Case& c) {
          i_lead_it(c);

@@ -83,8 +83,10 @@ bool hand_standby_over(Plan& plan) {
     plan.emit_once(InFlight::observe, ObservePostgres{});
     return plan.say("switchover: reading PostgreSQL's WAL position before giving the lock away");
   }
-  const auto candidates = find_candidate(
-      plan, plan.cluster->failover.candidate, plan.node->last_lsn(), plan.node->observed_at);
+  const auto candidates = find_candidate(plan,
+                                         plan.cluster->failover.candidate,
+                                         plan.node->end_of_wal_files(),
+                                         plan.node->observed_at);
   if (candidates.best != nullptr) {
     if (waits_for_store(plan, candidates.best->node)) return true;
     plan.release();
