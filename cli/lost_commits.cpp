@@ -166,6 +166,14 @@ std::string lost_with_leader(App& app,
       to_int(view.status.optime) - to_int(has));
 }
 
+// Whether the member keeps its server down until an operator names it.
+bool starts_if_named(Cluster& cluster, const Member& member) {
+  if (member.state == "running") return false;
+  auto& app = cluster.app();
+  const auto answer = app.wait(cluster.call(member.api_url, "GET", "/patroni", "", app.in(2s)));
+  return answer.has_value() && codec::parse_peer_status(member.name, answer->body).starts_if_named;
+}
+
 }  // namespace
 
 std::string commits_lost_by_failover(Cluster& cluster,
@@ -175,9 +183,14 @@ std::string commits_lost_by_failover(Cluster& cluster,
   const bool sync = view.config && view.config->synchronous_mode && !view.sync.leader.empty();
   // patronictl has no such question, so scripts that answer its questions do not expect it.
   const bool compat = app.options().compat;
+  const auto* member = view.member(candidate);
+  if (!compat && !has_leader(view) && member != nullptr && starts_if_named(cluster, *member))
+    return fmt::format(
+        "{} has run without standby.signal, so its WAL position does not show which commits it "
+        "has. Commits that it lacks would be lost",
+        candidate.str());
   if (!sync) return compat ? std::string() : lost_with_leader(app, cluster, view, candidate);
   // After a restore from a backup or a snapshot, a member may lack commits that it had before.
-  const auto* member = view.member(candidate);
   const bool replaced =
       !has_leader(view) && member != nullptr && !view.sync.means(candidate, member->home);
   if (replaced && !compat) {

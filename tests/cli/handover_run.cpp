@@ -328,6 +328,18 @@ TEST_CASE("a failover counts the WAL that a restarted replica has not replayed y
   CHECK(has(world.ctl({"failover", "--candidate", "n3"}, "n\n").out, "n2 is the better candidate"));
 }
 
+TEST_CASE("a failover warns of a candidate that has run without standby.signal") {
+  CliWorld world;
+  StubApi stopped([](const StubApi::Request&) -> std::pair<int, std::string> {
+    return {200, R"({"state":"stopped","role":"replica","spilo":{"starts_if_named":true}})"};
+  });
+  world.put_cluster();
+  world.put("leader", "");
+  world.put("members/n2", R"({"state":"stopped","api_url":")" + stopped.url() + R"(/patroni"})");
+  CHECK(has(world.ctl({"failover", "--candidate", "n2"}, "n\n").out,
+            "n2 has run without standby.signal"));
+}
+
 TEST_CASE("a failover names the commits that it loses and a better candidate before it begins") {
   CliWorld world;
   StubApi ahead(standby_at(2, 1000));
