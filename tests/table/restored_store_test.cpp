@@ -591,3 +591,15 @@ TEST_CASE("machine: a node notes a reported promise before an operator names it"
   machine.step(t0, WallTime{}, ha::PeerAnswered{status});
   CHECK(machine.memory().promise_reported_at == t0);
 }
+
+TEST_CASE("decide: a named candidate that was cut off gives way to a member's newer timeline") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.memory.was_cut_off = true;
+  c.answered("n2", 900);
+  auto& member = c.answered("n3", 900);
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  member.timeline = TimelineId{3};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+}

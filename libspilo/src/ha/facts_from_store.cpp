@@ -199,7 +199,9 @@ void AddEvent::operator()(ClusterRead& event) {
   note_grant(view);
   if (view.leader) {
     f_.lock_problem.clear();
-    m_.was_cut_off = false;  // from now on this agent sees each change of the lock
+    // From now on this agent sees each change of the lock. But its own old key may be from a backup.
+    if (view.leader->holder != id_.node || view.leader->version == f_.lock_granted)
+      m_.was_cut_off = false;
     m_.unlocked_since = TimePoint{};
     // After a restore from a backup, the store's leader key may name an old leader. Then keep the
     // later leader that this node remembers.

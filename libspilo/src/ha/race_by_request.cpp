@@ -18,7 +18,8 @@ bool newer_copy_left(Plan& plan) {
   // does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
   // A store that has just lost all its data does not know the newest timeline, so ask the members.
-  const bool forgotten = plan.store_is_blank() && plan.timelines_count();
+  // An agent that was cut off may have missed both an election and a restore of the store.
+  const bool forgotten = (plan.store_is_blank() || plan.mem.was_cut_off) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
   // Ignore answers from before the request: a member whose server was still starting then might not
   // have told its timeline.

@@ -734,7 +734,8 @@ struct Memory : LockMemory,
   // First step of this agent. If its lease has expired since, the time when the store granted the
   // next one.
   TimePoint started_at{};
-  // True if started_at is the time of such a grant, and this agent has read no leader key since.
+  // True if started_at is the time of such a grant, and this agent has read no leader key since, except
+  // its own old one.
   bool was_cut_off = false;
   TaskId last_task_id{};
 
