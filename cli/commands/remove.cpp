@@ -17,6 +17,16 @@ bool knows_nothing(ClusterView view) {
   return view == ClusterView{};
 }
 
+// A leader in failsafe mode can run without any key of its own, so the table does not show it.
+void warn_of_unlisted_leader(App& app, const ClusterView& view) {
+  const auto& last = view.term.holder;
+  if (view.leader || view.term.released || !view.failsafe || !view.failsafe->contains(last)) return;
+  app.note(
+      fmt::format("Warning: {} has not released the lock, and may still lead in failsafe mode. "
+                  "Stop that node first: a new cluster could get a second primary.",
+                  last.str()));
+}
+
 }  // namespace
 
 Exit remove(App& app, const VerbOptions& options) {
@@ -32,6 +42,7 @@ Exit remove(App& app, const VerbOptions& options) {
                            cluster.where(),
                            cluster.name()));
   show_members(app, cluster, picture);
+  if (!app.options().compat) warn_of_unlisted_leader(app, picture.view);
 
   // Several questions protect against a mistake, because a running cluster would lose its
   // configuration and its history.

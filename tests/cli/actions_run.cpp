@@ -445,6 +445,17 @@ TEST_CASE(
   CHECK(world.ctl({"--compat", "dsn", "-r", "leader", "-m", "n1"}).code == 1);
 }
 
+TEST_CASE("remove warns of a leader that may continue without the store") {
+  CliWorld world;
+  world.put("term", R"({"number":3,"holder":"n1"})");
+  const auto warns = [&] {
+    return has(world.ctl({"remove", "demo"}, "no\n").err, "n1 has not released the lock");
+  };
+  CHECK_FALSE(warns());
+  world.put("failsafe", R"({"n1":"http://127.0.0.1:1/patroni"})");
+  CHECK(warns());
+}
+
 TEST_CASE("remove asks three times, then removes all keys of the cluster") {
   CliWorld world;
   world.put_cluster();
