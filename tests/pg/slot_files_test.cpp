@@ -233,6 +233,47 @@ TEST_CASE("slot files: a slot stays in a LATIN1 database whose name is not ASCII
   CHECK(a.logged.find("dropped logical slot") == std::string::npos);
 }
 
+TEST_CASE("slot files: a changed setting moves a slot to another database, a rename does not") {
+  Bench bench;
+  Node a(bench, "n1");
+  DynamicConfig dynamic;
+  use_logical_wal(a, dynamic);
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(a.sql("CREATE DATABASE app"));
+  SlotPlan plan;
+  plan.logical = {{.name = "reader", .database = "app", .plugin = "pgoutput"}};
+  const auto sync_until = [&](const auto& done) {
+    REQUIRE(a.observe_until([&](const NodeView&) {
+      REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
+      return done();
+    }));
+  };
+  const auto database = [&] {
+    return a.value(
+        "SELECT max(database::text) FROM pg_replication_slots WHERE slot_name = 'reader'");
+  };
+  sync_until([&] { return database() == "app"; });
+  REQUIRE_OK(a.sql("ALTER DATABASE app RENAME TO old"));
+  REQUIRE_OK(a.sql("CREATE DATABASE app"));
+  sync_until([&] { return a.logged.find("Was a database renamed?") != std::string::npos; });
+  CHECK(database() == "old");
+  // The setting follows the rename, which needs no sync. Then the database is renamed again.
+  plan.logical[0].database = "old";
+  dynamic.logical_slots = plan.logical;
+  a.controller->configure(dynamic);
+  a.observe();
+  REQUIRE_OK(a.sql("ALTER DATABASE old RENAME TO older"));
+  REQUIRE_OK(a.sql("CREATE DATABASE old"));
+  sync_until([&] { return a.logged.find("is not in the database old") != std::string::npos; });
+  CHECK(database() == "older");
+  dynamic.logical_slots.clear();
+  a.controller->configure(dynamic);
+  plan.logical[0].database = "postgres";
+  sync_until([&] { return database() == "postgres"; });
+  plan.logical[0].database = "app";
+  sync_until([&] { return database() == "app"; });
+}
+
 TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during a failover") {
   Bench bench;
   Node a(bench, "n1");

@@ -67,11 +67,13 @@ bool has_other_values(const std::vector<LogicalSlot>& configured, const LogicalS
   });
 }
 
+// After a rename, this session may be in another database. That error would look like an invalid slot.
 std::string move(const LogicalSlot& slot) {
   return fmt::format(
       "SELECT pg_replication_slot_advance(slot_name, least({1}::pg_lsn, pg_last_wal_replay_lsn())) "
       "FROM pg_replication_slots "
-      "WHERE slot_name = {0} AND NOT active AND confirmed_flush_lsn < least({1}::pg_lsn, "
+      "WHERE slot_name = {0} AND database = current_database() "
+      "AND NOT active AND confirmed_flush_lsn < least({1}::pg_lsn, "
       "pg_last_wal_replay_lsn()) AND to_json(pg_replication_slots) ->> 'synced' IS DISTINCT FROM "
       "'true'",
       sql_literal(slot.name),
@@ -93,6 +95,33 @@ Async<void> Slots::drop_logical(SlotPlan plan, TimePoint deadline) {
   }
   session_.give_back(std::move(connection));
   co_return out;
+}
+
+void Slots::note(const LogicalSlot& observed) {
+  for (const auto& slot : dynamic_.logical_slots)
+    if (slot.name == observed.name && slot.database == observed.database)
+      databases_[slot.name] = slot.database;
+}
+
+// Whether the slot is in another database, although this agent has seen no change of its `database`. A
+// person may have renamed the databases, and can undo that. So the slot must stay.
+Async<bool> Slots::database_was_renamed(Connection& connection,
+                                        LogicalSlot slot,
+                                        TimePoint deadline) {
+  const auto question = fmt::format(
+      "SELECT 1 FROM pg_replication_slots WHERE slot_name = {} AND database <> current_database()",
+      sql_literal(slot.name));
+  const auto elsewhere = co_await connection.query(question, deadline);
+  if (elsewhere.has_error()) co_return elsewhere.error();
+  auto& known = databases_.try_emplace(slot.name, slot.database).first->second;
+  if (elsewhere->empty()) known = slot.database;
+  if (elsewhere->empty() || known != slot.database) co_return false;
+  log_.warning(
+      "logical slot {0} is not in the database {1}. Was a database renamed? To replace the slot "
+      "and lose its unread changes: SELECT pg_drop_replication_slot('{0}')",
+      slot.name,
+      slot.database);
+  co_return true;
 }
 
 // Each logical slot belongs to a database. Only a session in that database can create or advance
@@ -120,6 +149,10 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     for (const auto& slot : plan.logical) {
       if (slot.database != database || !connection->usable()) continue;
       if (!standby && plan.drop_retired && !has_other_values(configured, slot)) {
+        const auto renamed = co_await database_was_renamed(*connection, slot, deadline);
+        if (renamed.has_error())
+          log_.warning("logical slot {}: {}", slot.name, renamed.error().text());
+        if (renamed.has_error() || *renamed) continue;
         const auto tried = co_await connection->query(try_replacement(slot), deadline);
         if (tried.has_error()) {
           log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
@@ -129,8 +162,10 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
         if (!tried->empty() && !dynamic_.pause && dynamic_.logical_slots == configured) {
           const auto drop_old = drop(slot.name, differs_from(slot));
           const auto dropped = co_await connection->query(drop_old, deadline);
-          if (dropped.has_value() && !dropped->empty())
+          if (dropped.has_value() && !dropped->empty()) {
+            databases_[slot.name] = slot.database;
             log_.warning("dropped logical slot {}: its plugin or database has changed", slot.name);
+          }
         }
       }
       const auto statement =
@@ -180,6 +215,7 @@ Async<void> Slots::end_sessions() {
 }
 
 void Slots::end_moves() {
+  databases_.clear();  // another primary may have replaced slots
   if (moving_) background_.spawn(end_sessions(), "end what moves logical slots");
 }
 

@@ -532,6 +532,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     // The upstream can begin a stream, and only then notice that it has removed the WAL.
     const bool accepted = view.streaming && clock.now() >= streams_since + 1s;
     if (view.streaming && !task_running) copy.note_stream(view.last_lsn());
+    for (const auto& slot : view.logical_slots) slots.note(slot);
     // A new copy can be promoted before a second observation sees its stream. A copy that has never
     // streamed may be an old backup, so the replaced data are kept then.
     const bool leads_replica =
