@@ -343,6 +343,13 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
   SUBCASE("unless it was promoted") {
     c.node().timeline = TimelineId{to_int(c.node().timeline) + 1};
   }
+  SUBCASE("unless this node has begun the timeline that its note lacks") {
+    c.node().remembered.followed = TimelineId{1};
+    c.cluster().term.reserved = c.node().timeline;
+    c.cluster().term.holder = NodeName("n2");
+    CHECK_FALSE(starts());
+    c.cluster().term.holder = c.id.node;
+  }
   SUBCASE("unless it has other data") {
     c.node().home = "copy@next";
   }

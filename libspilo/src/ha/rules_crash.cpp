@@ -251,12 +251,16 @@ bool waits_with_backup(Plan& plan) {
       in_seconds(until - plan.now));
 }
 
+bool has_own_wal(const Plan& plan) {
+  return ran_without_standby_signal(*plan.node, plan.id.node, plan.cluster->term);
+}
+
 // A promotion begins a new timeline. But a replica that runs without standby.signal writes its own WAL on
 // the leader's timeline. It can then have the longest log, although it lacks commits. Only the control
 // file shows this, and a start as a standby would overwrite that file.
 bool waits_with_own_wal(Plan& plan) {
-  if (!plan.unlocked || !ran_without_standby_signal(*plan.node) || plan.standby != nullptr ||
-      plan.on_old_timeline() || plan.named_in_failover())
+  if (!plan.unlocked || !has_own_wal(plan) || plan.standby != nullptr || plan.on_old_timeline() ||
+      plan.named_in_failover())
     return false;
   return plan.say(
       "waiting for a leader to follow: this replica has run without standby.signal, so its WAL "

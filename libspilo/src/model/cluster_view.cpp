@@ -18,9 +18,17 @@ bool has_state_of_primary(const NodeView& node) noexcept {
          node.control_state == "shutting down" || node.control_state == "shut down";
 }
 
-bool ran_without_standby_signal(const NodeView& node) noexcept {
+bool ran_without_standby_signal(const NodeView& node,
+                                const NodeName& name,
+                                const Term& term) noexcept {
+  // A replica can reach a later leader's timeline while its agent is down. So a later timeline does not
+  // prove a promotion.
+  const auto noted = node.remembered.followed;
+  const bool moved_on = noted != TimelineId{} && noted < node.timeline && !term.holder.empty() &&
+                        term.holder != name &&
+                        node.timeline == std::max(term.timeline, term.reserved);
   // The role does not show this if a person has created standby.signal again.
-  return has_state_of_primary(node) && node.remembered.followed == node.timeline &&
+  return has_state_of_primary(node) && (noted == node.timeline || moved_on) &&
          same_data(node.remembered.followed_home, node.home);
 }
 

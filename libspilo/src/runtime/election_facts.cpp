@@ -47,7 +47,8 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
     out.set("replays_own_log", true).set("wal_end", json::Value(to_int(node.end_of_wal_files())));
   if (node.down() && node.from_backup && status.cluster && !status.cluster->leader)
     out.set("from_backup", true);
-  if (node.down() && ran_without_standby_signal(node) && status.cluster && !status.cluster->leader)
+  if (node.down() && status.cluster && !status.cluster->leader &&
+      ran_without_standby_signal(node, status.identity.node, status.cluster->term))
     out.set("starts_if_named", true);
   if (node.data_dir == NodeView::DataDir::empty && !node.volume_missing) out.set("no_data", true);
   if (!node.home.empty()) out.set("home", node.home);

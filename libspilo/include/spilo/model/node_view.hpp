@@ -210,7 +210,9 @@ bool same_data(std::string_view one, std::string_view other) noexcept;
 // Whether the control file shows that the server has last run as a primary.
 bool has_state_of_primary(const NodeView& node) noexcept;
 // Whether this replica has run as a primary without a promotion, and so on its leader's timeline.
-bool ran_without_standby_signal(const NodeView& node) noexcept;
+bool ran_without_standby_signal(const NodeView& node,
+                                const NodeName& name,
+                                const Term& term) noexcept;
 // Whether two such values certainly come from different machines, or from different boots of one.
 bool is_other_boot(std::string_view one, std::string_view other) noexcept;
 
