@@ -355,3 +355,17 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
   }
   CHECK(starts());
 }
+
+TEST_CASE(
+    "decide: a nostream replica with its own WAL is compared with the leader before it starts") {
+  auto c = healthy();
+  c.id.tags.nostream = true;
+  c.node().home = "data@boot";
+  c.node().remembered = ha::decide(c.id, c.facts, c.memory).memory.remembered;
+  c.crashed();
+  c.node().role = NodeView::Role::replica;  // a person has created standby.signal again
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* start = effect_of<ha::StartTask>(decision);
+  REQUIRE(start != nullptr);
+  CHECK(start->task.kind == ha::TaskKind::rejoin);
+}

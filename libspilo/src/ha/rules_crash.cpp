@@ -288,7 +288,8 @@ bool start_server(Plan& plan) {
   }
   // A former primary first compares its history with the history of the leader. This also applies
   // if the node will follow another member.
-  const bool was_primary = plan.node->role == NodeView::Role::primary && plan.leader_other;
+  const bool was_primary =
+      (plan.node->role == NodeView::Role::primary || has_own_wal(plan)) && plan.leader_other;
   // A comparison with the external server can need a crash recovery, which writes WAL. Older data
   // would then look complete in the election. So start such a server without an upstream.
   const bool older = plan.unlocked && plan.cluster->term.own_history &&
