@@ -511,6 +511,37 @@ TEST_CASE("a forced copy does not replace the data by another cluster's") {
   CHECK(ours.observe().system_id == system_id);
 }
 
+TEST_CASE("without --force a copy does not delete WAL that a restarted standby has not replayed") {
+  Bench bench;
+  Node primary(bench, "n1");
+  Node outside(bench, "n2");
+  Node ours(bench, "n3");
+  REQUIRE_OK(primary.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(ours.perform(ha::TaskKind::clone, primary));
+  ours.options.recovery_conf = json::Value::object().set("recovery_min_apply_delay", "1h");
+  ours.controller->reconfigure(ours.options);
+  REQUIRE_OK(ours.perform(ha::TaskKind::reload));
+  REQUIRE_OK(primary.sql("CREATE TABLE t (i int)"));
+  REQUIRE_OK(outside.perform(ha::TaskKind::clone, primary));
+  REQUIRE_OK(outside.stop());
+  REQUIRE_OK(outside.perform(ha::TaskKind::start));
+  REQUIRE_OK(primary.sql("INSERT INTO t VALUES (1)"));
+  const auto end = primary.observe().flushed;
+  REQUIRE(ours.observe_until([&](const NodeView& view) { return view.received >= end; }));
+  REQUIRE_OK(ours.stop());
+  SUBCASE("the server is down") {}
+  SUBCASE("the server runs") {
+    REQUIRE_OK(ours.perform(ha::TaskKind::start));
+    CHECK(ours.observe().last_lsn() < end);
+  }
+  ha::Task copy;
+  copy.kind = ha::TaskKind::rejoin;
+  copy.force = copy.keeps_wal = true;
+  copy.upstream = outside.as_upstream();
+  copy.upstream.remote = true;
+  CHECK(error_of(ours.perform(copy)).find("n2 lacks WAL of this server") != std::string::npos);
+}
+
 TEST_CASE("without --force a standby is not replaced by an external server that lags") {
   Bench bench;
   Node primary(bench, "n1");

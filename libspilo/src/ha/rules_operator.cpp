@@ -41,7 +41,7 @@ bool copies_outside(const Plan& plan, bool force) {
   // `own_history` is not set if the external server only lags. A copy of that server would lack commits.
   // The same may be true if that server has not told its position yet.
   if (!force && plan.node != nullptr && !plan.node->streaming &&
-      plan.node->upstream_end < plan.node->last_lsn())
+      plan.node->upstream_end < plan.node->end_of_wal_files())
     return false;
   return plan.standby != nullptr && plan.lock_held && plan.node != nullptr &&
          plan.node->role == NodeView::Role::replica && plan.cluster->term.follows_outside &&

@@ -288,7 +288,10 @@ Async<void> PgController::Impl::may_copy_outside(ha::Task task) {
   if (!facts->upstream_problem.empty())
     co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
   const auto ours = give_way_facts(*facts);
-  const auto end = std::max(ours.end, running != nullptr ? running->last_lsn() : Lsn{});
+  // WAL that this standby has not replayed yet counts, too.
+  const auto end = std::max(
+      ours.end,
+      running != nullptr ? running->end_of_wal_files() : log_end(options.data_dir, facts->local));
   const auto common =
       find_divergence(ours.timeline, ours.history, ours.outside_timeline, ours.outside_history);
   if (common && common->timeline == ours.timeline &&
