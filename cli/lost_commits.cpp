@@ -32,15 +32,11 @@ struct Position {
 std::optional<Position> position_in(const NodeName& node, const Answer& answer) {
   const auto peer = codec::parse_peer_status(node, answer.body);
   if (!peer.reachable) return {};
-  Position out{node, peer.timeline, peer.lsn, !peer.in_recovery};
-  const auto document = json::parse(answer.body);
-  const auto reported = [&](std::string_view section, std::string_view name) {
-    const auto* found = document ? document->find(section) : nullptr;
-    return Lsn{static_cast<std::uint64_t>(found != nullptr ? found->get_int(name).value_or(0) : 0)};
-  };
   // The position of a restarted replica lacks the WAL that it has not replayed yet.
-  out.end =
-      std::max(out.end, out.leads ? reported("xlog", "location") : reported("spilo", "wal_end"));
+  Position out{node, peer.timeline, std::max(peer.lsn, peer.wal_end), !peer.in_recovery};
+  const auto document = json::parse(answer.body);
+  if (const auto* wal = out.leads && document ? document->find("xlog") : nullptr)
+    out.end = Lsn{static_cast<std::uint64_t>(wal->get_int("location").value_or(0))};
   return out;
 }
 

@@ -282,6 +282,25 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        },
        "switchover",
        {}},
+      {"the candidate of a standby cluster need not have replayed that WAL",
+       [](Case& c) {
+         i_lead_it(c);
+         c.request("n1", "n3");
+         c.node().observed_at = c.memory.request_seen_at;
+         c.answered("n3", 1000).wal_end = c.node().own_log_end = Lsn{2000};
+         c.node().streaming = false;
+       },
+       "switchover",
+       {"release-lock "}},
+      {"a standby leader that streams does not hand over to a member that can't stream yet",
+       [](Case& c) {
+         i_lead_it(c);
+         c.request("n1", "n3");
+         c.node().observed_at = c.memory.request_seen_at;
+         c.answered("n3", 900).wal_end = Lsn{1000};
+       },
+       "switchover",
+       {}},
       {"a switchover of a standby cluster is refused if its candidate does not catch up",
        [](Case& c) {
          i_lead_it(c);

@@ -132,6 +132,7 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
   out.streaming = parsed->get_string("replication_state") == "streaming";
   out.busy = parsed->get_string("state", "running") != "running";
   if (own != nullptr) out.has_more = out.in_recovery && own->get_bool("replays_own_log");
+  if (own != nullptr) out.wal_end = lsn_of(own->find("wal_end"));
   if (const auto* tags = parsed->find("tags")) {
     const auto read = parse_tags(*tags);
     out.nofailover = read.nofailover;

@@ -73,6 +73,7 @@ struct PeerStatus {
   bool no_data = false;  // its agent has found an empty data directory, and misses no volume
   UnrecordedPositions unrecorded{};
   bool starts_if_named = false;  // its server is down until an operator names this member
+  Lsn wal_end{};                 // with `has_more`: the end of its WAL files; zero: unknown
   bool operator==(const PeerStatus&) const = default;
 };
 
