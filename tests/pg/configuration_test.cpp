@@ -250,11 +250,17 @@ TEST_CASE("a replica that a service has started with its own configuration file 
   CHECK(b.last.configuration_problem.empty());
 }
 
-TEST_CASE("the agent keeps its rights if the database sets another role") {
+TEST_CASE("the agent keeps its rights if the database sets another role or has a login trigger") {
   Bench bench;
   Node node(bench, "n1");
   REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
-  REQUIRE_OK(node.sql("CREATE ROLE app; ALTER DATABASE postgres SET role app"));
+  std::string setup = "CREATE ROLE app; ALTER DATABASE postgres SET role app;";
+  if (std::stoi(node.value("SHOW server_version_num")) >= 170000)
+    setup +=
+        "CREATE FUNCTION fail() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; "
+        "END$$;"
+        "CREATE EVENT TRIGGER fail ON login EXECUTE FUNCTION fail()";
+  REQUIRE_OK(node.sql(setup));
   node.agent();
   CHECK(node.observe().problem == "");
 }
