@@ -134,6 +134,15 @@ TEST_CASE("decide: an orderly stop") {
        },
        "stop-paused",
        {"acquire-lock rebind term=3"}},
+      {"in pause a restarted agent also takes its lock again if its guard was killed",
+       [](Case& c) {
+         c.i_lead();
+         c.config().pause = true;
+         c.facts.session = SessionId("s9");
+         c.facts.stop_requested = true;
+       },
+       "stop-paused",
+       {"acquire-lock rebind term=3"}},
       {"in pause an agent that is told to stop leaves its server running",
        [](Case& c) {
          c.i_lead();

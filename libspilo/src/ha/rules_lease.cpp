@@ -109,6 +109,7 @@ bool lease_unknown(Plan& plan) {
 
 // ---- the agent is told to stop -----------------------------------------------------------------
 
+bool system_id_mismatch(Plan& plan);
 bool rebind_lock(Plan& plan);
 
 // Whether the server may be a primary that neither this agent nor a guard would end at a deadline.
@@ -120,8 +121,10 @@ bool lacks_deadline(const Plan& plan) {
 bool stop_paused(Plan& plan) {
   if (!plan.f.stop_requested || !plan.paused) return false;
   // A restarted agent can record the pause only after it has taken its lock again.
-  const bool inherited = plan.f.guard_deadline != TimePoint{} && plan.f.node_current();
-  if (!plan.unfenced() && inherited && rebind_lock(plan)) return true;
+  const bool restarted = plan.f.guard_deadline != TimePoint{} || lacks_deadline(plan);
+  if (!plan.unfenced() && restarted && plan.f.node_current() &&
+      (system_id_mismatch(plan) || rebind_lock(plan)))
+    return true;
   if (!plan.unfenced() && (plan.f.store_answers || plan.deadline || lacks_deadline(plan)))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
   plan.emit(Exit{.status = 0, .why = "told to stop while paused", .end_session = false});
