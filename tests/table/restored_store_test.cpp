@@ -603,3 +603,20 @@ TEST_CASE("decide: a named candidate that was cut off gives way to a member's ne
   member.timeline = TimelineId{3};
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }
+
+TEST_CASE("decide: a node does not request the lock with a session whose lease has expired") {
+  auto c = healthy();
+  SUBCASE("a restored store names it as the leader") {
+    c.i_lead();
+    c.stopped();
+    c.memory.restored_at = t0;
+  }
+  SUBCASE("the lock is free") {
+    c.nobody_leads();
+    c.answered("n2", 900);
+    c.answered("n3", 900);
+  }
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  c.facts.session_valid_until = t0 - 1s;
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+}

@@ -386,6 +386,9 @@ Lsn Plan::within_lag_of(Lsn end) const {
 
 void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bool beside) {
   if (f.session.empty() || !lock_view_current()) return;
+  // A restored store may accept our expired session. Wait for its renewal, at which this agent forgets
+  // what it knew about the lock: see LeaseRenewed.
+  if (now >= std::max(f.session_valid_until, mem.failsafe_until)) return;
   const auto& term = cluster->term;
   AcquireLock order{.rebind = rebind, .term = term};
   order.request = wanted;

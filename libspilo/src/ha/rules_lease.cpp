@@ -296,7 +296,8 @@ bool rebind_lock(Plan& plan) {
   // So continue as in any outage of the store: the later rules handle a server that hangs, stops or has crashed.
   const bool can_ask = !plan.f.session.empty() && plan.lock_view_current();
   if (plan.lock_on_promises() && !can_ask && plan.f.read_failed_at != TimePoint{}) return false;
-  if (plan.f.session.empty())
+  if (plan.f.session.empty() ||
+      plan.now >= std::max(plan.f.session_valid_until, plan.mem.failsafe_until))
     return plan.say("waiting for a session with the store, to take our lock again");
   if (!can_ask && plan.f.read_failed_at != TimePoint{})
     return plan.say(
