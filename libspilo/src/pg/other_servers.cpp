@@ -185,7 +185,10 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // A database's default role would take the superuser's rights away. Another account may get its
   // rights from its default role.
   const bool superuser = account.username == options_.superuser.username;
-  out.set("options", std::string(isolation_option) + (superuser ? " -c role=none" : ""));
+  // A login trigger may write. Its commit must not wait for this node, which is no standby yet.
+  out.set("options",
+          std::string(isolation_option) + " -c synchronous_commit=local" +
+              (superuser ? " -c role=none" : ""));
   out.set("connect_timeout", "10");
   for (const auto& [key, value] : keepalive_options) out.set(key, value);
   return out;
