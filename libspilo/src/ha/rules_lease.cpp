@@ -118,6 +118,19 @@ bool lacks_deadline(const Plan& plan) {
          plan.f.guard_deadline == TimePoint{};
 }
 
+// The lock may have expired before the pause was recorded. The replicas would then not wait for this
+// primary after the pause. So an agent that has just started tries to take the lock before it exits.
+bool adopts_before_exit(Plan& plan) {
+  const auto& term = plan.cluster->term;
+  const auto until = plan.mem.started_at + plan.t.retry_timeout;
+  if (!plan.unlocked || !plan.writable || term.holder != plan.id.node || term.released ||
+      plan.cluster->status.paused == plan.id.node || plan.now >= until)
+    return false;
+  plan.wake_at(until);
+  if (plan.f.node_current() && (system_id_mismatch(plan) || adopt_primary(plan))) return true;
+  return plan.say("stopping; first taking the lock, to record the pause");
+}
+
 bool stop_paused(Plan& plan) {
   if (!plan.f.stop_requested || !plan.paused) return false;
   // A restarted agent can record the pause only after it has taken its lock again.
@@ -127,6 +140,7 @@ bool stop_paused(Plan& plan) {
     return true;
   if (!plan.unfenced() && (plan.f.store_answers || plan.deadline || lacks_deadline(plan)))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
+  if (adopts_before_exit(plan)) return true;
   plan.emit(Exit{.status = 0, .why = "told to stop while paused", .end_session = false});
   return plan.say(
       "stopping; the cluster is paused, so PostgreSQL and the lock are left as they are");
