@@ -119,10 +119,10 @@ Result<void> run_program(const std::string& program,
   }
   if (in_time && WIFEXITED(status) && WEXITSTATUS(status) == 0) return {};
   return Error(errc::command_failed,
-               in_time ? fmt::format("{} ended immediately, with status {} (wait status {})",
+               in_time ? fmt::format("{} ended immediately, with {} {}",
                                      command,
-                                     WEXITSTATUS(status),
-                                     status)
+                                     WIFSIGNALED(status) ? "signal" : "status",
+                                     WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status))
                        : fmt::format("{} did not get ready within {} ms", command, limit_ms));
 }
 
