@@ -350,6 +350,13 @@ TEST_CASE("decide: a replica that has run without standby.signal is not started 
     CHECK_FALSE(starts());
     c.cluster().term.holder = c.id.node;
   }
+  SUBCASE("unless its timeline is old, and the mode is asynchronous") {
+    c.node().remembered.followed = c.node().timeline = TimelineId{1};
+    c.config().synchronous_mode = true;
+    c.cluster().sync.leader = NodeName("n2");
+    CHECK_FALSE(starts());
+    c.config().synchronous_mode = false;
+  }
   SUBCASE("unless it has other data") {
     c.node().home = "copy@next";
   }

@@ -259,7 +259,9 @@ bool has_own_wal(const Plan& plan) {
 // the leader's timeline. It can then have the longest log, although it lacks commits. Only the control
 // file shows this, and a start as a standby would overwrite that file.
 bool waits_with_own_wal(Plan& plan) {
-  if (!plan.unlocked || !has_own_wal(plan) || plan.standby != nullptr || plan.on_old_timeline() ||
+  // A synchronous standby can be elected from an old timeline, too.
+  const bool outdated = plan.on_old_timeline() && !plan.synchronous;
+  if (!plan.unlocked || !has_own_wal(plan) || plan.standby != nullptr || outdated ||
       plan.named_in_failover())
     return false;
   return plan.say(
