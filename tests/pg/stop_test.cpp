@@ -59,6 +59,26 @@ TEST_CASE("a replica that hangs does not delay the stop while another member rec
   CHECK(cluster.has_everything(cluster.healthy));
 }
 
+TEST_CASE("a restarted standby stops although its replica has more WAL than it has replayed") {
+  Bench bench;
+  Pair pair(bench);
+  Node last(bench, "n3");
+  REQUIRE_OK(last.perform(ha::TaskKind::clone, pair.b));
+  pair.b.options.recovery_conf = json::Value::object().set("recovery_min_apply_delay", "1h");
+  pair.b.controller->reconfigure(pair.b.options);
+  REQUIRE_OK(pair.b.perform(ha::TaskKind::reload));
+  REQUIRE_OK(pair.a.sql("CREATE TABLE late AS SELECT 1 AS i"));
+  REQUIRE_OK(pair.a.sql("UPDATE late SET i = 2"));
+  REQUIRE(
+      last.observe_until([&](const NodeView&) { return last.value("SELECT i FROM late") == "2"; }));
+  REQUIRE_OK(pair.b.stop());
+  REQUIRE_OK(pair.b.perform(ha::TaskKind::start));
+  REQUIRE(pair.b.observe_until([&](const NodeView&) {
+    return pair.b.value("SELECT bool_or(flush_lsn > sent_lsn) FROM pg_stat_replication") == "t";
+  }));
+  REQUIRE_OK(pair.b.stop());
+}
+
 TEST_CASE("the only member that could lead next gets the end of the log, even if it hangs first") {
   HungReplica cluster;
   cluster.remember({.members = {NodeName("hung")}});

@@ -73,7 +73,7 @@ Async<void> SilentReaders::prepare(Stop stop, TimePoint deadline) {
   if (clock_.now() >= deadline) co_return Error(errc::timed_out, "the lease ends soon");
   const auto rows = co_await session_.ask(
       "SELECT r.pid, coalesce(nullif(r.application_name, ''), s.slot_name), s.slot_type = "
-      "'logical' "
+      "'logical' OR (pg_is_in_recovery() AND r.flush_lsn > r.sent_lsn) "
       "FROM pg_stat_replication r LEFT JOIN pg_replication_slots s ON s.active_pid = r.pid",
       deadline);
   if (rows.has_error()) co_return rows.error();
@@ -82,9 +82,9 @@ Async<void> SilentReaders::prepare(Stop stop, TimePoint deadline) {
     const auto pid = rows->text(row, 0);
     std::from_chars(pid.data(), pid.data() + pid.size(), reader.walsender);
     reader.name = rows->text(row, 1);
-    reader.is_logical = rows->is_true(row, 2);
+    reader.may_never_finish = rows->is_true(row, 2);
     reader.is_needed =
-        !any_may_end_ && !reader.is_logical && stop.needs->contains(NodeName(reader.name));
+        !any_may_end_ && !reader.may_never_finish && stop.needs->contains(NodeName(reader.name));
     reader.active = clock_.now();
     readers_.push_back(std::move(reader));
   }
@@ -128,7 +128,7 @@ bool SilentReaders::look(bool shut_down) {
   const auto sockets = unconfirmed_bytes();
   bool uncertain = false;
   for (auto& reader : readers_) {
-    if (reader.is_logical) {
+    if (reader.may_never_finish) {
       if (!stopping_) reader.active = now;
       continue;
     }
@@ -148,7 +148,7 @@ bool SilentReaders::look(bool shut_down) {
                          return reader.is_needed && !silent(reader);
                        });
   for (auto& reader : readers_) {
-    if (!silent(reader) || !(may_end || reader.is_logical)) continue;
+    if (!silent(reader) || !(may_end || reader.may_never_finish)) continue;
     if (!std::exchange(reader.told_to_end, true))
       log_.warning("ending the replication connection of {}, which delays the stop of PostgreSQL",
                    reader.name);

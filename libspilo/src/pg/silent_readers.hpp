@@ -15,6 +15,9 @@
 // A logical reader must have confirmed all data even before the shutdown checkpoint. If it only
 // confirms what its own target has stored, it can answer every message and still delay the shutdown
 // for ever. Its slot keeps the position, so it can continue later, and gets only a short time.
+//
+// A replica can have more WAL than a restarted standby has sent to it. PostgreSQL waits until both
+// positions are equal, which never happens. So this replica also gets only a short time.
 #pragma once
 
 #include <sys/types.h>
@@ -65,7 +68,7 @@ class SilentReaders {
     pid_t walsender = 0;
     std::string name;
     bool is_needed = false;
-    bool is_logical = false;
+    bool may_never_finish = false;
     std::string unconfirmed;  // bytes that the reader has not confirmed; empty: not known yet
     TimePoint active{};       // when the reader last received something, or had everything
     bool told_to_end = false;
