@@ -596,7 +596,12 @@ TEST_CASE("decide: a named candidate that was cut off gives way to a member's ne
   auto c = healthy();
   c.nobody_leads();
   c.request("", "n1");
-  c.memory.was_cut_off = true;
+  SUBCASE("it has not recognised a restore") {
+    c.memory.was_cut_off = true;
+  }
+  SUBCASE("it has recognised a restore") {
+    c.memory.restored_at = t0 - 1min;
+  }
   c.answered("n2", 900);
   auto& member = c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);

@@ -17,9 +17,10 @@ bool newer_copy_left(Plan& plan) {
   // If this server may have a history of its own since a loss of the store, a higher timeline number
   // does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
-  // A store that has just lost all its data does not know the newest timeline, so ask the members.
-  // An agent that was cut off may have missed both an election and a restore of the store.
-  const bool forgotten = (plan.store_is_blank() || plan.mem.was_cut_off) && plan.timelines_count();
+  // An emptied or restored store does not know the newest timeline, so ask the members. An agent
+  // that was cut off may not recognise a restore.
+  const bool forgotten =
+      (plan.store_is_blank() || plan.restored || plan.mem.was_cut_off) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
   // Ignore answers from before the request: a member whose server was still starting then might not
   // have told its timeline.
