@@ -503,7 +503,10 @@ TEST_CASE("the end of a pause is saved even if no new file can be written") {
   std::filesystem::create_directories(saved + ".tmp");
   std::ofstream(saved) << R"({"pause":true,"ttl":20})";
   auto config = *a.controller->last_config();
-  a.controller->configure(config);
+  SUBCASE("this agent has seen the pause") {
+    a.controller->configure(config);
+  }
+  SUBCASE("the pause has ended before this agent started") {}
   config.pause = false;
   a.controller->configure(config);
   CHECK(a.observe_until([&](const NodeView&) { return !a.controller->last_config()->pause; }, 20s));

@@ -306,7 +306,9 @@ void PgController::configure(const DynamicConfig& config) {
   // changed since the last call, so repeat the call before `standby_cluster` is removed.
   if (impl_->dynamic.standby_cluster && !config.standby_cluster && impl_->programs.major() != 0)
     impl_->apply_settings();
-  if (impl_->dynamic.pause && !config.pause)
+  // A pause may also have ended while no agent was running.
+  const bool first = impl_->dynamic.document.is_null() && !config.document.is_null();
+  if ((impl_->dynamic.pause || first) && !config.pause)
     impl_->background.spawn(
         end_saved_pause(impl_->writer, impl_->configuration.dynamic_config_path()),
         "save the end of the pause");
