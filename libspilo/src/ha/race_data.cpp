@@ -94,7 +94,8 @@ bool race_synchronous(Plan& plan) {
     return plan.say("not racing: this server still replays its own WAL");
   return plan.say(
       "not racing: this node may lack acknowledged commits, because {}. If no complete member "
-      "comes back, let this node lead: `spiloctl failover --candidate {}`",
+      "comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
+      "failover --candidate {}`",
       had_all ? std::string("its data have been replaced, or its WAL is incomplete")
               : fmt::format("it was no synchronous standby of {}", sync.leader.str()),
       plan.id.node.str());
