@@ -4,6 +4,7 @@
 
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/steady_timer.hpp>
+#include <cerrno>
 
 #include "link.hpp"
 
@@ -60,10 +61,17 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
   }
 
   void end_server() {
-    if (link.directory().inode != 0) guard::end_server(link.directory());
-    guard::end_server(options.data_dir.c_str());
+    const auto known = link.directory();
+    const bool known_ended = known.inode == 0 || guard::end_server(known).complete();
+    const auto at_path = guard::end_server(options.data_dir.c_str());
     logger.error("ending PostgreSQL: its lease has expired, and its guard has not ended it");
-    link = {};
+    if (known_ended && (at_path.complete() || at_path.error == ENOENT)) {
+      link = {};
+      return;
+    }
+    // A process of the server may be left, so keep the deadline and try again.
+    timer.expires_after(1s);
+    timer.async_wait(then_check());
   }
 
   GuardOptions options;
