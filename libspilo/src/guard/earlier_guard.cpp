@@ -43,7 +43,7 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
     // A working guard acts first.
     const Duration left = deadline.time_since_epoch() + 100ms - Duration(guard::boot_ns());
     if (left <= Duration{}) return end_server();
-    timer.expires_after(std::min<Duration>(left, 1s));  // a failed start is repeated then
+    timer.expires_after(std::min<Duration>(left, 1s));  // to repeat a failed start of a guard
     timer.async_wait(then_check());
     if (guard::has_ended(link.process)) replace(deadline);
   }

@@ -88,8 +88,8 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   const bool branched_early = member != nullptr && member->branched_early;
   if (!named && (branched_early || plan.lacks_kept_commits(peer.node, peer.timeline)))
     return fmt::format("{} lacks commits that only this site has", peer.node.str());
-  // A restarted candidate can't stream before it has replayed its WAL files. So they count only if the
-  // standby leader receives nothing either.
+  // A restarted candidate can't stream before it has replayed its WAL files. So these files count only if
+  // the standby leader receives nothing either.
   const bool files_count = plan.leads_standby && !plan.node->streaming;
   if (peer.lsn < required && !(files_count && peer.wal_end >= required))
     return fmt::format("{} has WAL up to {}, and needs {} more bytes to lead",

@@ -67,7 +67,8 @@ bool has_other_values(const std::vector<LogicalSlot>& configured, const LogicalS
   });
 }
 
-// After a rename, this session may be in another database. That error would look like an invalid slot.
+// After a rename, this session may be in another database than the slot. PostgreSQL would then refuse the
+// advance with the same SQLSTATE as for an invalid slot, so the statement skips such a slot.
 std::string move(const LogicalSlot& slot) {
   return fmt::format(
       "SELECT pg_replication_slot_advance(slot_name, least({1}::pg_lsn, pg_last_wal_replay_lsn())) "
