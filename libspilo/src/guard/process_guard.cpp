@@ -4,25 +4,18 @@
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
-#include <sys/file.h>
-#include <sys/mman.h>
 #include <sys/syscall.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <cerrno>
 #include <cstring>
 #include <utility>
 #include <vector>
 
-#include "link.hpp"
+#include "launch.hpp"
 #include "spilo/guard/end_server.hpp"
-
-extern char** environ;
 
 namespace spilo {
 namespace {
@@ -31,99 +24,12 @@ using guard::has_ended;
 using guard::Link;
 using guard::open_pidfd;
 
-Error system_error(std::string what) {
-  const int code = errno;
-  return Error(errc::command_failed, fmt::format("{}: {}", what, std::strerror(code)));
-}
-
 void send_signal(const FileDescriptor& pidfd, int signal) noexcept {
   ::syscall(SYS_pidfd_send_signal, pidfd.get(), signal, nullptr, 0);
 }
 
 bool process_runs(int pid) noexcept {
   return pid > 0 && !has_ended(open_pidfd(pid));
-}
-
-// Two agents that start at the same moment must not start two guards. So the parent folder of the
-// data directory is locked while an agent looks for a guard and starts one. An agent that has no
-// permission to open the folder goes on without the lock.
-Result<FileDescriptor> lock_folder(const std::string& data_dir) {
-  const auto slash =
-      data_dir.find_last_of('/', data_dir.find_last_not_of('/'));  // "/pg/data/" is in /pg
-  const std::string folder = slash == 0 ? "/" : data_dir.substr(0, slash);
-  FileDescriptor fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-  if (!fd) return fd;
-  for (int attempt = 0; ::flock(fd.get(), LOCK_EX | LOCK_NB) != 0; ++attempt) {
-    if (errno != EWOULDBLOCK && errno != EINTR) return fd;
-    if (attempt == 250)
-      return Error(
-          errc::unavailable,
-          fmt::format(
-              "guard of {}: another agent or program has held a lock (flock) on {} for 500 ms",
-              data_dir,
-              folder));
-    ::poll(nullptr, 0, 2);
-  }
-  return fd;
-}
-
-Result<FileDescriptor> make_page_memory() {
-  FileDescriptor memory(::memfd_create("spilo-guard", MFD_CLOEXEC | MFD_ALLOW_SEALING));
-  if (!memory || ::ftruncate(memory.get(), guard::page_bytes) != 0 ||
-      ::fcntl(memory.get(), F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) != 0)
-    return system_error("creating the shared page");
-  return memory;
-}
-
-// Runs the guard program and waits until its first process ends, for at most options.ready_limit.
-// That process forks the guard, and ends when the guard is ready. So the guard itself is not a
-// child of the agent.
-Result<void> run_program(const std::string& program,
-                         const GuardOptions& options,
-                         const FileDescriptor& memory) {
-  const std::string command = fmt::format("starting {} for {}", program, options.data_dir);
-  posix_spawn_file_actions_t actions;
-  posix_spawnattr_t attributes;
-  ::posix_spawn_file_actions_init(&actions);
-  ::posix_spawnattr_init(&attributes);
-  ::posix_spawn_file_actions_adddup2(&actions, memory.get(), guard::page_fd);
-  // If the agent's standard streams were closed, the guard would use their numbers for its own descriptors.
-  for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; ++stream)
-    ::posix_spawn_file_actions_addopen(&actions, stream, "/dev/null", O_RDWR, 0);
-  sigset_t none, all;
-  ::sigemptyset(&none);
-  ::sigfillset(&all);
-  ::posix_spawnattr_setsigmask(&attributes, &none);
-  ::posix_spawnattr_setsigdefault(&attributes, &all);
-  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF);
-  std::array<std::string, 3> words{"spilo-guard", options.data_dir, options.log_file};
-  std::array<char*, 4> argv{words[0].data(), words[1].data(), words[2].data(), nullptr};
-  char path[] = "PATH=/usr/bin:/bin";
-  std::array<char*, 2> environment{path, nullptr};
-  pid_t pid = 0;
-  const int failed =
-      ::posix_spawn(&pid, program.c_str(), &actions, &attributes, argv.data(), environment.data());
-  ::posix_spawn_file_actions_destroy(&actions);
-  ::posix_spawnattr_destroy(&attributes);
-  if (failed != 0)
-    return Error(errc::command_failed, fmt::format("{}: {}", command, std::strerror(failed)));
-  const FileDescriptor process = open_pidfd(pid);
-  pollfd ended{process.get(), POLLIN, 0};
-  const auto limit_ms = options.ready_limit / std::chrono::milliseconds(1);
-  const bool in_time = ::poll(&ended, 1, static_cast<int>(limit_ms)) > 0;
-  if (!in_time) ::kill(pid, SIGKILL);
-  int status = 0;
-  // waitpid() fails if the application lets the kernel reap its children. `status` then stays 0,
-  // which counts as success.
-  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-  }
-  if (in_time && WIFEXITED(status) && WEXITSTATUS(status) == 0) return {};
-  return Error(errc::command_failed,
-               in_time ? fmt::format("{} ended immediately, with {} {}",
-                                     command,
-                                     WIFSIGNALED(status) ? "signal" : "status",
-                                     WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status))
-                       : fmt::format("{} did not get ready within {} ms", command, limit_ms));
 }
 
 }  // namespace
@@ -223,44 +129,19 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     }
   }
 
-  Result<void> start(std::int64_t deadline) {
-    std::string program = options.program;
-    if (program.empty()) {
-      const auto found = find_guard_program();
-      if (!found) return found.error();
-      program = *found;
-    }
-    auto memory = make_page_memory();
-    if (!memory) return memory.error();
-    Link next;
-    next.page = guard::map_page(memory->get());
-    if (next.page == nullptr) return system_error("mapping the shared page");
-    auto& page = *next.page;
-    page.magic = guard::page_magic;
-    page.layout = guard::page_layout;
+  Result<void> start(std::int64_t deadline, const guard::DirectoryId& directory) {
     const auto mine = guard::make_owner(1, static_cast<std::uint32_t>(::getpid()));
-    page.owner.store(mine);
-    page.deadline_ns.store(deadline);
-    if (auto started = run_program(program, options, *memory); !started) {
-      // The guard itself might still become ready later. It then finds neither an owner nor a
-      // deadline, and ends.
-      page.deadline_ns.store(guard::deadline_none);
-      page.owner.store(guard::owner_leaving);
-      return started;
-    }
-    next.pid = page.guard_pid.load();
-    next.process = open_pidfd(next.pid);
-    if (!next.process)
-      return system_error(fmt::format("guard of {}: it died at once", options.data_dir));
-    const auto protection = page.protection.load();
+    auto next = guard::launch(options, mine, deadline, directory);
+    if (!next) return next.error();
+    const auto protection = next->page->protection.load();
     logger.info(
         "guard of {}: process {} watches{}{}{}",
         options.data_dir,
-        next.pid,
+        next->pid,
         (protection & guard::has_locked_memory) != 0 ? ", memory locked" : "",
         (protection & guard::has_realtime) != 0 ? ", real-time priority" : "",
         (protection & guard::has_oom_exemption) != 0 ? ", never chosen when memory is short" : "");
-    take(std::move(next), mine);
+    take(std::move(*next), mine);
     return {};
   }
 
@@ -272,7 +153,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     // If this agent's previous guard has died, its deadline stays in force, and the next guard
     // takes it over.
     auto deadline = link.page != nullptr ? link.page->deadline_ns.load() : 0;
-    auto lock = lock_folder(options.data_dir);
+    auto lock = guard::lock_folder(options.data_dir);
     std::vector<Link> obsolete;
     closed.clear();
     for (auto& candidate : guard::find_guards(options.data_dir)) {
@@ -307,7 +188,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     }
     // An adoption is atomic, so only a new guard needs the lock.
     if (!lock) return lock.error();
-    auto started = start(deadline);
+    auto started = start(deadline, {});
     if (!started) return started;
     for (const auto& old : obsolete) send_signal(old.process, SIGKILL);
     return {};
