@@ -5,6 +5,7 @@
 #include <sys/wait.h>
 
 #include <cstddef>
+#include <fstream>
 
 #include "../../libspilo/src/guard/guard_page.hpp"
 #include "guard/fixture.hpp"
@@ -39,11 +40,11 @@ TEST_CASE_FIXTURE(Fixture, "a guard that dies before its adoption is replaced, w
   GuardOptions options;
   options.data_dir = server.data_dir();
   options.ready_limit = patience;
-  CHECK(EarlierGuard(io.get_executor(), options).deadline() == TimePoint{});
+  CHECK(EarlierGuard(io.get_executor(), options).duty().deadline == TimePoint{});
   const auto deadline = clock.now() + 60s;
   REQUIRE(ok(make_guard()->hold_until(deadline)));
   auto earlier = std::make_unique<EarlierGuard>(io.get_executor(), options);
-  CHECK(earlier->deadline() == deadline);
+  CHECK(earlier->duty().deadline == deadline);
 
   const auto kill_guard = [&] {
     ::kill(guard_pid, SIGKILL);
@@ -81,8 +82,19 @@ TEST_CASE_FIXTURE(Fixture,
   SUBCASE("the guard is frozen") {
     signal = SIGSTOP;
   }
+  bool has_begun = false;
+  SUBCASE("the guard is killed while it ends the server") {
+    has_begun = true;
+  }
   const EarlierGuard earlier(io.get_executor(), options);
+  std::fstream page("/proc/" + std::to_string(guard_pid) + "/fd/3");
   ::kill(guard_pid, signal);
+  if (has_begun) {
+    page.seekp(offsetof(guard::GuardPage, deadline_ns));
+    page.write(reinterpret_cast<const char*>(&guard::deadline_passed),
+               sizeof guard::deadline_passed)
+        .flush();
+  }
   CHECK(wait_until(
       [&] {
         io.poll();
@@ -90,6 +102,34 @@ TEST_CASE_FIXTURE(Fixture,
       },
       patience));
   if (signal == SIGSTOP) ::kill(guard_pid, SIGCONT);
+}
+
+TEST_CASE_FIXTURE(Fixture, "an inherited deadline stays in force until a guard starts") {
+  GuardOptions options;
+  options.data_dir = server.data_dir();
+  options.ready_limit = patience;
+  options.program = server.data_dir() + ".program";
+  ProcessGuard guard(io.get_executor(), options);
+  auto deadline = clock.now() + 60s;
+  guard.inherit({.deadline = deadline});
+  CHECK(guard.ensure().has_error());
+  SUBCASE("a later limit") {
+    CHECK(ok(guard.hold_no_longer_than(deadline + 1s)));
+  }
+  SUBCASE("a renewed lease") {
+    deadline += 1s;
+    CHECK(guard.hold_until(deadline).has_error());
+  }
+  SUBCASE("the server is no primary") {
+    deadline = {};
+    CHECK(ok(guard.stand_down()));
+  }
+  CHECK(guard.deadline() == deadline);
+  std::filesystem::create_symlink(*find_guard_program(), options.program);
+  REQUIRE(ok(guard.ensure()));
+  guard_pid = guard.pid();
+  CHECK(guard.deadline() == deadline);
+  CHECK(ok(guard.stand_down()));
 }
 
 TEST_CASE_FIXTURE(Fixture, "an adopted guard keeps its deadline without a call of the new agent") {

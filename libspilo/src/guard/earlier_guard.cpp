@@ -1,7 +1,5 @@
 #include "spilo/guard/earlier_guard.hpp"
 
-#include <fcntl.h>
-
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <cerrno>
@@ -26,36 +24,41 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
   void watch() {
     for (auto& found : guard::find_guards(options.data_dir)) {
       if (found.deadline() == TimePoint{}) continue;
-      // The directory may have been moved, so a new guard can't find it by its path.
-      if (link.page != nullptr) found.set_directory(link.directory());
       link = std::move(found);
-      boost::system::error_code ignored;
-      death.close(ignored);
-      death.assign(::fcntl(link.process.get(), F_DUPFD_CLOEXEC, 0), ignored);
-      death.async_wait(boost::asio::posix::stream_descriptor::wait_read, then_check());
-      return;
+      return link.on_end(death, then_check());
     }
   }
 
+  GuardDuty duty() const noexcept {
+    if (link.page == nullptr) return {};
+    // A guard stores deadline_passed before it ends the server, and owner_leaving after that.
+    const bool interrupted = guard::has_ended(link.process) &&
+                             link.page->deadline_ns.load() == guard::deadline_passed &&
+                             link.page->owner.load() != guard::owner_leaving;
+    const auto deadline =
+        interrupted ? TimePoint(Duration(guard::deadline_at_once)) : link.deadline();
+    return deadline == TimePoint{} ? GuardDuty{} : GuardDuty{deadline, link.directory()};
+  }
+
   void check() {
-    const auto deadline = link.deadline();
+    const auto deadline = duty().deadline;
     if (deadline == TimePoint{}) return;
     // A working guard acts first.
     const Duration left = deadline.time_since_epoch() + 100ms - Duration(guard::boot_ns());
     if (left <= Duration{}) return end_server();
     timer.expires_after(std::min<Duration>(left, 1s));  // to repeat a failed start of a guard
     timer.async_wait(then_check());
-    if (guard::has_ended(link.process)) replace(deadline);
+    if (guard::has_ended(link.process)) replace();
   }
 
   // The new guard has no owner, so it exits once it has ended the server.
-  void replace(TimePoint deadline) {
+  void replace() {
     logger.error("guard of {}: process {} has died, starting another guard with its deadline",
                  options.data_dir,
                  link.pid);
     ProcessGuard next(death.get_executor(), options, logger);
-    auto held = next.ensure();
-    if (held) held = next.hold_no_longer_than(deadline);
+    next.inherit(duty());
+    const auto held = next.ensure();
     if (held) return watch();
     logger.error("guard: {}", held.error().text());
   }
@@ -93,8 +96,8 @@ EarlierGuard::~EarlierGuard() {
   impl_->check();  // the executor may not have reported the guard's death yet
 }
 
-TimePoint EarlierGuard::deadline() const noexcept {
-  return impl_->link.deadline();
+GuardDuty EarlierGuard::duty() const noexcept {
+  return impl_->duty();
 }
 
 }  // namespace spilo

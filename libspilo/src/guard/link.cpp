@@ -78,6 +78,16 @@ std::optional<Link> look_at(int pid, const std::string& data_dir) {
 
 }  // namespace
 
+void Link::on_end(boost::asio::posix::stream_descriptor& watcher,
+                  std::function<void(boost::system::error_code)> handler) const {
+  boost::system::error_code ignored;
+  watcher.close(ignored);
+  const int copy = ::fcntl(process.get(), F_DUPFD_CLOEXEC, 0);
+  if (copy < 0) return;
+  watcher.assign(copy, ignored);
+  watcher.async_wait(boost::asio::posix::stream_descriptor::wait_read, std::move(handler));
+}
+
 FileDescriptor open_pidfd(int pid) noexcept {
   return FileDescriptor(static_cast<int>(::syscall(SYS_pidfd_open, pid, 0)));
 }

@@ -3,6 +3,8 @@
 
 #include <sys/mman.h>
 
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <functional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -39,6 +41,9 @@ struct Link {
     const auto ns = page != nullptr ? page->deadline_ns.load() : 0;
     return ns > 0 ? TimePoint(Duration(ns)) : TimePoint();
   }
+  // Calls `handler` when the process has ended. An earlier wait on `watcher` is cancelled.
+  void on_end(boost::asio::posix::stream_descriptor& watcher,
+              std::function<void(boost::system::error_code)> handler) const;
   // The working directory of the guarded server; inode 0: unknown. Both functions need a page.
   DirectoryId directory() const noexcept {
     return {page->server_device.load(), page->server_inode.load(), page->server_born_ns.load()};

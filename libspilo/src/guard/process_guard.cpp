@@ -1,6 +1,5 @@
 #include "spilo/guard/process_guard.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
 #include <signal.h>
@@ -44,23 +43,20 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     return link.page != nullptr && link.page->owner.load() == owner && !has_ended(link.process);
   }
 
+  std::int64_t stored_deadline() const noexcept {
+    return link.page != nullptr ? link.page->deadline_ns.load()
+                                : inherited.deadline.time_since_epoch().count();
+  }
+
   void watch_death() {
-    boost::system::error_code ignored;
-    death.cancel(ignored);
-    death.close(ignored);
-    const int copy = ::fcntl(link.process.get(), F_DUPFD_CLOEXEC, 0);
-    if (copy < 0) return;
-    death.assign(copy, ignored);
-    death.async_wait(boost::asio::posix::stream_descriptor::wait_read,
-                     [self = weak_from_this(), pid = link.pid](boost::system::error_code ec) {
-                       const auto impl = self.lock();
-                       if (ec || !impl || impl->link.pid != pid) return;
-                       impl->logger.error(
-                           "guard of {}: process {} has died, PostgreSQL is not guarded",
-                           impl->options.data_dir,
-                           pid);
-                       if (impl->wake) impl->wake();
-                     });
+    link.on_end(death, [self = weak_from_this(), pid = link.pid](boost::system::error_code ec) {
+      const auto impl = self.lock();
+      if (ec || !impl || impl->link.pid != pid) return;
+      impl->logger.error("guard of {}: process {} has died, PostgreSQL is not guarded",
+                         impl->options.data_dir,
+                         pid);
+      if (impl->wake) impl->wake();
+    });
   }
 
   // Logs an error if the guard has ended the server since the last call.
@@ -87,6 +83,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   void take(Link next, std::uint64_t as_owner) {
     link = std::move(next);
     owner = as_owner;
+    inherited = {};
     seen_fired = link.page->fired_count.load();
     called_ns = 0;
     seen_late_ns = 0;
@@ -152,7 +149,9 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     }
     // If this agent's previous guard has died, its deadline stays in force, and the next guard
     // takes it over.
-    auto deadline = link.page != nullptr ? link.page->deadline_ns.load() : 0;
+    auto deadline = stored_deadline();
+    // The directory may have been moved, so a new guard can't find it by its path.
+    const auto directory = link.page != nullptr ? link.directory() : inherited.directory;
     auto lock = guard::lock_folder(options.data_dir);
     std::vector<Link> obsolete;
     closed.clear();
@@ -188,7 +187,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     }
     // An adoption is atomic, so only a new guard needs the lock.
     if (!lock) return lock.error();
-    auto started = start(deadline, {});
+    auto started = start(deadline, directory);
     if (!started) return started;
     for (const auto& old : obsolete) send_signal(old.process, SIGKILL);
     return {};
@@ -203,6 +202,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
       // the old deadline, the next guard would end a server whose lease has been renewed.
       if (link.page != nullptr && link.page->owner.load() == owner)
         link.page->deadline_ns.store(ns);
+      if (inherited.deadline != TimePoint{}) inherited.deadline = TimePoint(Duration(ns));
       return Error(
           errc::unavailable,
           fmt::format(
@@ -297,6 +297,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
   Logger logger;
   boost::asio::posix::stream_descriptor death;
   Link link;
+  GuardDuty inherited;       // only until `link` has a page
   std::vector<Link> closed;  // guards of earlier runs whose page can't be opened
   bool server_seen = false;
   bool guard_told = false;  // our guard has the deadline of our lease, or needs none
@@ -326,6 +327,10 @@ ProcessGuard::~ProcessGuard() {
   send_signal(impl_->link.process, SIGUSR1);
 }
 
+void ProcessGuard::inherit(GuardDuty duty) noexcept {
+  impl_->inherited = duty;
+}
+
 Result<void> ProcessGuard::ensure() {
   return impl_->ensure();
 }
@@ -338,13 +343,13 @@ Result<void> ProcessGuard::hold_until(TimePoint deadline) {
 }
 
 Result<void> ProcessGuard::hold_no_longer_than(TimePoint limit) {
-  const auto ns =
-      impl_->link.page != nullptr ? impl_->link.page->deadline_ns.load() : guard::deadline_none;
+  const auto ns = impl_->stored_deadline();
   const bool later = ns == guard::deadline_none || ns > limit.time_since_epoch().count();
   return later ? impl_->hold(limit) : Result<void>();
 }
 
 Result<void> ProcessGuard::stand_down() {
+  impl_->inherited = {};
   if (impl_->link.page == nullptr) return {};
   impl_->report_firing();
   impl_->end_moved_server();
@@ -391,7 +396,7 @@ unsigned ProcessGuard::fired() const noexcept {
 }
 
 TimePoint ProcessGuard::deadline() const noexcept {
-  return impl_->link.deadline();
+  return impl_->link.page != nullptr ? impl_->link.deadline() : impl_->inherited.deadline;
 }
 
 }  // namespace spilo

@@ -118,7 +118,7 @@ Async<void> Node::Impl::stop_without_store() {
   const bool replica = view && view->role == NodeView::Role::replica;
   stop.timeout = replica ? 2min : (last ? last->timing : config.identity.timing).ttl;
   // On a primary, the script before_stop may run only within the previous agent's lease.
-  postgres->may_write_until(earlier_guard->deadline());
+  postgres->may_write_until(earlier_guard->duty().deadline);
   const auto stopped = co_await postgres->perform(std::move(stop));
   if (stopped.has_value()) co_return stopped;
   logger.error("PostgreSQL did not stop in order ({}), ending it at once", stopped.error().text());
@@ -179,6 +179,8 @@ awaitable<int> Node::Impl::work() {
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
+  if (auto* own = dynamic_cast<ProcessGuard*>(guard.get()); own != nullptr && earlier_guard)
+    own->inherit(earlier_guard->duty());
   earlier_guard.reset();
   const auto status = co_await supervisor->run();
   background->cancel(addresses);

@@ -17,8 +17,9 @@ class EarlierGuard {
   EarlierGuard(const EarlierGuard&) = delete;
   EarlierGuard& operator=(const EarlierGuard&) = delete;
 
-  // Zero: there is no guard with a deadline that this agent can read, or the guard has ended the server.
-  TimePoint deadline() const noexcept;
+  // Pass this to ProcessGuard::inherit(). It is empty if there is no guard with a deadline that this
+  // agent can read, or if the server has been ended.
+  GuardDuty duty() const noexcept;
 
  private:
   struct Impl;

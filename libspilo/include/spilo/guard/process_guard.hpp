@@ -19,6 +19,7 @@
 
 #include "spilo/core/log.hpp"
 #include "spilo/core/time.hpp"
+#include "spilo/guard/end_server.hpp"
 #include "spilo/ports/guard.hpp"
 
 namespace spilo {
@@ -34,6 +35,12 @@ struct GuardOptions {
   std::string log_file;
   // How long ensure() waits until a new guard is ready.
   Duration ready_limit = std::chrono::seconds(2);
+};
+
+// Which server a guard must end, and when.
+struct GuardDuty {
+  TimePoint deadline{};            // zero: there is nothing to end
+  guard::DirectoryId directory{};  // inode 0: only the path of the data directory is known
 };
 
 // Looks for spilo-guard in these places, in this order:
@@ -56,6 +63,9 @@ class ProcessGuard final : public Guard {
   ProcessGuard(const ProcessGuard&) = delete;
   ProcessGuard& operator=(const ProcessGuard&) = delete;
 
+  // Passes the duty of an earlier guard to ensure(), which may no longer find that guard. Call this
+  // function before the first ensure().
+  void inherit(GuardDuty duty) noexcept;
   // Makes sure that a guard process runs. If the previous guard has died, the new one gets its
   // deadline. Errors:
   //   not_found       there is no guard program
