@@ -124,7 +124,9 @@ awaitable<void> PostgresEffects::run_task(ha::TaskId id, ha::Task task) {
   std::optional<Error> failure;
   if (result.has_error()) failure = result.error();
   const auto took = in_seconds(ports.clock.now() - began);
-  if (failure) {
+  if (failure && failure->is(errc::cancelled)) {
+    logger.info("{} ended after {:.3f}s: {}", ha::to_text(kind), took, failure->text());
+  } else if (failure) {
     logger.error("{} failed after {:.3f}s: {}", ha::to_text(kind), took, failure->text());
   } else {
     logger.info("{} done in {:.3f}s", ha::to_text(kind), took);
