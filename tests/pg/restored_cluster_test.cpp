@@ -15,6 +15,11 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   std::string backup = bench.directory / "backup";
   {
     Source source(bench);
+    REQUIRE_OK(source.a.sql(R"(
+      ALTER ROLE rewinder VALID UNTIL '2001-01-01';
+      CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no'; END$$;
+      CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('GRANT')
+        EXECUTE FUNCTION refuse())"));
     const auto take =
         script(bench,
                "take.sh",
@@ -58,6 +63,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     CHECK(view.accepts_writes());
     CHECK(to_int(view.timeline) == 2);
     CHECK(b.value("SELECT row FROM t") == "1");
+    CHECK(b.value("SELECT count(*) FROM pg_roles WHERE rolvaliduntil < now()") == "0");
     CHECK(b.value("SHOW hot_standby") == "on");
     CHECK(b.value("SHOW listen_addresses") == "127.0.0.1");
     CHECK(slurp(b.options.log_file).find("another one") == std::string::npos);

@@ -25,11 +25,14 @@ bool initdb_refuses(std::string_view name) {
 }
 
 std::string set_role(const Credentials& account, std::string_view attributes, bool exists) {
-  return fmt::format("{} ROLE {} WITH {}{}",
+  // In a backup, the password that this statement replaces may have expired.
+  const bool renews = exists && !account.password.empty();
+  return fmt::format("{} ROLE {} WITH {}{}{}",
                      exists ? "ALTER" : "CREATE",
                      sql_identifier(account.username),
                      attributes,
-                     account.password.empty() ? "" : " PASSWORD " + sql_literal(account.password));
+                     account.password.empty() ? "" : " PASSWORD " + sql_literal(account.password),
+                     renews ? " VALID UNTIL 'infinity'" : "");
 }
 
 }  // namespace
@@ -109,13 +112,14 @@ Async<void> NewCluster::create_users() {
   if (roles.has_error()) co_return roles.error().in("create users");
   std::vector<std::string> statements;
   // These settings keep passwords out of the server's log. Commits must not wait for a standby,
-  // because none exists yet.
+  // because none exists yet. A backup's DDL triggers must not refuse the grants.
   for (const char* setting : {"log_statement=none",
                               "log_min_duration_statement=-1",
                               "log_min_error_statement=panic",
                               "log_min_duration_sample=-1",
                               "log_transaction_sample_rate=0",
-                              "synchronous_commit=local"}) {
+                              "synchronous_commit=local",
+                              "session_replication_role=replica"}) {
     const std::string_view text = setting;
     const auto equals = text.find('=');
     statements.push_back(
