@@ -263,4 +263,9 @@ TEST_CASE("the agent keeps its rights if the database sets another role or has a
   REQUIRE_OK(node.sql(setup));
   node.agent();
   CHECK(node.observe().problem == "");
+
+  Parts other(bench, node.options);
+  other.options.rewind = {};
+  other.use_programs();
+  REQUIRE_OK(run(bench.io, other.others.has_no_sockets(node.as_upstream())));
 }

@@ -185,10 +185,12 @@ ConnectParams OtherServers::params_for(const ha::Upstream& upstream,
   // A database's default role would take the superuser's rights away. Another account may get its
   // rights from its default role.
   const bool superuser = account.username == options_.superuser.username;
-  // A login trigger may write. Its commit must not wait for this node, which is no standby yet.
+  // Only a superuser may skip login triggers. Such a trigger may write, and its commit must not wait
+  // for this node, which is no standby yet.
   out.set("options",
           std::string(isolation_option) + " -c synchronous_commit=local" +
-              (superuser ? " -c role=none" : ""));
+              (superuser ? " -c role=none" : "") +
+              (superuser && programs_.major() >= 17 ? " -c event_triggers=off" : ""));
   out.set("connect_timeout", "10");
   for (const auto& [key, value] : keepalive_options) out.set(key, value);
   return out;
