@@ -69,6 +69,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     CHECK(slurp(b.options.log_file).find("another one") == std::string::npos);
     CHECK(slurp(arguments).find(b.options.data_dir) != std::string::npos);
     CHECK(slurp(arguments).find("hidden") == std::string::npos);
+    CHECK(slurp(arguments).find("--archive_cleanup_command=") != std::string::npos);
     CHECK(slurp(arguments).find("--recovery_min_apply_delay=0") != std::string::npos);
     CHECK(slurp(arguments).find("recovery_target_inclusive = 'on'") != std::string::npos);
     CHECK_FALSE(std::filesystem::exists(b.options.data_dir + "/postgresql.creating.conf"));

@@ -231,6 +231,8 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   std::vector<std::string> more{"--config-file=" + conf};
   // A delay is meant for a replica, but PostgreSQL would also apply it to this recovery.
   more.emplace_back("--recovery_min_apply_delay=0");
+  // If this recovery fails, the next attempt begins at the backup again, and needs the same WAL.
+  more.emplace_back("--archive_cleanup_command=");
   // At a recovery target, PostgreSQL would pause by default, and no operator might notice. So let
   // it promote. Switch hot_standby off, because a hot standby refuses to start if, for example, its
   // max_connections is lower than on the primary.
