@@ -236,12 +236,17 @@ TEST_CASE("decide: the primary keeps a configured logical slot that has a member
   CHECK(sync->plan.retired.empty());
 }
 
-TEST_CASE("decide: a synchronous standby keeps its logical slots despite its tag replicatefrom") {
+TEST_CASE("decide: a standby of the leader keeps its logical slots despite its tag replicatefrom") {
   const LogicalSlot feed{.name = "feed", .database = "app", .plugin = "pgoutput"};
   auto c = healthy();
   c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
   c.cluster().sync.leader = NodeName("n2");
-  c.cluster().sync.voters = {c.id.node};
+  SUBCASE("it is a synchronous standby") {
+    c.cluster().sync.voters = {c.id.node};
+  }
+  SUBCASE("the member in its tag does not run") {
+    member(c, "n3").state = "creating replica";
+  }
   c.id.tags.replicatefrom = NodeName("n3");
   tag(c, "n3", R"({"nostream":true})");
   c.memory.slots_at = t0 - 1h;

@@ -324,17 +324,15 @@ bool keeps_copies(const Plan& plan, const NodeName& node, const Tags& tags) {
   if (tags.nofailover || tags.nostream) return false;
   // A synchronous standby streams from the leader despite its tag replicatefrom: see next_upstream().
   if (plan.synchronous && plan.cluster->sync.names(node)) return true;
-  auto from = tags.replicatefrom;
-  for (std::size_t steps = plan.cluster->members.size(); !from.empty(); --steps) {
-    const auto* source = plan.cluster->member(from);
+  const auto* source = source_of(*plan.cluster, node, tags);
+  for (std::size_t steps = plan.cluster->members.size();; --steps) {
     const auto& leader = plan.cluster->leader;
-    // If the member that a replica should follow is absent, the replica streams from the leader.
+    // If the member that a replica should follow does not run, the replica streams from the leader.
     if (source == nullptr || (leader && leader->holder == source->name)) return true;
     if (source->tags.nostream) return false;
     if (steps == 0 || source->name == node) return true;  // see opens_circle()
-    from = source->tags.replicatefrom;
+    source = source_of(*plan.cluster, source->name, source->tags);
   }
-  return true;
 }
 
 std::map<std::string, Lsn> slot_positions(const Plan& plan) {
