@@ -128,6 +128,13 @@ TEST_CASE("decide: a replica keeps the WAL that others would need after a failov
          c.memory.promises[NodeName("n2")].until = t0 + 5s;
        },
        "n2>900 n3>950"},
+      {"a replica keeps no slot for an absent member with the name of a logical slot",
+       [](Case& c) {
+         tag(c, "n3", R"({"nostream":true})");
+         c.cluster().status.retain_slots = {"feed"};
+         c.config().logical_slots = {{.name = "feed", .database = "app", .plugin = "pgoutput"}};
+       },
+       "n2>900"},
       {"a replica keeps no slot for a member with the tag nostream",
        [](Case& c) { tag(c, "n3", R"({"nostream":true})"); },
        "n2>900"},

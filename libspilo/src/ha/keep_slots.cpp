@@ -151,13 +151,18 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
   if (plan.standby == nullptr)
     for (const auto& name : plan.config.slots_until_demotion) wanted.add(name, primary);
   if (!everywhere) return wanted.take();
+  // A member that had the name of a logical slot must not block that slot after it has left.
+  const auto retain = [&](const std::string& name, Lsn reader) {
+    if (std::ranges::count(plan.config.logical_slots, name, &LogicalSlot::name) == 0)
+      wanted.add(name, primary, reader);
+  };
   // The leader keeps the slots of absent members for some time. An agent that has just started has
   // not seen any member yet. So it takes these slots from the list in the store.
   if (plan.lock_mine && primary && !plan.mem.slots_seen.empty()) {
-    for (const auto& [name, seen] : plan.mem.slots_seen) wanted.add(name, true);
+    for (const auto& [name, seen] : plan.mem.slots_seen) retain(name, {});
   } else {
     for (const auto& name : retained_slots(plan))
-      wanted.add(name, primary, gives_way(plan, name) ? plan.node->redo : Lsn{});
+      retain(name, gives_way(plan, name) ? plan.node->redo : Lsn{});
   }
   return wanted.take();
 }
