@@ -401,6 +401,7 @@ TEST_CASE("decide: switchover") {
          c.cluster().term.holder = NodeName("n2");
          c.cluster().term.released = true;
          c.cluster().term.end = c.cluster().status.optime = Lsn{5'000'000};
+         c.unreachable("n2");
          c.answered("n3", 5'000'000);
        },
        "race-by-request",

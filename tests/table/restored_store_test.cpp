@@ -592,7 +592,7 @@ TEST_CASE("machine: a node notes a reported promise before an operator names it"
   CHECK(machine.memory().promise_reported_at == t0);
 }
 
-TEST_CASE("decide: a named candidate that was cut off gives way to a member's newer timeline") {
+TEST_CASE("decide: a named candidate gives way to a newer timeline that the store does not know") {
   auto c = healthy();
   c.nobody_leads();
   c.request("", "n1");
@@ -601,6 +601,16 @@ TEST_CASE("decide: a named candidate that was cut off gives way to a member's ne
   }
   SUBCASE("it has recognised a restore") {
     c.memory.restored_at = t0 - 1min;
+  }
+  SUBCASE("it has just started, and only `failsafe` lists the member") {
+    const NodeName name("n3");
+    c.facts.has_streamed = false;
+    c.memory.last_leader = {};
+    c.say_failsafe_mode();
+    c.cluster().failsafe.emplace();
+    for (const auto& one : c.cluster().members) (*c.cluster().failsafe)[one.name] = one.api_url;
+    c.facts.known_members.erase(name);
+    std::erase_if(c.cluster().members, [&](const Member& one) { return one.name == name; });
   }
   c.answered("n2", 900);
   auto& member = c.answered("n3", 900);

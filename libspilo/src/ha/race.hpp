@@ -60,6 +60,9 @@ bool creator_may_write(Plan& plan);
 bool overrides_failsafe(const Plan& plan);
 // The members whose failsafe promises the last leader could rely on.
 std::vector<Member> listed_in_failsafe(const Plan& plan);
+// The members that have no key, but must be asked. The key of a member that does not reach the store
+// expires, but `failsafe` still lists the member.
+std::vector<Member> keyless_members(const Plan& plan);
 // Asks the members in `who` for their state. Returns the answers of the current round of questions.
 Probes probe_now(Plan& plan, const std::vector<Member>& who);
 // Each agent is asked whether its node leads. Returns the first member in `asked` that has not

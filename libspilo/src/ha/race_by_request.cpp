@@ -11,6 +11,14 @@ TimePoint last_promise_over(const Plan& plan) {
          plan.longest_lease();
 }
 
+// Asks the same members as an election does.
+Probes probe_all(Plan& plan, TimePoint since) {
+  const auto keyless = keyless_members(plan);
+  auto all = other_members(plan);
+  for (const auto& member : keyless) all.push_back(&member);
+  return probe(plan, all, since);
+}
+
 // An operator can name a member with old data, because this may be the only copy that is left. But
 // this node refuses to lead while another member has newer data.
 bool newer_copy_left(Plan& plan) {
@@ -18,14 +26,15 @@ bool newer_copy_left(Plan& plan) {
   // does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
   // An emptied or restored store does not know the newest timeline, so ask the members. An agent
-  // that was cut off may not recognise a restore.
+  // may not recognise a restore if it was cut off, or if its server has not streamed yet.
+  const bool unsure = plan.mem.was_cut_off || (plan.named_in_failover() && !plan.f.has_streamed);
   const bool forgotten =
-      (plan.store_is_blank() || plan.restored || plan.mem.was_cut_off) && plan.timelines_count();
+      (plan.store_is_blank() || plan.restored || unsure) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
   // Ignore answers from before the request: a member whose server was still starting then might not
   // have told its timeline.
   const auto since = std::max(round_began(plan), plan.mem.request_seen_at);
-  const auto probes = probe(plan, other_members(plan), since);
+  const auto probes = probe_all(plan, since);
   for (const auto* peer : probes.answers) {
     const auto newer = timeline_of_data(plan, *peer);
     if (newer <= plan.node->timeline) continue;
@@ -59,7 +68,7 @@ bool newer_copy_left(Plan& plan) {
 // candidate that has not streamed since its agent's start asks the members itself.
 bool asks_about_restore(Plan& plan) {
   if (!plan.synchronous || plan.f.has_streamed) return false;
-  const auto probes = probe(plan, other_members(plan), round_began(plan));
+  const auto probes = probe_all(plan, round_began(plan));
   for (const auto* peer : probes.answers)
     if (!peer->reachable || peer->lsn > plan.node->last_lsn()) note_newer_sync(plan, *peer);
   if (doubts_sync(plan)) return true;
@@ -96,7 +105,7 @@ bool may_lag_behind_others(Plan& plan) {
   if (plan.request.led_by.empty() || plan.cluster->term.end != Lsn{} || plan.standby != nullptr ||
       plan.confirmed_every_commit())
     return false;
-  const auto probes = probe(plan, other_members(plan), round_began(plan));
+  const auto probes = probe_all(plan, round_began(plan));
   plan.wake_at(round_began(plan) + round_of(plan));
   for (const auto* peer : probes.answers) {
     if (!peer->reachable || peer->timeline != plan.node->timeline ||

@@ -252,28 +252,6 @@ bool continues_our_log(const Plan& plan, const Member& peer) {
   return peer.state != "running" || starts;
 }
 
-// The members that have no key, but must be asked. The key of a member that does not reach the store
-// expires, but `failsafe` still lists the member.
-std::vector<Member> keyless_members(const Plan& plan) {
-  std::vector<Member> keyless;
-  // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
-  if (failsafe_is_kept(plan) &&
-      (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
-    for (auto& member : listed_in_failsafe(plan))
-      if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
-  // A restored `failsafe` lacks the members that have joined since the backup. One of them may lead.
-  if (plan.restored)
-    for (const auto& [name, api_url] : plan.mem.remembered.failsafe) {
-      if (name == plan.id.node || plan.f.known_members.contains(name) ||
-          std::ranges::count(keyless, name, &Member::name) > 0)
-        continue;
-      auto& member = keyless.emplace_back();
-      member.name = name;
-      member.api_url = api_url;
-    }
-  return keyless;
-}
-
 // Waits if a member knows a newer configuration, or a newer `sync`, than this node.
 bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   for (const auto* asked : {&probes, &of_keyless})
@@ -514,6 +492,26 @@ bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
 }
 
 }  // namespace
+
+std::vector<Member> keyless_members(const Plan& plan) {
+  std::vector<Member> keyless;
+  // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
+  if (failsafe_is_kept(plan) &&
+      (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
+    for (auto& member : listed_in_failsafe(plan))
+      if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
+  // A restored `failsafe` lacks the members that have joined since the backup. One of them may lead.
+  if (plan.restored)
+    for (const auto& [name, api_url] : plan.mem.remembered.failsafe) {
+      if (name == plan.id.node || plan.f.known_members.contains(name) ||
+          std::ranges::count(keyless, name, &Member::name) > 0)
+        continue;
+      auto& member = keyless.emplace_back();
+      member.name = name;
+      member.api_url = api_url;
+    }
+  return keyless;
+}
 
 bool acquire_lock(Plan& plan) {
   if (!plan.unlocked || plan.node->role != NodeView::Role::replica) return false;
