@@ -185,6 +185,19 @@ const std::vector<RejoinRow> rows = {
        f.upstream_in_recovery = f.standby_cluster = true;
      },
      RejoinStep::follow},
+    {"a standby leader that ends where our timeline begins only lags, even after a loss of the "
+     "store",
+     [](RejoinFacts& f) {
+       as_standby(f, 0x3000, 2);
+       f.local.timeline = TimelineId{2};
+       f.local_history = f.upstream_history;
+       f.upstream_history.clear();
+       f.upstream_timeline = TimelineId{1};
+       f.upstream_flush = f.local_history.back().end;
+       f.upstream_in_recovery = f.standby_cluster = true;
+       f.losses = {{TimelineId{1}, Lsn{0x800}}};
+     },
+     RejoinStep::follow},
     {"a standby without a checkpoint on a timeline that the upstream lacks is copied",
      [](RejoinFacts& f) {
        as_standby(f, 0x1050, 2);

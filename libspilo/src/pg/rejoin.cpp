@@ -345,7 +345,13 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
   // is where ours began, and that can be after the end of its log.
   const bool stayed = facts.upstream_in_recovery && facts.upstream_timeline == parted->timeline;
   const LogPosition common{parted->timeline, stayed && own_timeline ? Lsn{} : parted->at};
+  // The leader of a standby cluster may be a copy of an old backup. If it has no WAL after the start
+  // of our timeline, it only lags. This replica may then have the last copy of the newer commits.
+  const bool only_lags = stayed && own_timeline && !end.as_primary &&
+                         facts.upstream_flush != Lsn{} && facts.upstream_flush <= parted->at;
   const auto newer_if_it_ends_at = [&](Lsn last) {
+    // With kept data, this replica would not be promoted in place of its lagging leader.
+    if (only_lags && !facts.removable) return false;
     return may_be_newer(facts.losses, common, {end.timeline, last}, own_timeline);
   };
   if (newer_if_it_ends_at(end.end)) return keep(where);
@@ -380,10 +386,7 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
     if (decision.step == RejoinStep::full_copy) decision.parted = parted;
     return decision;
   }
-  // The leader of a standby cluster may be a copy of an old backup. If its WAL ends before our
-  // timeline begins, it only lags. This replica may then have the last copy of the newer commits.
-  const bool lags = facts.upstream_flush != Lsn{} && facts.upstream_flush < parted->at;
-  if (stayed && own_timeline && lags && !end.as_primary)
+  if (only_lags)
     return {RejoinStep::follow,
             fmt::format("the upstream is a standby that has WAL only up to {}: {}",
                         to_text(facts.upstream_flush),
