@@ -191,6 +191,18 @@ TEST_CASE("decide: operators' requests") {
        },
        "task-running",
        {"cancel-task"}},
+      {"a request to reinitialize a replica that is ahead of its standby leader is refused",
+       [&](Case& c) {
+         ask(c, Kind::reinitialize);
+         c.cluster().term.follows_outside = true;
+         c.cluster().members[1].xlog_location = Lsn{500};
+         c.node().streaming = false;
+         c.task(TaskKind::rejoin);
+       },
+       "task-running",
+       {"reply 503 this member has more WAL than the standby leader n2 has reported. If the other "
+        "site is lost, that WAL may exist only here. To delete it, repeat the command with "
+        "--force"}},
       {"a request to reinitialize names the data that it would delete although a task runs",
        [&](Case& c) {
          ask(c, Kind::reinitialize);

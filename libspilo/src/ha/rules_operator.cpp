@@ -48,6 +48,17 @@ bool copies_outside(const Plan& plan, bool force) {
          (force || !plan.cluster->term.own_history) && upstream_of(plan).remote;
 }
 
+// Whether this replica has WAL that the leader of its standby cluster has not received.
+bool is_ahead_of_standby_leader(const Plan& plan) {
+  const auto& node = *plan.node;
+  const auto* leader = plan.cluster->member(plan.cluster->leader->holder);
+  if (leader == nullptr || !plan.cluster->term.follows_outside) return false;
+  // The leader's key can be outdated. But the leader has all WAL that it has sent to this server.
+  if (node.streaming && node.received >= node.replayed) return false;
+  return node.timeline > leader->timeline ||
+         (node.timeline == leader->timeline && node.end_of_wal_files() > leader->xlog_location);
+}
+
 // The answer to an operator's request that is refused.
 struct Refusal {
   int status;
@@ -63,6 +74,13 @@ std::optional<Refusal> keeps_data(const Plan& plan, const OperatorRequest& reque
         "this standby cluster may have commits that the external server lacks. To delete "
         "them, repeat the command with --force"};
   const bool whole = plan.node != nullptr && plan.node->data_dir == NodeView::DataDir::initialized;
+  if (plan.leader_other && whole && is_ahead_of_standby_leader(plan))
+    return Refusal{
+        503,
+        fmt::format(
+            "this member has more WAL than the standby leader {} has reported. If the other site "
+            "is lost, that WAL may exist only here. To delete it, repeat the command with --force",
+            plan.cluster->leader->holder.str())};
   const bool follows = whole && plan.node->streaming && !plan.mem.own_history;
   if (plan.leader_other && whole && !follows && parted_before_loss(plan))
     return Refusal{
