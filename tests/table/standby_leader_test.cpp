@@ -397,3 +397,18 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
   CHECK(decision.summary.starts_with("not racing: the data of this node are from a backup"));
   CHECK(decision.memory.published.branched_early);
 }
+
+TEST_CASE("decide: a standby leader writes `sync` before its promotion, but not at its restart") {
+  auto c = healthy();
+  i_lead_it(c);
+  c.config().standby_cluster.reset();
+  c.config().synchronous_mode = true;
+  c.node().streaming = false;
+  for (const std::string session : {"earlier", "s1"}) {
+    c.lead("n1", session.c_str());
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* grant = effect_of<ha::AcquireLock>(decision);
+    REQUIRE_MESSAGE(grant != nullptr, decision.summary);
+    CHECK(grant->sync.has_value() == (session == "s1"));
+  }
+}

@@ -468,7 +468,12 @@ void Plan::take_lock(std::optional<dcs::Version> rebind, dcs::Version wanted, bo
   const bool promotes = !writable && (!rebind || cluster->sync.leader != id.node);
   // Without `sync` any member can be elected, and keep_sync() does not run while the server hangs.
   const bool missing = cluster->sync.leader.empty();
-  if (config.synchronous_mode && standby == nullptr && (promotes || restored || missing))
+  // A restarted standby leader may still leave its promotion to a member with more WAL, and `sync`
+  // would exclude that member. The rule `promote` requests another grant, which writes `sync`.
+  const bool undecided = order.next.follows_outside && node->role == NodeView::Role::replica &&
+                         lock_mine && cluster->leader->session != f.session;
+  if (config.synchronous_mode && standby == nullptr &&
+      (restored || (!undecided && (promotes || missing))))
     order.sync = sync_after_us(*this);
   // A restored store has forgotten which standbys had every commit, so `sync` must name none.
   if (order.sync && restored) order.sync->voters.clear();
