@@ -507,6 +507,13 @@ TEST_CASE("the end of a pause is saved even if no new file can be written") {
     a.controller->configure(config);
   }
   SUBCASE("the pause has ended before this agent started") {}
+  SUBCASE("Patroni has saved the pause") {
+    std::ofstream(saved)
+        << R"({"slots": {"pause": {"type": "physical"}}, "ttl": 20, "pause": true})";
+  }
+  SUBCASE("the value is a number") {
+    std::ofstream(saved) << R"({"pause":1,"ttl":20})";
+  }
   config.pause = false;
   a.controller->configure(config);
   CHECK(a.observe_until([&](const NodeView&) { return !a.controller->last_config()->pause; }, 20s));

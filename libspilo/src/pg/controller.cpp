@@ -309,15 +309,16 @@ void PgController::configure(const DynamicConfig& config) {
   // A pause may also have ended while no agent was running.
   const bool first = impl_->dynamic.document.is_null() && !config.document.is_null();
   if ((impl_->dynamic.pause || first) && !config.pause)
-    impl_->background.spawn(
-        end_saved_pause(impl_->writer, impl_->configuration.dynamic_config_path()),
-        "save the end of the pause");
+    impl_->background.spawn(save_end_of_pause(TimePoint::max()), "save the end of the pause");
   impl_->dynamic = config;
   if (!config.synchronous_mode) {
     impl_->sync_commits.note_drop();
     impl_->configuration.drop_sync_names();
   }
   impl_->use_options();
+}
+Async<void> PgController::save_end_of_pause(TimePoint deadline) {
+  return end_saved_pause(impl_->writer, impl_->configuration.dynamic_config_path(), deadline);
 }
 void PgController::configure_first_start(const DynamicConfig& planned) {
   configure(planned);

@@ -4,30 +4,45 @@
 #include <unistd.h>
 
 #include "../core/file_descriptor.hpp"
+#include "spilo/model/dynamic_config.hpp"
 
 namespace spilo::pg {
 namespace {
 
+bool shows_pause(const std::string& text) {
+  const auto document = json::parse(text);
+  const auto config = document.has_value() ? parse_dynamic_config(*document) : std::nullopt;
+  return config && config->pause;
+}
+
+// The file may come from Patroni, and `pause` has several spellings. So the parser confirms the change.
 Result<void> overwrite_pause(const std::string& path) {
-  // The agent writes its JSON without spaces.
-  constexpr std::string_view paused = R"("pause":true)";
-  constexpr std::string_view resumed = R"("pause":null)";
   const auto text = read_file(path);
-  const auto at = text.has_value() ? text->rfind(paused) : std::string::npos;
-  if (at == std::string::npos) return {};
-  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_DSYNC | O_CLOEXEC));
-  if (!file || ::pwrite(file.get(), resumed.data(), resumed.size(), static_cast<off_t>(at)) < 0)
-    return file_error("write", path);
+  if (text.has_error() || !shows_pause(*text)) return {};
+  constexpr std::string_view key = R"("pause")";
+  for (auto found = text->find(key); found != std::string::npos;
+       found = text->find(key, found + 1)) {
+    const auto at = text->find(':', found) + 1;
+    const auto size = text->find_first_of(",}", at) - at;
+    std::string value = size >= 4 ? "null" : "0";
+    value.resize(size, ' ');
+    const auto changed = std::string(*text).replace(at, size, value);
+    if (json::parse(changed).has_error() || shows_pause(changed)) continue;
+    const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_DSYNC | O_CLOEXEC));
+    if (!file || ::pwrite(file.get(), value.data(), size, static_cast<off_t>(at)) < 0)
+      return file_error("write", path);
+    break;
+  }
   return {};
 }
 
 }  // namespace
 
-Async<void> end_saved_pause(DiskWriter& writer, std::string path) {
+Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline) {
   std::function<Result<DiskWriter::Work>()> choose = [&path] {
     return DiskWriter::Work([path] { return overwrite_pause(path); });
   };
-  co_return co_await writer.run(std::move(choose), TimePoint::max());
+  co_return co_await writer.run(std::move(choose), deadline);
 }
 
 }  // namespace spilo::pg

@@ -9,6 +9,6 @@
 namespace spilo::pg {
 
 // Overwrites only the value of `pause` in the file at `path`. A full disk has no room for a new file.
-Async<void> end_saved_pause(DiskWriter& writer, std::string path);
+Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline);
 
 }  // namespace spilo::pg

@@ -53,6 +53,9 @@ class PgController final : public Postgres {
   // Returns the cluster's configuration that was last applied to this data directory, by this agent
   // or an earlier one. Returns nothing if there is none, or if it can't be read.
   std::optional<DynamicConfig> last_config() const;
+  // Ends a pause in that configuration. configure() does this, too. Await the result before you
+  // destroy this object.
+  Async<void> save_end_of_pause(TimePoint deadline);
   // Renames the file with that configuration if it has no `standby_cluster`, and came with a
   // copy of another data directory. Returns true if it was renamed.
   bool forget_copied_config();
