@@ -49,6 +49,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_store();
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_name();
   boost::asio::awaitable<void> end_second_primary(ClusterView view);
+  boost::asio::awaitable<void> fence_without_supervisor(ClusterView view);
   boost::asio::awaitable<std::string> node_elsewhere(ClusterView view);
   bool rest_may_block() const;
   boost::asio::awaitable<bool> speak_without_store();

@@ -171,7 +171,7 @@ awaitable<int> Node::Impl::work() {
   if (stand_in)
     for (auto& heard : stand_in->heard()) supervisor->post(std::move(heard));
   if (!open_rest()) {
-    co_await end_second_primary(std::move(*view));
+    co_await fence_without_supervisor(std::move(*view));
     co_return 1;
   }
   start_registry();

@@ -77,6 +77,10 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     if (refused) break;
     const auto problem = view.error().text();
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
+    if (told.empty() && last_config && last_config->pause)
+      logger.warning(
+          "the cluster was paused when last seen, so this agent does not end a primary before it "
+          "has read the store");
     told = problem;
     // Give up only 1 s after leases_over, for two reasons. A permission that was just granted may
     // not have reached all members of the store yet. And end_leaderless_primary() must run first.
@@ -107,7 +111,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_name() {
     if (!use.api_url.empty()) refused = co_await agent_answers(use.api_url, use.only_answer_counts);
     if (!refused && use.why.empty() && !use.api_url.empty() && !use.only_answer_counts)
       use.why = co_await node_elsewhere(*view);
-    if (refused || !use.why.empty()) co_await end_second_primary(*view);
+    if (refused || !use.why.empty()) co_await fence_without_supervisor(*view);
     if (refused) break;
     if (use.why.empty()) co_return view;
     if (use.why != told)
@@ -141,6 +145,15 @@ awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
                      : "it has no lease");
   const auto ended = postgres->kill_now();
   if (ended.has_error()) logger.error("{}", ended.error().text());
+}
+
+// For an agent that may exit before its supervisor runs. The next agent may not reach the store, and
+// a saved pause would then keep it from ending a second primary.
+awaitable<void> Node::Impl::fence_without_supervisor(ClusterView view) {
+  co_await end_second_primary(view);
+  if (!alone || !view.config || view.config->pause) co_return;
+  const auto saved = co_await postgres->save_end_of_pause(clock.now() + 2s);
+  if (saved.has_error()) logger.warning("can't save the end of a pause: {}", saved.error().text());
 }
 
 // Returns the sign that a node with our name may run on another machine. Empty: there is none.
