@@ -2,7 +2,7 @@
 
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <cerrno>
+#include <utility>
 
 #include "link.hpp"
 
@@ -67,8 +67,9 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
     const auto known = link.directory();
     const bool known_ended = known.inode == 0 || guard::end_server(known).complete();
     const auto at_path = guard::end_server(options.data_dir.c_str());
-    logger.error("ending PostgreSQL: its lease has expired, and its guard has not ended it");
-    if (known_ended && (at_path.complete() || at_path.error == ENOENT)) {
+    if (!std::exchange(told, true))
+      logger.error("ending PostgreSQL: its lease has expired, and its guard has not ended it");
+    if (known_ended && at_path.complete()) {
       link = {};
       return;
     }
@@ -82,6 +83,7 @@ struct EarlierGuard::Impl : std::enable_shared_from_this<EarlierGuard::Impl> {
   boost::asio::posix::stream_descriptor death;
   boost::asio::steady_timer timer;
   guard::Link link;
+  bool told = false;
 };
 
 EarlierGuard::EarlierGuard(boost::asio::any_io_executor executor,
