@@ -587,3 +587,15 @@ TEST_CASE("decide: the leader reports commits that wait for a person's standby n
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
   CHECK_MESSAGE(summary.starts_with("commits wait: too few standbys match"), summary);
 }
+
+TEST_CASE("decide: the leader reports commits that wait for one of two standbys") {
+  auto c = healthy();
+  leads(c, "on", "23", 0, "2 (n2,n3)");
+  c.config().synchronous_mode_strict = true;
+  streams(c, "n2");
+  CHECK(ha::decide(c.id, c.facts, c.memory).memory.sync_problem.empty());
+  c.memory.too_few_standbys_since = t0 - 1min;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.summary.starts_with("commits wait: too few"));
+  CHECK_FALSE(decision.memory.unconfirmed);
+}

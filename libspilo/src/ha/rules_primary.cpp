@@ -462,7 +462,8 @@ bool unconfirmed(Plan& plan) {
 
 bool keep_lock(Plan& plan) {
   if (!plan.lock_held || !plan.node->accepts_writes()) return false;
-  if ((!plan.config.synchronous_mode || plan.mem.sync_names_failed) &&
+  const bool commits_wait = plan.mem.too_few_standbys_since != TimePoint{};
+  if ((!plan.config.synchronous_mode || plan.mem.sync_names_failed || commits_wait) &&
       !plan.mem.sync_problem.empty())
     return plan.say("{}", plan.mem.sync_problem);
   return plan.say("no action. I am ({}), the leader with the lock", plan.id.node.str());

@@ -188,14 +188,15 @@ std::string missing_confirmations(const Plan& plan) {
   return confirming >= names.count ? std::string() : silent;
 }
 
-// True if none of the standbys that commits wait for has been connected for a while.
-bool lost_all_standbys(Plan& plan) {
+// True if fewer than `needed` of the standbys that commits wait for have been connected for a while.
+bool lacks_standbys(Plan& plan, int needed, TimePoint& since) {
   const auto& names = plan.node->sync_names;
-  const bool connected = std::ranges::any_of(plan.node->wal_senders, [&](const WalSender& sender) {
-    return sender.state == "streaming" && names.names.contains(NodeName(sender.application_name));
-  });
-  auto& since = plan.mem.no_standby_since;
-  if (connected || names.count == 0) {
+  const auto connected =
+      std::ranges::count_if(plan.node->wal_senders, [&](const WalSender& sender) {
+        return sender.state == "streaming" &&
+               names.names.contains(NodeName(sender.application_name));
+      });
+  if (connected >= needed) {
     since = TimePoint{};
     return false;
   }
@@ -275,6 +276,7 @@ void watch_standbys(Plan& plan) {
   if (!has_standbys(plan)) {
     plan.mem.shared_names.clear();
     plan.mem.sync_names_failed = false;
+    plan.mem.too_few_standbys_since = TimePoint{};
     return watch_unmanaged_names(plan);
   }
   find_shared_names(plan);
@@ -302,7 +304,9 @@ void watch_standbys(Plan& plan) {
             plan.node->sync_names_text,
             to_text(plan.mem.sync_asked));
   const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
-  if (lost_all_standbys(plan)) {
+  const int needed = plan.node->sync_names.count;
+  const bool too_few = lacks_standbys(plan, needed, plan.mem.too_few_standbys_since);
+  if (lacks_standbys(plan, std::min(needed, 1), plan.mem.no_standby_since)) {
     plan.mem.unconfirmed = true;
     plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
     const auto failed = plan.f.failed_writes.find(InFlight::sync);
@@ -312,6 +316,12 @@ void watch_standbys(Plan& plan) {
     return;
   }
   const auto silent = missing_confirmations(plan);
+  if (auto& problem = plan.mem.sync_problem; silent.empty() && too_few)
+    problem =
+        fmt::format("commits wait: too few standbys match synchronous_standby_names = '{}'{}{}",
+                    plan.node->sync_names_text,
+                    problem.empty() ? "" : "; ",
+                    problem);
   if (silent.empty()) return;
   plan.mem.unconfirmed = std::ranges::none_of(plan.node->wal_senders, [&](const auto& sender) {
     return sender.state == "streaming" && !is_silent(plan, sender);

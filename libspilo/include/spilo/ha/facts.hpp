@@ -711,8 +711,9 @@ struct StandbyTrustMemory {
   std::string sync_problem;      // as Member::sync_problem
   bool unconfirmed = false;      // as Member::unconfirmed
   TimePoint no_standby_since{};  // since when commits wait, and no synchronous standby is connected
-  TimePoint unconfirmed_left_at{};  // our last release because of `unconfirmed`
-  std::vector<NodeName> reaches;    // as Member::reaches
+  TimePoint too_few_standbys_since{};  // the same, but some standbys may be connected
+  TimePoint unconfirmed_left_at{};     // our last release because of `unconfirmed`
+  std::vector<NodeName> reaches;       // as Member::reaches
 
   bool operator==(const StandbyTrustMemory&) const = default;
 };
