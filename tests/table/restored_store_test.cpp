@@ -602,6 +602,9 @@ TEST_CASE("decide: a named candidate gives way to a newer timeline that the stor
   SUBCASE("it has recognised a restore") {
     c.memory.restored_at = t0 - 1min;
   }
+  SUBCASE("it has streamed") {
+    c.facts.has_streamed = true;
+  }
   SUBCASE("it has just started, and only `failsafe` lists the member") {
     const NodeName name("n3");
     c.facts.has_streamed = false;
