@@ -412,3 +412,17 @@ TEST_CASE("decide: a standby leader writes `sync` before its promotion, but not 
     CHECK(grant->sync.has_value() == (session == "s1"));
   }
 }
+
+TEST_CASE("decide: a replica keeps a newer timeline while its standby leader does not stream") {
+  for (const std::string state : {"", "streaming"}) {
+    auto c = healthy();
+    standby(c);
+    c.cluster().term.follows_outside = true;
+    c.cluster().members[1].replication_state = state;
+    c.stopped();
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* start = effect_of<ha::StartTask>(decision);
+    REQUIRE_MESSAGE(start != nullptr, decision.summary);
+    CHECK(start->task.keeps_newer_timeline == state.empty());
+  }
+}

@@ -108,6 +108,18 @@ bool may_lack_wal_of_site(const Plan& plan) {
          node.last_lsn() != Lsn{} && node.last_lsn() < plan.cluster->status.optime;
 }
 
+bool leader_may_have_missed_failover(const Plan& plan) {
+  if (plan.standby == nullptr || plan.standby->host.empty() || !plan.leader_other) return false;
+  // In these cases this replica's timeline is not the other site's, or an operator has given it up.
+  const auto& node = *plan.node;
+  if (node.role != NodeView::Role::replica || plan.mem.own_history ||
+      plan.mem.remembered.own_history || plan.cluster->term.own_history ||
+      plan.is_given_up(plan.id.node, node.timeline, node.last_lsn()))
+    return false;
+  const auto* leader = plan.cluster->member(plan.cluster->leader->holder);
+  return leader == nullptr || leader->replication_state != "streaming";
+}
+
 bool restores_other_site(const Plan& plan) {
   const auto& node = *plan.node;
   return plan.cluster->term.follows_outside && node.makes_progress && !node.streaming &&

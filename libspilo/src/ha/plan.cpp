@@ -610,6 +610,7 @@ void Plan::start(Task task) {
     if (counts) task.losses = losses_before_leader(*this);
     if (leader_other && cluster->leader->holder == cluster->term.holder && !task.upstream.remote)
       task.granted_timeline = granted_timeline();
+    task.keeps_newer_timeline = !task.upstream.remote && leader_may_have_missed_failover(*this);
     task.only_copy =
         !id.plant.no_kept_copy && std::ranges::none_of(cluster->members, [&](const Member& member) {
           // `promote-cluster` cancels a repair from the external server. Another member must then lead.

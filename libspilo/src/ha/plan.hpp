@@ -488,6 +488,9 @@ bool has_its_commits(const Plan& plan,
                      const LogPosition& end);
 
 // ---- data that were replaced by older ones (older_data.cpp) ----
+// Whether the standby leader may be on a timeline that the other site has left. This replica can then
+// have the last copy of that site's later commits.
+bool leader_may_have_missed_failover(const Plan& plan);
 // Whether a log that ends at `end` lacks a part of an earlier log that ended at `led`. `recovered`:
 // crash recovery might have removed an incomplete record from the end of the earlier log.
 bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) noexcept;

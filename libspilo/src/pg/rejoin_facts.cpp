@@ -131,7 +131,7 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     facts.upstream_flush = state->flush;
     if (task.upstream.remote) outside_end = state->flush;
     facts.upstream_in_recovery = state->in_recovery;
-    facts.standby_cluster = dynamic.standby_cluster.has_value();
+    facts.standby_cluster = dynamic.standby_cluster && !task.keeps_newer_timeline;
     facts.upstream_history = state->history;
     // In a standby cluster, do not wait for a promotion. No member is promoted there, and the
     // external server might be promoted much later.

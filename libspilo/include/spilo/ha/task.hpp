@@ -132,6 +132,8 @@ struct Task {
   bool own_wal_first = false;
   // For promote: remove a recovery target first, because this server was elected for all its WAL.
   bool removes_target = false;
+  // For rejoin in a standby cluster: a replica is not rewound to an older timeline of its upstream.
+  bool keeps_newer_timeline = false;
   bool operator==(const Task&) const = default;
 };
 

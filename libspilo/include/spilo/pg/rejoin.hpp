@@ -52,8 +52,8 @@ struct RejoinFacts {
   // replays all its WAL when it starts. After a clean shutdown its data files do not depend on the
   // WAL after the last position in its control file.
   bool surplus = false;
-  // True if the upstream leads a standby cluster. Its data then count even if its timeline is older
-  // than ours.
+  // True if the upstream leads a standby cluster, and its data count even if its timeline is older
+  // than ours: see Task::keeps_newer_timeline.
   bool standby_cluster = false;
   // True if the external server is a primary on our timeline, and has all WAL of the upstream, but not
   // the end of ours. The upstream's data were then replaced.
