@@ -618,6 +618,10 @@ TEST_CASE("decide: a named candidate gives way to a newer timeline that the stor
   c.answered("n2", 900);
   auto& member = c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  member.wal_timeline = TimelineId{3};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
+  c.node().wal_timeline = TimelineId{3};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
   member.timeline = TimelineId{3};
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }

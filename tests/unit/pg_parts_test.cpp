@@ -252,6 +252,8 @@ TEST_CASE("a log goes on if the next segment has new content") {
   CHECK(!goes_on(0x400001));
   CHECK(goes_on(0x500001));
   CHECK(!goes_on(0x600001));
+  put("000000040000000000000007", 0x10);  // has no new content
+  CHECK(newest_wal_timeline(directory.path(), control) == TimelineId{3});
 }
 
 TEST_CASE("the log of a standby ends at the first missing segment") {

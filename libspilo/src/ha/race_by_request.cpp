@@ -43,7 +43,9 @@ bool newer_copy_left(Plan& plan) {
   const auto since = std::max(round_began(plan), plan.mem.request_seen_at);
   const auto probes = probe_all(plan, since);
   for (const auto* peer : probes.answers) {
-    const auto newer = timeline_of_data(plan, *peer);
+    auto newer = timeline_of_data(plan, *peer);
+    // Two members with the same WAL files must not refer the operator to each other.
+    if (peer->wal_timeline > plan.node->wal_timeline) newer = std::max(newer, peer->wal_timeline);
     if (newer <= plan.node->timeline) continue;
     const auto* key = plan.cluster->member(peer->node);
     if (plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion))

@@ -97,6 +97,7 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
   if (own != nullptr) {  // reported even if the server is down
     out.home = own->get_string("home");
     out.timeline = timeline_of(own->find("timeline"));
+    out.wal_timeline = timeline_of(own->find("wal_timeline"));
     out.starts_if_named = own->get_bool("starts_if_named");
     out.from_backup = own->get_bool("from_backup");
     out.read_failed = own->get_bool("read_failed");

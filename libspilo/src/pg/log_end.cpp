@@ -46,6 +46,7 @@ struct Segment {
   std::string path;
   std::uint64_t begin = 0;
   std::uint64_t page_size = 0;
+  TimelineId timeline{};
 
   std::string read(std::uint64_t page, std::size_t length) const {
     return read_at(path, page * page_size, length);
@@ -71,9 +72,14 @@ std::vector<Segment> segments_of(const std::string& directory,
     if (name.size() != 24 || (newer ? name < prefix : !name.starts_with(prefix))) continue;
     std::uint64_t log = 0;
     std::uint64_t number = 0;
+    std::uint32_t line = 0;
+    std::from_chars(name.data(), name.data() + 8, line, 16);
     std::from_chars(name.data() + 8, name.data() + 16, log, 16);
     std::from_chars(name.data() + 16, name.data() + 24, number, 16);
-    out.push_back({directory + "/" + name, (log << 32) + number * size, control.wal_block_size});
+    out.push_back({directory + "/" + name,
+                   (log << 32) + number * size,
+                   control.wal_block_size,
+                   TimelineId{line}});
   }
   std::ranges::sort(out, {}, &Segment::begin);
   return out;
@@ -169,6 +175,16 @@ Result<void> copy_missing_pages(const Segment& parent,
 }
 
 }  // namespace
+
+TimelineId newest_wal_timeline(const std::string& data_dir, const ControlData& control) {
+  TimelineId newest{};
+  for (const auto& segment : segments_of(data_dir + "/pg_wal", control, true))
+    if (segment.timeline > newest &&
+        segment.begin + control.wal_segment_size > to_int(control.checkpoint) &&
+        segment.has_page(0))
+      newest = segment.timeline;
+  return newest;
+}
 
 Lsn log_end(const std::string& data_dir, const ControlData& control) {
   if (control.wal_segment_size == 0 || control.wal_block_size == 0) return Lsn{};

@@ -14,6 +14,9 @@ namespace spilo::pg {
 // For a crashed primary: returns the end of the flushed log, or a higher position if the log ends
 // with unflushed or incomplete records. 0: there is no log of the last timeline.
 Lsn log_end(const std::string& data_dir, const ControlData& control);
+// For a standby: returns the newest timeline that has WAL after the last checkpoint. 0: there is none.
+// pg_control can lack that timeline until the next restartpoint.
+TimelineId newest_wal_timeline(const std::string& data_dir, const ControlData& control);
 // For a standby: whether pg_wal has WAL in the segment that follows the one with `position`.
 bool log_goes_on(const std::string& data_dir, const ControlData& control, Lsn position);
 // For a standby: returns the beginning of the first segment between `replayed` and `end` that pg_wal

@@ -262,6 +262,12 @@ void PgController::Impl::look_at_control_file(NodeView& view) {
 
 namespace {
 
+void look_at_wal_files(const std::string& data_dir, NodeView& view) {
+  if (view.role != NodeView::Role::replica || view.streaming) return;
+  if (const auto control = read_control_file(data_dir); control.has_value())
+    view.wal_timeline = newest_wal_timeline(data_dir, *control);
+}
+
 // Whether the file system has failed, for example because its volume is lost.
 bool has_failed(const std::string& data_dir) {
   const int fd = ::open((data_dir + "/PG_VERSION").c_str(), O_RDONLY | O_CLOEXEC);
@@ -318,6 +324,7 @@ void PgController::Impl::report_down(NodeView& view) {
   const bool clean =
       view.control_state == "shut down" || view.control_state == "shut down in recovery";
   view.process = clean ? NodeView::Process::stopped : NodeView::Process::crashed;
+  if (!waits) look_at_wal_files(options.data_dir, view);
   if (clean || view.role != NodeView::Role::primary) return;
   if (waits) {
     // Reading the WAL could block the agent for as long as the disk hangs.
@@ -572,6 +579,8 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     }
   }
   look_at_address(view, *file);
+  if (view.has_started() ? view.replays : view.process == NodeView::Process::starting)
+    look_at_wal_files(options.data_dir, view);
   // End the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
   if (!task_running && (view.running() || view.waits_for_primary)) {
     const auto kept = read_file(own_wal_first_path());

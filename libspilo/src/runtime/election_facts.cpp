@@ -51,6 +51,8 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
       ran_without_standby_signal(node, status.identity.node, status.cluster->term))
     out.set("starts_if_named", true);
   if (node.data_dir == NodeView::DataDir::empty && !node.volume_missing) out.set("no_data", true);
+  if (node.wal_timeline != TimelineId{})
+    out.set("wal_timeline", std::int64_t{to_int(node.wal_timeline)});
   if (!node.home.empty()) out.set("home", node.home);
   if (node.down() && node.timeline != TimelineId{})
     out.set("timeline", std::int64_t{to_int(node.timeline)});

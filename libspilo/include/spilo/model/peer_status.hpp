@@ -74,6 +74,7 @@ struct PeerStatus {
   UnrecordedPositions unrecorded{};
   bool starts_if_named = false;  // its server is down until an operator names this member
   Lsn wal_end{};                 // with `has_more`: the end of its WAL files; zero: unknown
+  TimelineId wal_timeline{};     // as NodeView::wal_timeline
   bool operator==(const PeerStatus&) const = default;
 };
 
