@@ -241,6 +241,10 @@ TEST_CASE("decide: a standby of the leader keeps its logical slots despite its t
   auto c = healthy();
   c.config().synchronous_mode = c.config().synchronous_mode_strict = true;
   c.cluster().sync.leader = NodeName("n2");
+  const auto leader = std::exchange(c.node().upstream, "10.0.0.3:5432");
+  SUBCASE("it still follows the leader") {
+    c.node().upstream = leader;
+  }
   SUBCASE("it is a synchronous standby") {
     c.cluster().sync.voters = {c.id.node};
   }

@@ -208,7 +208,12 @@ std::vector<LogicalSlot> permanent_logical(const Plan& plan) {
 
 bool keeps_copies(const Plan& plan) {
   // A node with the lock needs copies of the logical slots, because it is about to be the primary.
-  return plan.lock_mine || keeps_copies(plan, plan.id.node, plan.id.tags);
+  const auto& tags = plan.id.tags;
+  if (plan.lock_mine || keeps_copies(plan, plan.id.node, tags)) return true;
+  // A replica can stay at the leader despite its tag replicatefrom: see next_upstream().
+  const auto* source = plan.cluster->member(tags.replicatefrom);
+  return !tags.nofailover && !tags.nostream && source != nullptr &&
+         !follows(plan, Upstream{.conn_url = source->conn_url});
 }
 
 // Returns the slot on this server; null if there is none. An invalidated copy on a replica counts
