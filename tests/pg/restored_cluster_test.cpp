@@ -33,6 +33,8 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     REQUIRE(taken.has_value());
     REQUIRE_MESSAGE(taken->ok(), taken->last_words());
   }
+  std::ofstream(backup + "/postgresql.base.conf", std::ios::app)
+      << "archive_cleanup_command = 'true'\n";
   std::ofstream(backup + "/spilo.cluster.json") << "written before the backup";
   for (const bool in_place : {false, true}) {
     CAPTURE(in_place);
@@ -64,6 +66,7 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
     CHECK(to_int(view.timeline) == 2);
     CHECK(b.value("SELECT row FROM t") == "1");
     CHECK(b.value("SELECT count(*) FROM pg_roles WHERE rolvaliduntil < now()") == "0");
+    CHECK(b.value("SHOW archive_cleanup_command") == "");
     CHECK(b.value("SHOW hot_standby") == "on");
     CHECK(b.value("SHOW listen_addresses") == "127.0.0.1");
     CHECK(slurp(b.options.log_file).find("another one") == std::string::npos);

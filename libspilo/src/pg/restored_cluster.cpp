@@ -61,6 +61,17 @@ bool has_signal_file(const std::string& data_dir) {
   return exists(data_dir + "/recovery.signal") || exists(data_dir + "/standby.signal");
 }
 
+// The backup's archive_cleanup_command names the archive of the backup's cluster. The new cluster's
+// replicas would delete WAL there that another restore needs.
+Result<void> drop_inherited_cleanup(const PgOptions& options) {
+  const auto path = fmt::format("{}/{}.base.conf", options.data_dir, options.config_base_name);
+  if (!exists(path)) return {};
+  const auto text = read_file(path);
+  if (text.has_error()) return text.error();
+  const auto reset = "\n" + conf_line("archive_cleanup_command", "");
+  return text->ends_with(reset) ? Result<void>{} : write_file(path, *text + reset, 0600);
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
@@ -153,6 +164,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   std::optional<Following> none;
   auto valid = co_await configuration.validate(none);
   configuration.keep_recovery_conf(false);
+  if (valid.has_value() && is_new) valid = drop_inherited_cleanup(options);
   if (valid.has_error()) co_return valid.error();
   // Put these settings in a file, because they contain passwords. Every local user can read the
   // arguments of a process.
