@@ -47,6 +47,8 @@ class StandIn {
   // Returns the last question of each leader. The supervisor gets these questions when it starts, so
   // that it keeps the promises, and knows how far the leader's log reached.
   std::vector<ha::FailsafeHeard> heard() const;
+  // The agent has read from the store that the cluster is not paused.
+  void note_resume() noexcept { paused_ = false; }
 
  private:
   struct Promise {
@@ -64,7 +66,7 @@ class StandIn {
   StatusBoard& board_;
   const ha::Identity identity_;
   const bool failsafe_;
-  const bool paused_;
+  bool paused_;
   const std::string upstream_;
   Logger logger_;
   Signal wake_;

@@ -152,8 +152,8 @@ awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
 awaitable<void> Node::Impl::fence_without_supervisor(ClusterView view) {
   co_await end_second_primary(view);
   if (!alone || !view.config || view.config->pause) co_return;
-  const auto saved = co_await postgres->save_end_of_pause(clock.now() + 2s);
-  if (saved.has_error()) logger.warning("can't save the end of a pause: {}", saved.error().text());
+  if (stand_in) stand_in->note_resume();
+  co_await postgres->save_end_of_pause(clock.now() + 2s);
 }
 
 // Returns the sign that a node with our name may run on another machine. Empty: there is none.

@@ -318,7 +318,8 @@ void PgController::configure(const DynamicConfig& config) {
   impl_->use_options();
 }
 Async<void> PgController::save_end_of_pause(TimePoint deadline) {
-  return end_saved_pause(impl_->writer, impl_->configuration.dynamic_config_path(), deadline);
+  return end_saved_pause(
+      impl_->writer, impl_->configuration.dynamic_config_path(), deadline, impl_->log);
 }
 void PgController::configure_first_start(const DynamicConfig& planned) {
   configure(planned);

@@ -38,11 +38,17 @@ Result<void> overwrite_pause(const std::string& path) {
 
 }  // namespace
 
-Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline) {
+Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline, Logger log) {
   std::function<Result<DiskWriter::Work>()> choose = [&path] {
     return DiskWriter::Work([path] { return overwrite_pause(path); });
   };
-  co_return co_await writer.run(std::move(choose), deadline);
+  const auto saved = co_await writer.run(std::move(choose), deadline);
+  if (saved.has_error() && !saved.error().is(errc::cancelled))
+    log.warning(
+        "the data directory may still show a pause ({}). An agent that starts without the store "
+        "would then not end a second primary",
+        saved.error().text());
+  co_return saved;
 }
 
 }  // namespace spilo::pg

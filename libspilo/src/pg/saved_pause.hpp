@@ -9,6 +9,7 @@
 namespace spilo::pg {
 
 // Overwrites only the value of `pause` in the file at `path`. A full disk has no room for a new file.
-Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline);
+// Logs a warning if this fails.
+Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline, Logger log);
 
 }  // namespace spilo::pg
