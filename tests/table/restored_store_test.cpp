@@ -602,7 +602,8 @@ TEST_CASE("decide: a named candidate gives way to a newer timeline that the stor
   SUBCASE("it has recognised a restore") {
     c.memory.restored_at = t0 - 1min;
   }
-  SUBCASE("it has streamed") {
+  SUBCASE("it has streamed, and the request was made under the backup's lock") {
+    c.cluster().failover.led_by = NodeName("n2");
     c.facts.has_streamed = true;
   }
   SUBCASE("it has just started, and only `failsafe` lists the member") {

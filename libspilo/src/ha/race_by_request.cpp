@@ -11,11 +11,6 @@ TimePoint last_promise_over(const Plan& plan) {
          plan.longest_lease();
 }
 
-// A stream from another replica proves nothing, because that replica can be as outdated as the store.
-bool has_followed_leader(const Plan& plan) {
-  return plan.f.has_streamed && plan.id.tags.replicatefrom.empty();
-}
-
 // Asks the same members as an election does.
 Probes probe_all(Plan& plan, TimePoint since) {
   const auto keyless = keyless_members(plan);
@@ -31,10 +26,8 @@ bool newer_copy_left(Plan& plan) {
   // does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
   // An emptied or restored store does not know the newest timeline, so ask the members. An agent
-  // may not recognise a restore, so always ask before a failover without a leader.
-  const bool unsure =
-      plan.mem.was_cut_off ||
-      (plan.named_in_failover() && (plan.request.led_by.empty() || !has_followed_leader(plan)));
+  // may not recognise a restore, so always ask before a failover.
+  const bool unsure = plan.mem.was_cut_off || plan.named_in_failover();
   const bool forgotten =
       (plan.store_is_blank() || plan.restored || unsure) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
@@ -65,7 +58,7 @@ bool newer_copy_left(Plan& plan) {
         peer->node.str(),
         peer->reachable ? ". If a person has promoted that server by mistake, stop its agent"
                         : ". Its PostgreSQL does not run yet. If it can't be "
-                          "started, stop its agent");
+                          "started, or if a person has promoted it by mistake, stop its agent");
   }
   return !probes.waiting_for.empty() &&
          plan.say("named to lead; asking {} whether it is on a newer timeline",
@@ -76,7 +69,7 @@ bool newer_copy_left(Plan& plan) {
 // reports the restore in `sync` only once the lock is free, and that write may come too late. So a
 // candidate that has not streamed since its agent's start asks the members itself.
 bool asks_about_restore(Plan& plan) {
-  if (!plan.synchronous || has_followed_leader(plan)) return false;
+  if (!plan.synchronous || plan.f.has_streamed) return false;
   const auto probes = probe_all(plan, round_began(plan));
   for (const auto* peer : probes.answers)
     if (!peer->reachable || peer->lsn > plan.node->last_lsn()) note_newer_sync(plan, *peer);
