@@ -188,7 +188,8 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
   const bool unusable = task.upstream.remote && !facts->upstream_problem.empty();
   // A position on an older timeline can be higher than ours.
   const bool lags =
-      task.upstream.remote && live != nullptr && !unusable &&
+      (task.upstream.remote || dynamic.standby_cluster) && live != nullptr &&
+      facts->upstream_problem.empty() &&
       (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
   // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
   bool keeps_slot =
