@@ -414,15 +414,17 @@ TEST_CASE("decide: a standby leader writes `sync` before its promotion, but not 
 }
 
 TEST_CASE("decide: a replica keeps a newer timeline while its standby leader does not stream") {
-  for (const std::string state : {"", "streaming"}) {
-    auto c = healthy();
-    standby(c);
-    c.cluster().term.follows_outside = true;
-    c.cluster().members[1].replication_state = state;
-    c.stopped();
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    const auto* start = effect_of<ha::StartTask>(decision);
-    REQUIRE_MESSAGE(start != nullptr, decision.summary);
-    CHECK(start->task.keeps_newer_timeline == state.empty());
-  }
+  for (const std::string state : {"", "streaming"})
+    for (const bool has_streamed : {false, true}) {
+      auto c = healthy();
+      if (has_streamed) c.node().remembered.streamed = c.node().timeline;
+      standby(c);
+      c.cluster().term.follows_outside = true;
+      c.cluster().members[1].replication_state = state;
+      c.stopped();
+      const auto decision = ha::decide(c.id, c.facts, c.memory);
+      const auto* start = effect_of<ha::StartTask>(decision);
+      REQUIRE_MESSAGE(start != nullptr, decision.summary);
+      CHECK(start->task.keeps_newer_timeline == (has_streamed && state.empty()));
+    }
 }

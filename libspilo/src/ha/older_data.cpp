@@ -110,8 +110,10 @@ bool may_lack_wal_of_site(const Plan& plan) {
 
 bool leader_may_have_missed_failover(const Plan& plan) {
   if (plan.standby == nullptr || plan.standby->host.empty() || !plan.leader_other) return false;
-  // In these cases this replica's timeline is not the other site's, or an operator has given it up.
   const auto& node = *plan.node;
+  // A person may have begun a timeline that this server has never streamed.
+  if (node.timeline > node.remembered.streamed) return false;
+  // In these cases this replica's timeline is not the other site's, or an operator has given it up.
   if (node.role != NodeView::Role::replica || plan.mem.own_history ||
       plan.mem.remembered.own_history || plan.cluster->term.own_history ||
       plan.is_given_up(plan.id.node, node.timeline, node.last_lsn()))

@@ -67,6 +67,8 @@ void note_followed(Plan& plan, const ClusterMemory& last) {
                        plan.node->role == NodeView::Role::replica;
   plan.mem.remembered.followed = follows ? plan.node->timeline : last.followed;
   plan.mem.remembered.followed_home = follows ? plan.node->home : last.followed_home;
+  const bool streams = follows && plan.standby != nullptr && plan.node->streaming;
+  plan.mem.remembered.streamed = streams ? plan.node->timeline : last.streamed;
 }
 
 // Whether this replica is on a newer timeline than its running leader. It has then followed a member

@@ -54,6 +54,7 @@ ClusterMemory read_cluster_memory(const PgOptions& options) {
   out.origin = document->get_string("origin");
   out.elected = document->get_string("elected");
   out.by_hand = TimelineId{static_cast<std::uint32_t>(number("timeline_by_hand"))};
+  out.streamed = TimelineId{static_cast<std::uint32_t>(number("streamed"))};
   out.followed = TimelineId{static_cast<std::uint32_t>(number("followed"))};
   out.followed_home = document->get_string("followed_home");
   out.led_itself = document->get_bool("led_itself");
@@ -102,6 +103,7 @@ NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memor
   document.set("timeline_by_hand", static_cast<std::int64_t>(to_int(memory.by_hand)));
   document.set("followed", static_cast<std::int64_t>(to_int(memory.followed)));
   document.set("followed_home", memory.followed_home);
+  document.set("streamed", static_cast<std::int64_t>(to_int(memory.streamed)));
   document.set("led_itself", memory.led_itself);
   document.set("own_history", memory.own_history);
   document.set("from_outside", memory.from_outside);

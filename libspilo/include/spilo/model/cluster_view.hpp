@@ -271,9 +271,10 @@ struct ClusterMemory {
   std::map<NodeName, std::string> servers_of_pause = {};
   NodeName promoted_in_pause = {};  // one of these members whose server has answered as a primary
   std::set<NodeName> refused_after_pause = {};  // those whose servers have not told their roles
-  // The timeline on which this node has last streamed from another leader, and NodeView::home at that time.
+  // The timeline on which this node has last followed another leader, and NodeView::home at that time.
   TimelineId followed{};
   std::string followed_home = {};
+  TimelineId streamed{};  // in a standby cluster: the timeline of this server's last stream
   bool operator==(const ClusterMemory&) const = default;
 };
 
