@@ -496,6 +496,19 @@ TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
   CHECK_FALSE(a.controller->last_config().has_value());
 }
 
+TEST_CASE("the end of a pause is saved once its file is accessible again") {
+  Bench bench;
+  Node a(bench, "n1");
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  const auto saved = a.options.data_dir + "/patroni.dynamic.json";
+  std::ofstream(saved) << R"({"pause":true})";
+  std::filesystem::permissions(saved, std::filesystem::perms::none);
+  CHECK(run(bench.io, a.controller->save_end_of_pause(TimePoint::max())).has_error());
+  CHECK(a.logged.find("may still show a pause") != std::string::npos);
+  std::filesystem::permissions(saved, std::filesystem::perms::owner_all);
+  CHECK(a.observe_until([&](const NodeView&) { return !a.controller->last_config()->pause; }, 20s));
+}
+
 TEST_CASE("the end of a pause is saved even if no new file can be written") {
   Bench bench;
   Node a(bench, "n1");

@@ -10,7 +10,6 @@
 
 #include "cluster_memory.hpp"
 #include "impl.hpp"
-#include "saved_pause.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::pg {
@@ -318,8 +317,7 @@ void PgController::configure(const DynamicConfig& config) {
   impl_->use_options();
 }
 Async<void> PgController::save_end_of_pause(TimePoint deadline) {
-  return end_saved_pause(
-      impl_->writer, impl_->configuration.dynamic_config_path(), deadline, impl_->log);
+  return impl_->saved_pause.end(impl_->configuration.dynamic_config_path(), deadline);
 }
 void PgController::configure_first_start(const DynamicConfig& planned) {
   configure(planned);

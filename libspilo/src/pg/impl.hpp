@@ -39,6 +39,7 @@
 #include "replay_watch.hpp"
 #include "restore_calls.hpp"
 #include "rewinder.hpp"
+#include "saved_pause.hpp"
 #include "server_log.hpp"
 #include "settings.hpp"
 #include "silent_readers.hpp"
@@ -312,6 +313,7 @@ struct PgController::Impl {
   // writer for all of them: a start of the server then waits for a late write of a cancelled
   // promotion.
   DiskWriter writer{clock, background};
+  SavedPause saved_pause{writer, log};
   Places places;
   DiskCheck disk{places, clock, background};
   ServerLog server_log{places, clock, background, log};

@@ -461,6 +461,9 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   view.unfinished_first_copy = has_unfinished_first_copy();
   if (auto saved = read_file(configuration.dynamic_config_path()); saved.has_value())
     view.saved_config = std::move(*saved);
+  if (saved_pause.needs_repeat() && !dynamic.pause && !background.closed())
+    background.spawn(saved_pause.end(configuration.dynamic_config_path(), TimePoint::max()),
+                     "save the end of the pause");
   if (!options.backup_status.empty())
     if (const auto report = read_file(options.backup_status); report.has_value())
       if (auto parsed = json::parse(*report); parsed.has_value() && parsed->is_object())

@@ -3,6 +3,8 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <utility>
+
 #include "../core/file_descriptor.hpp"
 #include "spilo/model/dynamic_config.hpp"
 
@@ -18,6 +20,7 @@ bool shows_pause(const std::string& text) {
 // The file may come from Patroni, and `pause` has several spellings. So the parser confirms the change.
 Result<void> overwrite_pause(const std::string& path) {
   const auto text = read_file(path);
+  if (text.has_error() && !text.error().is(errc::not_found)) return text.error();
   if (text.has_error() || !shows_pause(*text)) return {};
   constexpr std::string_view key = R"("pause")";
   for (auto found = text->find(key); found != std::string::npos;
@@ -38,13 +41,15 @@ Result<void> overwrite_pause(const std::string& path) {
 
 }  // namespace
 
-Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline, Logger log) {
+Async<void> SavedPause::end(std::string path, TimePoint deadline) {
+  const bool told = std::exchange(failed_, false);
   std::function<Result<DiskWriter::Work>()> choose = [&path] {
     return DiskWriter::Work([path] { return overwrite_pause(path); });
   };
-  const auto saved = co_await writer.run(std::move(choose), deadline);
-  if (saved.has_error() && !saved.error().is(errc::cancelled))
-    log.warning(
+  const auto saved = co_await writer_.run(std::move(choose), deadline);
+  failed_ = saved.has_error() && !saved.error().is(errc::cancelled);
+  if (failed_ && !told)
+    log_.warning(
         "the data directory may still show a pause ({}). An agent that starts without the store "
         "would then not end a second primary",
         saved.error().text());

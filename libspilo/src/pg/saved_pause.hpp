@@ -8,8 +8,20 @@
 
 namespace spilo::pg {
 
-// Overwrites only the value of `pause` in the file at `path`. A full disk has no room for a new file.
-// Logs a warning if this fails.
-Async<void> end_saved_pause(DiskWriter& writer, std::string path, TimePoint deadline, Logger log);
+class SavedPause {
+ public:
+  SavedPause(DiskWriter& writer, const Logger& log) : writer_(writer), log_(log) {}
+
+  // Overwrites only the value of `pause` in the file at `path`. A full disk has no room for a new file.
+  // Logs a warning if this fails, but not again for a repeated failure.
+  Async<void> end(std::string path, TimePoint deadline);
+  // True if the last end() has failed, and no other one runs.
+  bool needs_repeat() const noexcept { return failed_; }
+
+ private:
+  DiskWriter& writer_;
+  const Logger& log_;
+  bool failed_ = false;
+};
 
 }  // namespace spilo::pg
