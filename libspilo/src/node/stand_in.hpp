@@ -47,8 +47,8 @@ class StandIn {
   // Returns the last question of each leader. The supervisor gets these questions when it starts, so
   // that it keeps the promises, and knows how far the leader's log reached.
   std::vector<ha::FailsafeHeard> heard() const;
-  // The agent has read from the store that the cluster is not paused.
-  void note_resume() noexcept { paused_ = false; }
+  // Replaces the saved pause by what the agent has read from the store.
+  void note_pause(bool paused) noexcept { paused_ = paused; }
 
  private:
   struct Promise {

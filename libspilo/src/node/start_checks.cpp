@@ -150,9 +150,9 @@ awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
 // For an agent that may exit before its supervisor runs. The next agent may not reach the store, and
 // a saved pause would then keep it from ending a second primary.
 awaitable<void> Node::Impl::fence_without_supervisor(ClusterView view) {
+  if (stand_in && view.config) stand_in->note_pause(view.config->pause);
   co_await end_second_primary(view);
   if (!alone || !view.config || view.config->pause) co_return;
-  if (stand_in) stand_in->note_resume();
   co_await postgres->save_end_of_pause(clock.now() + 2s);
 }
 
