@@ -114,13 +114,14 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
                                           static_cast<std::uint32_t>(::getpid()));
       if (!candidate.page->owner.compare_exchange_strong(expected, mine)) continue;
       const auto deadline = candidate.page->deadline_ns.load();
-      logger.info("guard of {}: adopted process {}{}",
-                  options.data_dir,
-                  candidate.pid,
-                  deadline > 0
-                      ? fmt::format(", which ends PostgreSQL in {} ms unless the lease is renewed",
-                                    (deadline - guard::boot_ns()) / 1'000'000)
-                      : std::string());
+      logger.info(
+          "guard of {}: adopted process {}{}",
+          options.data_dir,
+          candidate.pid,
+          deadline > 0
+              ? fmt::format(", which ends PostgreSQL in {} ms unless the lease is renewed",
+                            std::max<std::int64_t>(deadline - guard::boot_ns(), 0) / 1'000'000)
+              : std::string());
       take(std::move(candidate), mine);
       return true;
     }
