@@ -582,8 +582,13 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     }
   }
   look_at_address(view, *file);
-  if (view.has_started() ? view.replays : view.process == NodeView::Process::starting)
+  if (view.process == NodeView::Process::hung) {
+    // The disk of the WAL may hang, too, so use the last observation.
+    if (seen && seen->postmaster_pid == file->pid)
+      view.wal_timeline = std::max(seen->timeline, seen->wal_timeline);
+  } else if (answer.has_error() || view.replays) {
     look_at_wal_files(options.data_dir, view);
+  }
   // End the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
   if (!task_running && (view.running() || view.waits_for_primary)) {
     const auto kept = read_file(own_wal_first_path());

@@ -166,7 +166,7 @@ struct NodeView {
   // Not empty if the server may need a restart to listen at its configured address. The value is the
   // configured URL with the server's present host and port, as far as other nodes can use them.
   std::string former_url;
-  // Replica that is down, starts, or replays without a stream: the newest timeline of its WAL files.
+  // Replica that does not answer, or replays without a stream: the newest timeline of its WAL files.
   // `timeline` can be older until the replay has reached these files. Zero: unknown.
   TimelineId wal_timeline{};
 
