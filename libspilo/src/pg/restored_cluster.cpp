@@ -61,15 +61,26 @@ bool has_signal_file(const std::string& data_dir) {
   return exists(data_dir + "/recovery.signal") || exists(data_dir + "/standby.signal");
 }
 
-// The backup's archive_cleanup_command names the archive of the backup's cluster. The new cluster's
-// replicas would delete WAL there that another restore needs.
-Result<void> drop_inherited_cleanup(const PgOptions& options) {
+// The backup's archive_cleanup_command names the archive of the backup's cluster. The replicas of the
+// restored cluster would delete WAL there that another restore needs.
+Async<void> drop_inherited_cleanup(Configuration& configuration,
+                                   const PgOptions& options,
+                                   Logger log) {
+  const std::string name = "archive_cleanup_command";
   const auto path = fmt::format("{}/{}.base.conf", options.data_dir, options.config_base_name);
-  if (!exists(path)) return {};
+  const bool own =
+      std::ranges::count(configuration.settings().recovery, name, &Assignment::first) > 0;
+  struct stat file {};
+  if (own || !options.custom_conf.empty() || ::stat(path.c_str(), &file) != 0)
+    co_return Result<void>{};
+  const auto command = co_await configuration.in_files("archive_cleanup_command");
+  if (command.has_value() && command->empty()) co_return Result<void>{};
   const auto text = read_file(path);
-  if (text.has_error()) return text.error();
-  const auto reset = "\n" + conf_line("archive_cleanup_command", "");
-  return text->ends_with(reset) ? Result<void>{} : write_file(path, *text + reset, 0600);
+  if (text.has_error()) co_return text.error();
+  log.warning(
+      "ignoring the backup's {}. If the replicas need it, set it in postgresql.recovery_conf",
+      name);
+  co_return write_file(path, *text + "\n" + conf_line(name, ""), file.st_mode & 0777);
 }
 
 }  // namespace
@@ -164,7 +175,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   std::optional<Following> none;
   auto valid = co_await configuration.validate(none);
   configuration.keep_recovery_conf(false);
-  if (valid.has_value() && is_new) valid = drop_inherited_cleanup(options);
+  if (valid.has_value()) valid = co_await drop_inherited_cleanup(configuration, options, log);
   if (valid.has_error()) co_return valid.error();
   // Put these settings in a file, because they contain passwords. Every local user can read the
   // arguments of a process.
