@@ -35,6 +35,8 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   }
   std::ofstream(backup + "/postgresql.base.conf", std::ios::app)
       << "archive_cleanup_command = 'true'\n";
+  std::ofstream(backup + "/postgresql.auto.conf", std::ios::app)
+      << "archive_cleanup_command = ''\n";
   std::ofstream(backup + "/spilo.cluster.json") << "written before the backup";
   for (const bool in_place : {false, true}) {
     CAPTURE(in_place);

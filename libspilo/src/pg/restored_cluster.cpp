@@ -12,6 +12,7 @@
 #include <sstream>
 
 #include "cluster_memory.hpp"
+#include "conf_lines.hpp"
 #include "creation_tag.hpp"
 #include "impl.hpp"
 #include "reset_wal.hpp"
@@ -63,24 +64,22 @@ bool has_signal_file(const std::string& data_dir) {
 
 // The backup's archive_cleanup_command names the archive of the backup's cluster. The replicas of the
 // restored cluster would delete WAL there that another restore needs.
-Async<void> drop_inherited_cleanup(Configuration& configuration,
-                                   const PgOptions& options,
-                                   Logger log) {
+Result<void> drop_inherited_cleanup(const PgOptions& options, const Logger& log) {
   const std::string name = "archive_cleanup_command";
   const auto path = fmt::format("{}/{}.base.conf", options.data_dir, options.config_base_name);
-  const bool own =
-      std::ranges::count(configuration.settings().recovery, name, &Assignment::first) > 0;
-  struct stat file {};
-  if (own || !options.custom_conf.empty() || ::stat(path.c_str(), &file) != 0)
-    co_return Result<void>{};
-  const auto command = co_await configuration.in_files("archive_cleanup_command");
-  if (command.has_value() && command->empty()) co_return Result<void>{};
+  // Do not ask PostgreSQL for the value: the replicas may lack a setting that overrides it here.
+  bool is_set = false;
+  for (const auto& line : read_conf_lines(path).lines)
+    if (line.name == name) is_set = !line.value.empty();
+  if (!is_set) return {};
   const auto text = read_file(path);
-  if (text.has_error()) co_return text.error();
+  if (text.has_error()) return text.error();
+  struct stat file {};
+  if (::stat(path.c_str(), &file) != 0) return file_error("stat", path);
   log.warning(
       "ignoring the backup's {}. If the replicas need it, set it in postgresql.recovery_conf",
       name);
-  co_return write_file(path, *text + "\n" + conf_line(name, ""), file.st_mode & 0777);
+  return write_file(path, *text + "\n" + conf_line(name, ""), file.st_mode & 0777);
 }
 
 }  // namespace
@@ -175,7 +174,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   std::optional<Following> none;
   auto valid = co_await configuration.validate(none);
   configuration.keep_recovery_conf(false);
-  if (valid.has_value()) valid = co_await drop_inherited_cleanup(configuration, options, log);
+  if (valid.has_value()) valid = drop_inherited_cleanup(options, log);
   if (valid.has_error()) co_return valid.error();
   // Put these settings in a file, because they contain passwords. Every local user can read the
   // arguments of a process.
