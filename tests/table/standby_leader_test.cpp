@@ -428,3 +428,13 @@ TEST_CASE("decide: a replica keeps a newer timeline while its standby leader doe
       CHECK(start->task.keeps_newer_timeline == (has_streamed && state.empty()));
     }
 }
+
+TEST_CASE("decide: a replica notes a streamed timeline only if its standby leader has it") {
+  auto c = healthy();
+  standby(c);
+  c.cluster().term.follows_outside = true;
+  const auto noted = [&] { return ha::decide(c.id, c.facts, c.memory).memory.remembered.streamed; };
+  CHECK(noted() == c.node().timeline);
+  c.node().timeline = TimelineId{9};
+  CHECK(noted() == TimelineId{});
+}

@@ -111,7 +111,8 @@ bool may_lack_wal_of_site(const Plan& plan) {
 bool leader_may_have_missed_failover(const Plan& plan) {
   if (plan.standby == nullptr || plan.standby->host.empty() || !plan.leader_other) return false;
   const auto& node = *plan.node;
-  // A person may have begun a timeline that this server has never streamed.
+  // A person may have begun a timeline that this server has never streamed from the other site or
+  // from a standby leader.
   if (node.timeline > node.remembered.streamed) return false;
   // In these cases this replica's timeline is not the other site's, or an operator has given it up.
   if (node.role != NodeView::Role::replica || plan.mem.own_history ||

@@ -67,7 +67,11 @@ void note_followed(Plan& plan, const ClusterMemory& last) {
                        plan.node->role == NodeView::Role::replica;
   plan.mem.remembered.followed = follows ? plan.node->timeline : last.followed;
   plan.mem.remembered.followed_home = follows ? plan.node->home : last.followed_home;
-  const bool streams = follows && plan.standby != nullptr && plan.node->streaming;
+  // A cascading replica can also stream a timeline that a person has begun on its upstream.
+  const auto* leader = plan.leader_member();
+  const bool of_leader = plan.streams_from_outside() || (plan.leader_other && leader != nullptr &&
+                                                         leader->timeline == plan.node->timeline);
+  const bool streams = follows && plan.standby != nullptr && plan.node->streaming && of_leader;
   plan.mem.remembered.streamed = streams ? plan.node->timeline : last.streamed;
 }
 
