@@ -650,3 +650,17 @@ TEST_CASE("decide: the lag limit of a failover counts WAL from after the last he
   c.answered("n3", 5'000).has_more = false;
   CHECK(leads());
 }
+
+TEST_CASE("decide: after a complete handover, a newer timeline does not stop a failover") {
+  auto c = healthy();
+  c.nobody_leads();
+  c.request("", "n1");
+  c.facts.has_streamed = true;
+  auto& term = c.cluster().term;
+  term.holder = c.cluster().failover.led_by = NodeName("n2");
+  term.released = true;
+  term.end = c.node().last_lsn();
+  term.end_timeline = c.node().timeline;
+  c.answered("n3", 900).timeline = TimelineId{3};
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+}

@@ -26,8 +26,10 @@ bool newer_copy_left(Plan& plan) {
   // does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
   // An emptied or restored store does not know the newest timeline, so ask the members. An agent
-  // may not recognise a restore, so always ask before a failover.
-  const bool unsure = plan.mem.was_cut_off || plan.named_in_failover();
+  // may not recognise a restore, so ask before a failover, unless the leader has just handed over.
+  const bool handed_over =
+      !plan.request.led_by.empty() && plan.f.has_streamed && plan.has_whole_log();
+  const bool unsure = plan.mem.was_cut_off || (plan.named_in_failover() && !handed_over);
   const bool forgotten =
       (plan.store_is_blank() || plan.restored || unsure) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
