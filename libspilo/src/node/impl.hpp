@@ -50,6 +50,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_name();
   boost::asio::awaitable<void> end_second_primary(ClusterView view);
   boost::asio::awaitable<void> fence_without_supervisor(ClusterView view);
+  std::optional<DynamicConfig> saved_config() const;
   boost::asio::awaitable<std::string> node_elsewhere(ClusterView view);
   bool rest_may_block() const;
   boost::asio::awaitable<bool> speak_without_store();
@@ -76,7 +77,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   OpenStore open_own_store;  // empty: the store is one of libspilo's
   std::function<void()> reload_asked;
   std::function<void()> ready;
-  bool alone = false;  // no other agent works in our data directory
+  bool has_read_resume = false;  // a read before the supervisor's start has shown no pause
+  bool alone = false;            // no other agent works in our data directory
   bool stop_asked = false;
   bool cancelled = false;
   bool refused = false;   // the store or another node prevents the start; the log says why

@@ -109,7 +109,7 @@ void Node::Impl::make_supervisor() {
 // Stops PostgreSQL if the agent is told to stop before the store has answered. If the cluster was
 // paused, PostgreSQL keeps running.
 Async<void> Node::Impl::stop_without_store() {
-  const auto last = postgres->last_config();
+  const auto last = saved_config();
   if (last && last->pause) co_return boost::system::in_place_value;
   ha::Task stop;
   stop.kind = ha::TaskKind::stop;

@@ -47,7 +47,7 @@ class StandIn {
   // Returns the last question of each leader. The supervisor gets these questions when it starts, so
   // that it keeps the promises, and knows how far the leader's log reached.
   std::vector<ha::FailsafeHeard> heard() const;
-  // Replaces the saved pause by what the agent has read from the store.
+  // During a pause, the stand-in does not end a primary that has never had a lease.
   void note_pause(bool paused) noexcept { paused_ = paused; }
 
  private:

@@ -42,6 +42,16 @@ awaitable<bool> Node::Impl::lock_data_dir() {
   co_return true;
 }
 
+// The configuration in the data directory, without a pause whose end this agent could not save.
+std::optional<DynamicConfig> Node::Impl::saved_config() const {
+  auto saved = postgres->last_config();
+  if (saved && saved->pause && has_read_resume) {
+    saved->pause = false;
+    saved->document.erase("pause");
+  }
+  return saved;
+}
+
 // Waits for the store, and returns the first view of the cluster. Returns nothing if the node is
 // to stop, or if the store refuses access.
 awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
@@ -52,7 +62,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   auto patience = Duration(1s);
   std::string told;
   bool lacks_rest = false;
-  const auto last_config = postgres->last_config();
+  const auto last_config = saved_config();
   // At this time every lease and promise of an earlier agent has expired. If that agent had a
   // guard, the guard has ended its primary by then.
   const auto leases_over =
@@ -67,6 +77,8 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     if (!overdue) deadline = std::min(deadline, leases_over + pause);
     auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
     if (view.has_value()) co_return std::move(*view);
+    // A pause that this agent has only read may end unnoticed now.
+    if (stand_in) stand_in->note_pause(last_config && last_config->pause);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
     // Without its REST interface the agent exits, but not before it has ended a primary without a lease.
     const bool speaks = co_await speak_without_store();
@@ -129,7 +141,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_name() {
 // Does the work of the rule `lock-taken` while this node can't use its name or its port. If the
 // last grant may be the previous run's, end only a server that has never led.
 awaitable<void> Node::Impl::end_second_primary(ClusterView view) {
-  if (!view.config) view.config = postgres->last_config();
+  if (!view.config) view.config = saved_config();
   if (!alone || (view.config && view.config->pause)) co_return;
   const auto node = co_await postgres->observe(clock.now() + 2s);
   if (node.has_error() || node->postmaster_pid == 0 || node->role != NodeView::Role::primary)
@@ -153,6 +165,7 @@ awaitable<void> Node::Impl::fence_without_supervisor(ClusterView view) {
   if (stand_in && view.config) stand_in->note_pause(view.config->pause);
   co_await end_second_primary(view);
   if (!alone || !view.config || view.config->pause) co_return;
+  has_read_resume = true;
   co_await postgres->save_end_of_pause(clock.now() + 2s);
 }
 
@@ -197,7 +210,7 @@ awaitable<bool> Node::Impl::speak_without_store() {
   // The stand-in does not find a server whose data directory was moved away. That server may have no
   // guard, and a replica may be promoted while the store does not answer this node.
   postgres->end_moved_server();
-  const auto last = postgres->last_config();
+  const auto last = saved_config();
   auto identity = config.identity;
   std::string upstream;
   if (last) {
