@@ -389,6 +389,9 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
       // A server that does not answer does not tell the end of its WAL. The control file shows only
       // its last checkpoint, and with that position the data would seem to come from a backup.
       const auto told = seen && view->alive() && !view->problem.empty() ? seen->flushed : Lsn{};
+      // Data that can't be read now may become readable again.
+      if (seen && view->data_dir == NodeView::DataDir::unusable)
+        view->wal_timeline = std::max(seen->timeline, seen->wal_timeline);
       seen = *view;
       seen->flushed = std::max(seen->flushed, told);
     }
