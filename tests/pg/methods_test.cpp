@@ -6,6 +6,7 @@
 #include <functional>
 #include <optional>
 
+#include "pg/pair.hpp"
 #include "pg/user_programs.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/command.hpp"
@@ -494,6 +495,17 @@ TEST_CASE("the configuration in an incomplete restore is not the cluster's") {
     CHECK(a.controller->forget_copied_config());
   }
   CHECK_FALSE(a.controller->last_config().has_value());
+}
+
+TEST_CASE("a copy does not replace data that have come since the decision") {
+  Bench bench;
+  Pair pair(bench);
+  REQUIRE_OK(pair.b.stop());
+  const ha::Task task{
+      .kind = ha::TaskKind::clone, .upstream = pair.a.as_upstream(), .expects_empty = true};
+  const auto done = pair.b.perform(task);
+  REQUIRE(done.has_error());
+  CHECK(done.error().is(errc::conflict));
 }
 
 TEST_CASE("the end of a pause is saved once its file is accessible again") {

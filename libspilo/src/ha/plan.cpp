@@ -569,6 +569,7 @@ void Plan::emit_once(InFlight kind, Effect effect) {
 
 void Plan::start(Task task) {
   if (task_expected()) return;  // at most one
+  task.expects_empty = task.kind == TaskKind::clone && node->data_dir == NodeView::DataDir::empty;
   const bool stays_replica =
       task.kind == TaskKind::restart && node->role != NodeView::Role::primary;
   if (opens_for_writes(task) && !stays_replica) task.sync_names = first_sync_names(*this);

@@ -134,6 +134,8 @@ struct Task {
   bool removes_target = false;
   // For rejoin in a standby cluster: a replica is not rewound to an older timeline of its upstream.
   bool keeps_newer_timeline = false;
+  // For clone: the data directory was empty at the decision. The task fails if data have come since.
+  bool expects_empty = false;
   bool operator==(const Task&) const = default;
 };
 
