@@ -91,6 +91,7 @@ class Disk:
         """What a power failure leaves: FS_IOC_SHUTDOWN drops all pages and journal records that
         the file system has not sent to the device; mounting it again replays the journal."""
         fs_ioc_shutdown, without_flushing_the_log = 0x8004587d, 2
+        was_filled = self.filler.exists()
         top = os.open(self.top, os.O_RDONLY)
         try:
             fcntl.ioctl(top, fs_ioc_shutdown, without_flushing_the_log.to_bytes(4, 'little'))
@@ -98,6 +99,8 @@ class Disk:
             os.close(top)
         self.detach()
         self.attach()
+        if not was_filled:
+            self.empty()  # the removal of the filler may have been lost, too
 
     def replace(self) -> None:
         """A new, empty disk."""
