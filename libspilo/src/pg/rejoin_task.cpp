@@ -219,6 +219,12 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
                       "person has paused the replay, run `SELECT pg_wal_replay_resume()` here. If "
                       "the replay has reached a recovery target, run `spiloctl restart` instead");
     auto why = server_log.last_words_of_receiver();
+    // On a full disk, PostgreSQL may be unable to log the cause.
+    if (why.empty() && live != nullptr && live->disk_low)
+      co_return Error(errc::unavailable,
+                      fmt::format("this server does not stream from {}, and its disk is almost "
+                                  "full. Free some space there",
+                                  task.upstream.name.str()));
     if (why.empty())
       why =
           "it still restores from its archive or waits for recovery_min_apply_delay, or "
