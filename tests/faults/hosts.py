@@ -46,7 +46,7 @@ def bridge_up() -> None:
 class Disk:
     """A small file system. On a loop device, a power failure loses what was not flushed yet."""
 
-    MEGABYTES = 600
+    MEGABYTES = 1000  # each promotion adds a WAL segment, which stays for long under a light load
 
     def __init__(self, top: Path) -> None:
         self.top = top
