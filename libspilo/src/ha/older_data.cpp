@@ -119,7 +119,7 @@ bool leader_may_have_missed_failover(const Plan& plan) {
       plan.mem.remembered.own_history || plan.cluster->term.own_history ||
       plan.is_given_up(plan.id.node, node.timeline, node.last_lsn()))
     return false;
-  const auto* leader = plan.cluster->member(plan.cluster->leader->holder);
+  const auto* leader = plan.leader_member();
   return leader == nullptr || leader->replication_state != "streaming";
 }
 

@@ -51,7 +51,7 @@ bool copies_outside(const Plan& plan, bool force) {
 // Whether this replica has WAL that the leader of its standby cluster has not received.
 bool is_ahead_of_standby_leader(const Plan& plan) {
   const auto& node = *plan.node;
-  const auto* leader = plan.cluster->member(plan.cluster->leader->holder);
+  const auto* leader = plan.leader_member();
   if (leader == nullptr || !plan.cluster->term.follows_outside) return false;
   // The leader's key can be outdated. But the leader has all WAL that it has sent to this server.
   if (node.streaming && node.received >= node.replayed) return false;
