@@ -15,6 +15,18 @@ using namespace spilo;
 using namespace spilo::test;
 using namespace spilo::test::fake;
 
+namespace {
+
+void pose_as_other_version(int guard) {
+  const int page = ::open(("/proc/" + std::to_string(guard) + "/fd/3").c_str(), O_RDWR | O_CLOEXEC);
+  const std::uint32_t first_release = 0;
+  const auto place = offsetof(guard::GuardPage, revision);
+  REQUIRE(::pwrite(page, &first_release, sizeof first_release, place) == sizeof first_release);
+  ::close(page);
+}
+
+}  // namespace
+
 TEST_CASE_FIXTURE(Fixture, "an agent that comes back in time adopts the guard, deadline and all") {
   auto agent = start_agent(lease, 100ms);
   const int theirs = guard_pid;
@@ -147,11 +159,7 @@ TEST_CASE_FIXTURE(Fixture,
                   "an agent replaces the guard of another version, and keeps its deadline") {
   auto agent = start_agent(lease, 100ms);
   const int old = guard_pid;
-  const int page = ::open(("/proc/" + std::to_string(old) + "/fd/3").c_str(), O_RDWR | O_CLOEXEC);
-  const std::uint32_t first_release = 0;
-  const auto place = offsetof(guard::GuardPage, revision);
-  REQUIRE(::pwrite(page, &first_release, sizeof first_release, place) == sizeof first_release);
-  ::close(page);
+  pose_as_other_version(old);
   GuardOptions options;
   options.data_dir = server.data_dir();
   CHECK(ProcessGuard(io.get_executor(), options).ensure().error().is(errc::conflict));
@@ -164,6 +172,23 @@ TEST_CASE_FIXTURE(Fixture,
   CHECK(wait_until([&] { return !runs(old); }, patience));
   CHECK(guard->deadline() <= end_of_lease);
   CHECK(on_time(overrun(guard->deadline())));
+}
+
+TEST_CASE_FIXTURE(Fixture, "the replacement of another version's guard ends a moved server") {
+  auto guard = make_guard();
+  const int old = guard_pid;
+  guard->watch_server(guard::postmaster_pid(server.data_dir().c_str()));
+  REQUIRE(ok(guard->hold_until(clock.now() + 60s)));
+  guard.reset();
+  pose_as_other_version(old);
+  const auto elsewhere = server.data_dir() + ".moved";
+  std::filesystem::rename(server.data_dir(), elsewhere);
+
+  guard = make_guard();
+  REQUIRE(wait_until([&] { return !runs(old); }, patience));
+  REQUIRE(ok(guard->hold_no_longer_than(clock.now())));
+  CHECK(wait_until([&] { return !guard::server_processes_exist(elsewhere.c_str()); }, patience));
+  guard::end_server(elsewhere.c_str());
 }
 
 TEST_CASE_FIXTURE(Fixture, "an agent that names the data directory by a link adopts its guard") {

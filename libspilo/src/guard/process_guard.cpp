@@ -152,7 +152,7 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     // takes it over.
     auto deadline = stored_deadline();
     // The directory may have been moved, so a new guard can't find it by its path.
-    const auto directory = link.page != nullptr ? link.directory() : inherited.directory;
+    auto directory = link.page != nullptr ? link.directory() : inherited.directory;
     auto lock = guard::lock_folder(options.data_dir);
     std::vector<Link> obsolete;
     closed.clear();
@@ -176,6 +176,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         if (auto free = check_owner(candidate.page->owner.load()); !free) return free.error();
         const auto due = theirs == guard::deadline_passed ? guard::deadline_at_once : theirs;
         if (due > 0 && (deadline <= 0 || due < deadline)) deadline = due;
+        if (due > 0 && directory.inode == 0 && candidate.page->layout == guard::page_layout)
+          directory = candidate.directory();
         obsolete.push_back(std::move(candidate));
         continue;
       }
