@@ -97,7 +97,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<ClusterStore> cluster_store;
   std::unique_ptr<pg::PgController> postgres;
   std::optional<EarlierGuard> earlier_guard;  // only until the supervisor runs
-  std::unique_ptr<Guard> guard;
+  std::optional<ProcessGuard> guard;          // none: `guard: off`
+  NoGuard no_guard;
   std::unique_ptr<Watchdog> watchdog;
   std::unique_ptr<net::HttpPeers> peers;
   StatusBoard board;

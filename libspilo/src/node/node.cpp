@@ -48,12 +48,10 @@ bool Node::Impl::make_parts() {
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
   postgres = std::make_unique<pg::PgController>(executor, clock, config.postgresql, logger);
-  if (config.guard) {
-    guard = std::make_unique<ProcessGuard>(executor, node::guard_options(config), logger);
-  } else {
+  if (config.guard)
+    guard.emplace(executor, node::guard_options(config), logger);
+  else
     logger.warning("the guard is off: nothing ends PostgreSQL when this agent hangs or is killed");
-    guard = std::make_unique<NoGuard>();
-  }
   watchdog = std::make_unique<DeviceWatchdog>(node::watchdog_options(config.watchdog), logger);
   peers = std::make_unique<net::HttpPeers>(executor, clock, node::peer_options(config));
   use_peer_options();
@@ -101,7 +99,8 @@ void Node::Impl::prefer_planned_standby() {
 }
 
 void Node::Impl::make_supervisor() {
-  Ports ports{clock, *store, *postgres, *peers, *guard, *watchdog, board};
+  Guard* const used_guard = guard ? &*guard : static_cast<Guard*>(&no_guard);
+  Ports ports{clock, *store, *postgres, *peers, *used_guard, *watchdog, board};
   know_cluster(config.identity);
   supervisor = std::make_unique<Supervisor>(ports, config.identity, logger);
 }
@@ -179,8 +178,7 @@ awaitable<int> Node::Impl::work() {
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
-  if (auto* own = dynamic_cast<ProcessGuard*>(guard.get()); own != nullptr && earlier_guard)
-    own->inherit(earlier_guard->duty());
+  if (guard && earlier_guard) guard->inherit(earlier_guard->duty());
   earlier_guard.reset();
   const auto status = co_await supervisor->run();
   background->cancel(addresses);
