@@ -70,6 +70,35 @@ bool mentions(const Error& error, std::string_view text) {
   return error.detail().find(text) != std::string::npos;
 }
 
+// Deletes the log of `file` before one SQL statement of the connections that are opened from now on.
+class LogDeletion {
+ public:
+  LogDeletion(std::string file, int statement) : file_(std::move(file)), left_(statement) {
+    active_ = this;
+    sqlite3_auto_extension(reinterpret_cast<void (*)()>(&watch));
+  }
+  ~LogDeletion() {
+    sqlite3_reset_auto_extension();
+    active_ = nullptr;
+  }
+  LogDeletion(const LogDeletion&) = delete;
+  LogDeletion& operator=(const LogDeletion&) = delete;
+  bool happened() const { return left_ <= 0; }
+
+ private:
+  static int watch(sqlite3* db, char**, const sqlite3_api_routines*) {
+    return sqlite3_trace_v2(db, SQLITE_TRACE_STMT, &count, nullptr);
+  }
+  static int count(unsigned, void*, void*, void*) {
+    if (active_ != nullptr && --active_->left_ == 0)
+      for (const char* suffix : {"-wal", "-shm"}) std::filesystem::remove(active_->file_ + suffix);
+    return 0;
+  }
+  static inline LogDeletion* active_ = nullptr;
+  std::string file_;
+  int left_;
+};
+
 }  // namespace
 
 TEST_CASE("sqlite: the conformance suite") {
@@ -274,6 +303,26 @@ TEST_CASE("sqlite: after its log was deleted, an old client sees the same keys a
   REQUIRE(seen.has_value());
   REQUIRE(seen->all().size() == 1);
   CHECK(seen->all().front().key == "config");
+}
+
+TEST_CASE("sqlite: a client whose log is deleted while it opens the file gets no private store") {
+  for (int statement = 1;; ++statement) {
+    CAPTURE(statement);
+    TempDir folder;
+    SqliteSubject subject(folder);
+    auto& first = subject.client(Scope("demo"));
+    {
+      const LogDeletion deletion(subject.file(), statement);
+      (void)read(subject, first);  // it may fail
+      REQUIRE((deletion.happened() || statement > 1));
+      if (!deletion.happened()) break;
+    }
+    const auto written = put(subject, first, "config");
+    REQUIRE_MESSAGE(written.has_value(), written.error().text());
+    const auto seen = read(subject, subject.client(Scope("demo")));
+    REQUIRE_MESSAGE(seen.has_value(), seen.error().text());
+    CHECK(seen->all().size() == 1);
+  }
 }
 
 TEST_CASE("sqlite: if the index does not fit the log, the error names the files to delete") {

@@ -1,6 +1,7 @@
 #include "database.hpp"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 namespace spilo::sqlite {
 namespace {
@@ -8,6 +9,16 @@ namespace {
 [[noreturn]] void fail(sqlite3* handle, int code) {
   const char* text = handle != nullptr ? sqlite3_errmsg(handle) : sqlite3_errstr(code);
   throw SqlFailure(code, fmt::format("{} (SQLite code {})", text, code));
+}
+
+// The inodes of the log and of its index. Zero: the file does not exist.
+std::pair<ino_t, ino_t> inodes_of_log(sqlite3* handle) {
+  const std::string file = sqlite3_db_filename(handle, "main");
+  const auto inode = [&](const char* suffix) {
+    struct stat seen {};
+    return ::stat((file + suffix).c_str(), &seen) == 0 ? seen.st_ino : ino_t{};
+  };
+  return {inode("-wal"), inode("-shm")};
 }
 
 }  // namespace
@@ -88,6 +99,7 @@ Database::Database(const std::string& file) {
   const int code = sqlite3_open_v2(file.c_str(), &made, flags, nullptr);
   handle_.reset(made);
   if (code != SQLITE_OK) fail(made, code);
+  log_inodes_ = inodes_of_log(made);
   // Waiting for a lock would block the event loop; the store repeats the attempt instead.
   sqlite3_busy_timeout(made, 0);
   // This hook replaces SQLite's own, which would make a checkpoint in the middle of a commit. The
@@ -122,6 +134,11 @@ bool Database::has_moved() const noexcept {
   int moved = 0;
   sqlite3_file_control(handle(), "main", SQLITE_FCNTL_HAS_MOVED, &moved);
   return moved != 0;
+}
+
+bool Database::has_shared_log() const {
+  const auto now = inodes_of_log(handle());
+  return now == log_inodes_ && now.first != 0 && now.second != 0;
 }
 
 // ---- transactions ------------------------------------------------------------------------------

@@ -3,11 +3,13 @@
 #pragma once
 
 #include <sqlite3.h>
+#include <sys/types.h>
 
 #include <cstdint>
 #include <memory>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "spilo/core/error.hpp"
 
@@ -83,6 +85,9 @@ class Database {
   bool is_read_only() const noexcept { return sqlite3_db_readonly(handle(), "main") == 1; }
   // True if the path no longer leads to the file that was opened.
   bool has_moved() const noexcept;
+  // True if this connection certainly uses the same log and index as a process that opens the file now.
+  // SQLite does not tell which ones it has opened. So both must exist since before this connection.
+  bool has_shared_log() const;
 
   // Number of pages in the write-ahead log after the most recent transaction of this connection.
   int log_pages() const noexcept { return *log_pages_; }
@@ -95,6 +100,7 @@ class Database {
   // that the number is destroyed after it.
   std::unique_ptr<int> log_pages_ = std::make_unique<int>(0);
   std::unique_ptr<sqlite3, Close> handle_;
+  std::pair<ino_t, ino_t> log_inodes_;  // before the first read
 };
 
 // A transaction from BEGIN IMMEDIATE to COMMIT. Its destructor rolls it back if it was not

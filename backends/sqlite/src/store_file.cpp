@@ -52,15 +52,6 @@ std::string new_session_id() {
   return id;
 }
 
-// The inodes of the log and of its index. Zero: the file does not exist.
-std::pair<ino_t, ino_t> inodes_of_log(const std::string& file) {
-  const auto inode = [&](const char* suffix) {
-    struct stat seen {};
-    return ::stat((file + suffix).c_str(), &seen) == 0 ? seen.st_ino : ino_t{};
-  };
-  return {inode("-wal"), inode("-shm")};
-}
-
 // The SQL condition that a session is alive. ?2 is our boot id, and ?3 is the current time.
 // Containers on one machine may have different boot ids (LXC and systemd-nspawn give each its own),
 // but they share the kernel's clock. So a session with another boot id is dead only in two cases.
@@ -119,7 +110,6 @@ struct StoreFile::Tables {
   }
 
   Database database;
-  std::pair<ino_t, ino_t> log_inodes;
   std::optional<Statement> expired, delete_bound, delete_session, count_up, mark, get_session,
       add_session, extend_session, get_version, put, erase, get_index, get_keys, get_expiry;
 };
@@ -286,21 +276,33 @@ std::optional<Error> StoreFile::refuse_shared() const {
   return {};
 }
 
-// Opens the file, unless it is open and its path still leads to it.
+// Opens the file, unless it is open and its path still leads to it and to its log.
 std::optional<Error> StoreFile::open() {
   // If the log was deleted, processes that start later use another one, and see other keys.
-  const bool other_log =
-      tables_ && tables_->log_inodes.first != 0 && inodes_of_log(file_) != tables_->log_inodes;
-  if (other_log)  // closing must neither copy the old log nor delete the new one
-    sqlite3_db_config(tables_->database.handle(), SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
-  if (other_log || (tables_ && tables_->database.has_moved())) {
+  if (tables_ && (!tables_->database.has_shared_log() || tables_->database.has_moved())) {
     log_.error(
         "{}: the file was deleted or replaced while it was open; every session in it is lost",
         file_);
-    tables_.reset();
+    close_and_keep_log();
   }
   if (tables_) return {};
   if (auto refused = refuse_shared()) return refused;
+  // The first connection may create the log, and only a later one can then be sure of it.
+  for (int connections = 0; connections < 2; ++connections) {
+    if (auto refused = connect()) return refused;
+    if (tables_->database.has_shared_log()) return {};
+    close_and_keep_log();
+  }
+  throw SqlFailure(SQLITE_BUSY, "another process has replaced the log");
+}
+
+// Closing must neither copy an old log into the file, nor delete a new one.
+void StoreFile::close_and_keep_log() {
+  sqlite3_db_config(tables_->database.handle(), SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, nullptr);
+  tables_.reset();
+}
+
+std::optional<Error> StoreFile::connect() {
   try {
     tables_ = std::make_unique<Tables>(file_);
     if (tables_->database.is_read_only())
@@ -316,7 +318,7 @@ std::optional<Error> StoreFile::open() {
     database.run("PRAGMA cache_size=-512");
     database.run("PRAGMA journal_size_limit=16777216");
     tables_->prepare();
-    tables_->log_inodes = inodes_of_log(file_);
+    database.integer("PRAGMA user_version");  // SQLite opens the log with the first read
     return {};
   } catch (const SqlFailure& failure) {
     tables_.reset();

@@ -64,6 +64,8 @@ class StoreFile {
   Attempt<T> attempt(std::string_view what, Work work);
   Error explain(std::string_view what, const class SqlFailure& failure) const;
   std::optional<Error> open();
+  std::optional<Error> connect();
+  void close_and_keep_log();
   std::optional<Error> refuse_shared() const;
   std::optional<Error> refuse_foreign();
   void create_tables();
