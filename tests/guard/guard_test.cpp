@@ -1,12 +1,17 @@
 // Tests how the guard ends a server, and how it is replaced.
+#include <linux/filter.h>
 #include <linux/fs.h>
+#include <linux/seccomp.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/ptrace.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 
+#include <bit>
+#include <cstddef>
 #include <cstdio>
 
 #include "guard/fixture.hpp"
@@ -57,6 +62,22 @@ bool hold_still(int pid) {
   REQUIRE(::ptrace(PTRACE_INTERRUPT, pid, nullptr, nullptr) == 0);
   REQUIRE(::waitpid(pid, nullptr, __WALL) == pid);
   return true;
+}
+
+// Lets the kernel end this process when it tries to send SIGKILL through a process descriptor.
+bool die_at_first_kill() {
+  constexpr std::uint32_t low_half = std::endian::native == std::endian::little ? 0 : 4;
+  sock_filter steps[] = {
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, nr)),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_pidfd_send_signal, 0, 3),
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(seccomp_data, args) + 8 + low_half),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SIGKILL, 0, 1),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
+      BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+  };
+  const sock_fprog filter{static_cast<unsigned short>(std::size(steps)), steps};
+  return ::prctl(PR_SET_DUMPABLE, 0) == 0 && ::prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 &&
+         ::prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) == 0;
 }
 
 void print(const char* what, Duration value) {
@@ -381,6 +402,24 @@ TEST_CASE_FIXTURE(
   CHECK(again.complete());
   CHECK(again.killed == 0);
   CHECK(guard::end_server((dir / "no-such-directory").c_str()).complete());
+}
+
+TEST_CASE_FIXTURE(Fixture, "all backends stand still before the first one is killed") {
+  if (!std::filesystem::exists("/proc/thread-self/children")) {
+    MESSAGE("skipped: this kernel does not list the children of a process");
+    return;
+  }
+  const int ender = ::fork();
+  if (ender == 0) {
+    if (die_at_first_kill()) guard::end_server(server.data_dir().c_str());
+    ::_exit(0);
+  }
+  int status = 0;
+  REQUIRE(::waitpid(ender, &status, 0) == ender);
+  REQUIRE((WIFSIGNALED(status) && WTERMSIG(status) == SIGSYS));
+  CHECK(server.exists());
+  CHECK(wait_until([&] { return !server.acts(); }, patience));
+  CHECK(guard::end_server(server.data_dir().c_str(), 60'000).complete());
 }
 
 TEST_CASE_FIXTURE(Fixture, "a walsender without a postmaster gets a signal to send the rest") {

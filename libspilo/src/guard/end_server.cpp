@@ -189,10 +189,11 @@ bool waits_to_send(int pid) noexcept {
 }
 
 // A process is busy if it runs, or waits for a disk or for its socket to accept data. A walsender
-// that only waits for its latch has sent everything.
+// that only waits for its latch has sent everything. If agent and guard both end the server, the
+// other one may have stopped the walsender for a moment.
 bool is_busy(int pid) noexcept {
   const char state = status_of(pid).state;
-  return state == 'R' || state == 'D' || waits_to_send(pid);
+  return state == 'R' || state == 'D' || state == 'T' || waits_to_send(pid);
 }
 
 // Calls visit(pid) for every process, until visit() returns false. Returns 0 or errno.
@@ -227,41 +228,81 @@ int find_postmaster(const DirectoryId& id, bool& any) noexcept {
   const int error = each_process([&](int pid) {
     if (!is_server_process(pid, id)) return true;
     any = true;
-    if (!is_walsender(pid) && !is_server_process(status_of(pid).parent, id)) found = pid;
+    // Process ids wrap around, so thousands of backends can come before their postmaster.
+    int top = pid;
+    for (int parent = status_of(top).parent; is_server_process(parent, id);
+         parent = status_of(top).parent)
+      top = parent;
+    if (!is_walsender(top)) found = top;
     return found == 0;
   });
   any = any || error != 0;
   return found;
 }
 
+// Signals all children of a stopped postmaster, with one system call for each. They need no check: a
+// stopped parent reaps no child, so no other process can get a child's id. Does nothing on a kernel
+// without CONFIG_PROC_CHILDREN.
+void signal_children(int postmaster, int signal) noexcept {
+  // The first process of a container can't be stopped from within, and also adopts the guard.
+  if (postmaster == 1) return;
+  const ProcPath task(postmaster, "task/");
+  const ProcPath list(postmaster, "children");
+  char path[sizeof task.text + sizeof list.text] = {};
+  const char* rest = list.text + std::strlen("/proc/");
+  std::memcpy(path, task.text, sizeof task.text);
+  std::memcpy(path + std::strlen(path), rest, std::strlen(rest) + 1);
+  const int fd = open_to_read(path);
+  if (fd < 0) return;
+  char text[4096];
+  int pid = 0;
+  for (auto n = ::read(fd, text, sizeof text); n > 0; n = ::read(fd, text, sizeof text))
+    for (const char* at = text; at < text + n; ++at) {
+      if (*at >= '0' && *at <= '9')
+        pid = pid * 10 + (*at - '0');
+      else if (pid > 0)  // a space follows each id
+        ::kill(std::exchange(pid, 0), signal);
+    }
+  ::close(fd);
+  fill_reserve();
+}
+
 // A client might have received "committed" for a commit that no walsender has sent yet, because the
 // walsenders did not run in time. So the walsenders get a moment to send it:
 // 1. The postmaster is stopped with SIGSTOP. Otherwise it would end all processes as soon as one of
 // them dies.
-// 2. All processes but the walsenders are killed. From then on no commit is acknowledged.
-// 3. The walsenders run until they are idle, for `limit_ms` at most.
+// 2. Its children are stopped. From then on no commit is acknowledged. To check and kill thousands of
+// processes would take too long, and each dying process competes with this one for a processor.
+// 3. All processes but the walsenders are killed.
+// 4. The walsenders run until they are idle, for `limit_ms` at most.
 // Some walsenders might not know yet that there is new WAL. One backend can flush the WAL of
 // several sessions, and only then wakes the walsenders. If it is killed in between, the other
 // sessions might already have answered their clients. So each walsender gets SIGUSR1, with which
 // PostgreSQL's processes wake each other. An unneeded SIGUSR1 does no harm, and its handler reads
 // no file.
 int end_all_but_walsenders(const DirectoryId& id, int postmaster, int limit_ms) noexcept {
-  const auto started = monotonic_ns();
   int killed = 0;
   int last_fd = -1;
   int error = 0;  // end_server() meets the same errors again and reports them
   const bool stopped =
       postmaster > 0 && signal_verified(SIGSTOP, postmaster, id, last_fd, error) == Signalled::sent;
+  if (stopped) signal_children(postmaster, SIGSTOP);
   // Check first that the process belongs to the server. Reading the title of an unrelated process
   // could block if that process is blocked.
   const auto is_our_walsender = [&](int pid) {
     return is_server_process(pid, id) && is_walsender(pid);
   };
   each_process([&](int pid) {
-    if ((stopped && pid == postmaster) || is_our_walsender(pid)) return true;
-    if (signal_verified(SIGKILL, pid, id, last_fd, error) == Signalled::sent) ++killed;
+    if (stopped && pid == postmaster) return true;
+    if (is_our_walsender(pid))
+      signal_verified(SIGCONT, pid, id, last_fd, error);
+    else if (signal_verified(SIGKILL, pid, id, last_fd, error) == Signalled::sent)
+      ++killed;
     return true;
   });
+  // A child that is no part of the server, such as one of a wrapper script, must not stay stopped.
+  if (stopped) signal_children(postmaster, SIGCONT);
+  const auto started = monotonic_ns();
   for (bool told = false;; told = true) {
     bool busy = false;
     each_process([&](int pid) {

@@ -37,7 +37,7 @@ int directory_id(const char* data_dir, DirectoryId& id) noexcept;
 
 // Ends all postgres processes whose working directory is `data_dir`, in these steps:
 //   1.  Stop the postmaster with SIGSTOP, so that it starts no more processes and does not react to
-//       the following steps.
+//       the following steps. Then stop its children: from here on no commit is acknowledged.
 //   2.  Send SIGKILL to all processes except the walsenders.
 //   3.  Give the walsenders up to `sending_ms` to send all acknowledged commits to the replicas.
 //   4.  Send SIGKILL to the postmaster, and then to the walsenders.
@@ -45,7 +45,7 @@ int directory_id(const char* data_dir, DirectoryId& id) noexcept;
 //       passed.
 //
 // The function never reads from the directory, because a failed disk can be the reason for the
-// call. It takes milliseconds. If all processes that remain wait for a disk, it gives up after 0.2 s.
+// call. It takes milliseconds, plus about 0.2 ms of processor time for each connection. If all processes that remain wait for a disk, it gives up after 0.2 s.
 // It does not end other programs, such as a shell in the directory or an archive command. If no
 // server runs, it succeeds with killed == 0.
 EndResult end_server(const char* data_dir, int limit_ms = 2000, int sending_ms = 50) noexcept;
