@@ -5,6 +5,7 @@ x-node: &node
   image: ${SPILO_IMAGE:-spilo-appliance}
   read_only: true
   shm_size: 256m # for the shared memory of parallel queries
+  # ulimits: {rtprio: 1} # lets the guard act in time on a busy machine; an engine without root may refuse this
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped

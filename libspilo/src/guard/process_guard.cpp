@@ -137,7 +137,9 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
         options.data_dir,
         next->pid,
         (protection & guard::has_locked_memory) != 0 ? ", memory locked" : "",
-        (protection & guard::has_realtime) != 0 ? ", real-time priority" : "",
+        (protection & guard::has_realtime) != 0
+            ? ", real-time priority"
+            : ", no real-time priority (systemd: LimitRTPRIO=1)",
         (protection & guard::has_oom_exemption) != 0 ? ", never chosen when memory is short" : "");
     take(std::move(*next), mine);
     return {};
