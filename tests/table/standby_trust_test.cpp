@@ -485,6 +485,19 @@ TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
         without_key.conclusion);  // so it is logged
 }
 
+TEST_CASE("decide: a leader that relies on promises tells that one of two standbys is missing") {
+  auto c = healthy();
+  leads(c, "on", "23", 0, "2 (n2,n3)");
+  streams(c, "n2");
+  c.memory.too_few_standbys_since = t0 - 1min;
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 - 1s;
+  c.memory.failsafe_until = t0 + 8s;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.starts_with("leading without the store; commits wait"),
+                decision.summary);
+}
+
 TEST_CASE("machine: a replica that advances with WAL from an archive need not stream") {
   auto c = healthy();
   c.node().streaming = false;

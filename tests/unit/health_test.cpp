@@ -481,7 +481,8 @@ TEST_CASE("metrics: commits that wait for a standby") {
   auto status = primary();
   const std::string name = "spilo_sync_problem{scope=\"demo\",name=\"n1\"} ";
   CHECK(metrics_text(status, now).find(name + "0\n") != std::string::npos);
-  status.cluster->members.front().sync_problem = "commits wait: n2 confirmed nothing for 3s";
+  // The member key does not show this while the store is away.
+  status.sync_problem = "commits wait: n2 confirmed nothing for 3s";
   CHECK(metrics_text(status, now).find(name + "1\n") != std::string::npos);
 }
 

@@ -474,7 +474,10 @@ bool keep_lock(Plan& plan) {
 // rules lease-expiring and lease-over stop it in time.
 bool keep_without_store(Plan& plan) {
   if (!plan.lock_mine || !plan.node->accepts_writes()) return false;
-  if (plan.mem.failsafe_until > plan.now)
+  const bool promised = plan.mem.failsafe_until > plan.now;
+  if ((promised || plan.unfenced()) && !plan.mem.sync_problem.empty())
+    return plan.say("leading without the store; {}", plan.mem.sync_problem);
+  if (promised)
     return plan.say(
         "continue to run as a leader because failsafe mode is enabled and all members are "
         "accessible");

@@ -193,10 +193,10 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
   page.gauge("spilo_configuration_refused",
              "1 if PostgreSQL refuses a part of its configuration, or the login of its agent.",
              status.node && !status.node->configuration_problem.empty());
-  const auto* self = status.cluster ? status.cluster->member(status.identity.node) : nullptr;
   page.gauge("spilo_sync_problem",
              "1 if this leader lacks a synchronous standby, or one does not confirm commits.",
-             self != nullptr && !self->sync_problem.empty());
+             !status.sync_problem.empty());
+  const auto* self = status.cluster ? status.cluster->member(status.identity.node) : nullptr;
   page.gauge("spilo_disk_problem",
              "1 if commits of this leader wait for a disk that hangs.",
              self != nullptr && !self->disk_problem.empty());
