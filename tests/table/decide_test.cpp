@@ -562,3 +562,14 @@ TEST_CASE("decide: a replica that does not stream during a pause says what it wa
   CHECK_FALSE(advises_resume(1s));
   CHECK(advises_resume(7s));
 }
+
+TEST_CASE("decide: a replica that can't get WAL names its full disk") {
+  auto c = healthy();
+  c.node().streaming = false;
+  c.node().disk_low = c.node().disk_full = true;
+  c.memory.not_streaming_since = t0;
+  c.memory.published = {};
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.ends_with("Free some space"), decision.summary);
+  CHECK(decision.memory.published.configuration_problem == "its disk is full");
+}

@@ -328,7 +328,11 @@ bool follow(Plan& plan) {
   if (last && last->task.kind == TaskKind::follow && last->task.upstream == upstream &&
       last->failure && plan.now < last->finished + plan.t.loop_wait) {
     plan.wake_at(last->finished + plan.t.loop_wait);
-    return plan.say("could not follow {}: {}", upstream.name.str(), last->failure->text());
+    return plan.say(
+        "could not follow {}: {}{}",
+        upstream.name.str(),
+        last->failure->text(),
+        plan.node->disk_full ? ". The disk of this server is full: free some space" : "");
   }
   // A server that does not read the agent's configuration file must be restarted. A rejoin does this.
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
@@ -556,10 +560,12 @@ bool secondary(Plan& plan) {
         "for this server. Then run {1}`pg_ctl stop` here: the agent starts the server again as {0}",
         plan.id.node.str(),
         plan.paused ? "`spiloctl resume`, and after that " : "");
-  // The rule rejoin does not run during a pause.
   const auto since = plan.mem.not_streaming_since;
-  if (plan.paused && !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{} &&
-      plan.now >= since + streaming_patience)
+  const bool stands = !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{};
+  if (stands && plan.node->disk_low)
+    return plan.say("this replica does not stream, and its disk is almost full. Free some space");
+  // The rule rejoin does not run during a pause.
+  if (plan.paused && stands && plan.now >= since + streaming_patience)
     return plan.say(
         "this replica does not stream, and the agent does not repair it during a pause. Run "
         "`spiloctl resume`");
