@@ -72,6 +72,16 @@ TEST_CASE("decide: following") {
        },
        "rejoin",
        {"start-task rejoin upstream=n2"}},
+      {"a replica that waits for the member in its tag still waits while its agent can't log in",
+       [](Case& c) {
+         c.id.tags.replicatefrom = NodeName("n3");
+         c.memory.source_lags_since = t0 - 1min;
+         c.node().upstream.clear();
+         c.node().problem = "too many clients";
+         c.answered("n3", 900'000);
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
       {"a replica follows the member in its tag replicatefrom if that does not catch up for long",
        [](Case& c) {
          c.id.tags.replicatefrom = NodeName("n3");

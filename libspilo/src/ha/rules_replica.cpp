@@ -268,6 +268,11 @@ bool has_other_standby(const Plan& plan) {
   });
 }
 
+// For example, the server refuses its agent's login.
+bool hides_upstream(const Plan& plan) {
+  return plan.node->upstream.empty() && !plan.node->problem.empty();
+}
+
 // Returns the server that this replica is to follow now. The member in its tag replicatefrom may lack
 // hours of WAL after its return, and can't send any before it has caught up. So a replica that
 // follows the leader stays there until that member has the replica's WAL. But the two may share a
@@ -280,13 +285,16 @@ Upstream next_upstream(Plan& plan) {
   const auto* source = plan.cluster->member(wanted.name);
   auto& since = plan.mem.source_lags_since;
   const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  const bool at_leader = follows(plan, leader) || (since != TimePoint{} && hides_upstream(plan));
   // A synchronous standby can confirm commits only at the leader, so it returns there.
   if (source == nullptr || leader.conn_url.empty() || wanted.name == leader.name ||
-      (!follows(plan, leader) && !waited_for)) {
+      (!at_leader && !waited_for)) {
     since = TimePoint{};
     return wanted;
   }
   if (since == TimePoint{}) since = plan.now;
+  // Without the server's answer, only an old position from the control file is known.
+  if (hides_upstream(plan)) return leader;
   // In strict mode the leader keeps its last standby in `sync`.
   if (waited_for && plan.config.synchronous_mode_strict && !has_other_standby(plan)) return leader;
   const auto probes = probe(plan, {source}, plan.node->observed_at);
@@ -338,6 +346,7 @@ bool follow(Plan& plan) {
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
   const char* change =
       same ? "the server streams without this node's name or slot" : "the leader has changed";
+  if (hides_upstream(plan)) change = "the server does not tell its upstream";
   plan.start(
       Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
            .upstream = upstream,
