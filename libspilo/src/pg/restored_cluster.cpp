@@ -82,6 +82,19 @@ Result<void> drop_inherited_cleanup(const PgOptions& options, const Logger& log)
   return write_file(path, *text + "\n" + conf_line(name, ""), file.st_mode & 0777);
 }
 
+// The agent keeps such a value, because the restored cluster may replace the backup's cluster.
+boost::asio::awaitable<void> warn_of_inherited_archive(const Configuration& configuration,
+                                                       const Logger& log) {
+  const auto command = co_await configuration.in_files("archive_command");
+  const auto* own = configuration.settings().parameter("archive_command");
+  if (command.has_error() || command->empty() || (own != nullptr && *own == *command)) co_return;
+  log.warning(
+      "the backup's archive_command applies, so this cluster will write its new timeline into the "
+      "archive of the backup's cluster. If that cluster still runs, its restores then miss its "
+      "later commits. To prevent this, stop this agent, and set archive_command in "
+      "postgresql.parameters and not in postgresql.auto.conf");
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
@@ -283,6 +296,7 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     const auto mode = co_await configuration.in_files("archive_mode");
     if (mode.has_error()) co_return mode.error();
     if (*mode == "always") more.emplace_back("--archive_mode=on");
+    if (*mode != "off") co_await warn_of_inherited_archive(configuration, log);
   }
   more.emplace_back("--listen_addresses=");
   more.push_back("--unix_socket_directories=" + socket.path());
