@@ -527,6 +527,11 @@ TEST_CASE("decide: a standby without enough votes tells why the others give none
     c.answered("n3", 0).reachable = false;
     reason = "The agent of n3 runs, but its PostgreSQL has not reported";
   }
+  SUBCASE("the voter has other data") {
+    c.cluster().sync.homes[NodeName("n3")] = "old";
+    c.answered("n3", 1000).home = "new";
+    reason = "The answer of n3 does not count: its data have been replaced";
+  }
   SUBCASE("the voter has more WAL, but no guard") {
     c.answered("n3", 1001).watchdog_failed = true;
     reason = "n3 may have commits that this node lacks, but must not lead";

@@ -436,6 +436,11 @@ std::string why_no_votes(const Plan& plan, const Probes& probes, const Probes& o
           " The agent of {} runs, but its PostgreSQL has not reported a position yet. That member "
           "may have more commits.",
           peer->node.str());
+    if (peer->reachable && !peer->has_more && !may_vote(plan, *peer))
+      silent += fmt::format(
+          " The answer of {} does not count: its data have been replaced, or its WAL is "
+          "incomplete.",
+          peer->node.str());
     if (peer->has_more)
       silent += fmt::format(
           " {} still replays its own WAL, and may have more commits. End the queries there that "
