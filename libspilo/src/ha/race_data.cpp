@@ -92,6 +92,15 @@ bool race_synchronous(Plan& plan) {
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
   if (had_all && plan.node->replays_own_log && !plan.node->replay_paused)
     return plan.say("not racing: this server still replays its own WAL");
+  for (const auto& member : plan.cluster->members)
+    if (member.name != plan.id.node && sync.names(member.name) && member.tags.nofailover)
+      return plan.say(
+          "not racing: this node may lack acknowledged commits. The synchronous standby {0} has "
+          "the "
+          "tag nofailover: remove it, so that {0} can lead. To go on without these commits, stop "
+          "the last leader, and run `spiloctl failover --candidate {1}`",
+          member.name.str(),
+          plan.id.node.str());
   return plan.say(
       "not racing: this node may lack acknowledged commits, because {}. If no complete member "
       "comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
