@@ -422,10 +422,14 @@ TEST_CASE("decide: a replica keeps a newer timeline while its standby leader doe
       c.cluster().term.follows_outside = true;
       c.cluster().members[1].replication_state = state;
       c.stopped();
-      const auto decision = ha::decide(c.id, c.facts, c.memory);
-      const auto* start = effect_of<ha::StartTask>(decision);
-      REQUIRE_MESSAGE(start != nullptr, decision.summary);
-      CHECK(start->task.keeps_newer_timeline == (has_streamed && state.empty()));
+      // The leader also keeps WAL that the other site has given up as its own history.
+      for (const bool leader_keeps_wal : {false, true}) {
+        c.cluster().term.own_history = leader_keeps_wal;
+        const auto decision = ha::decide(c.id, c.facts, c.memory);
+        const auto* start = effect_of<ha::StartTask>(decision);
+        REQUIRE_MESSAGE(start != nullptr, decision.summary);
+        CHECK(start->task.keeps_newer_timeline == (has_streamed && state.empty()));
+      }
     }
 }
 

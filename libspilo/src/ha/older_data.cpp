@@ -116,7 +116,6 @@ bool leader_may_have_missed_failover(const Plan& plan) {
   if (node.timeline > node.remembered.streamed) return false;
   // In these cases this replica's timeline is not the other site's, or an operator has given it up.
   if (node.role != NodeView::Role::replica || plan.mem.own_history ||
-      plan.mem.remembered.own_history || plan.cluster->term.own_history ||
       plan.is_given_up(plan.id.node, node.timeline, node.last_lsn()))
     return false;
   const auto* leader = plan.leader_member();
