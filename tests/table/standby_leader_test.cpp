@@ -442,3 +442,32 @@ TEST_CASE("decide: a replica notes a streamed timeline only if its standby leade
   c.node().timeline = TimelineId{9};
   CHECK(noted() == TimelineId{});
 }
+
+TEST_CASE("decide: an operator can name a member of a standby cluster with a newer, shorter log") {
+  const auto says = [](Case c, const char* candidate, std::string_view text) {
+    c.cluster().status.optime = Lsn{9'000'000};
+    c.cluster().status.timeline = TimelineId{2};
+    c.cluster().failover.candidate = NodeName(candidate);
+    c.cluster().failover.version = {50, 50};
+    return ha::decide(c.id, c.facts, c.memory).summary.ends_with(text);
+  };
+  for (const std::uint32_t timeline : {2U, 3U}) {
+    CAPTURE(timeline);
+    auto leader = healthy();
+    i_lead_it(leader);
+    leader.node().streaming = false;
+    leader.node().replayed = leader.node().received = Lsn{9'000'000};
+    leader.node().observed_at = t0;
+    leader.answered("n2", 5'000'000).timeline = TimelineId{timeline};
+    CHECK(says(leader, "n2", "n2 can lead") == (timeline == 3));
+
+    auto named = healthy();
+    standby(named);
+    named.nobody_leads();
+    named.cluster().term.follows_outside = true;
+    named.node().timeline = TimelineId{timeline};
+    named.answered("n2", 9'000'000);
+    named.answered("n3", 1000);
+    CHECK(says(named, "n1", "was named to lead") == (timeline == 3));
+  }
+}

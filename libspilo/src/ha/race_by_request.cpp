@@ -95,6 +95,10 @@ Lsn handed_over_at(const Plan& plan) {
   // The operator chooses data that the last leader lacks, so the two positions can't be compared.
   const auto& own = plan.mem.own_history;
   if (own && !own->promoted_by_hand()) return Lsn{};
+  // The same applies to a newer timeline of the other site: see cannot_lead().
+  const auto led_on = plan.cluster->status.timeline;
+  if (plan.standby != nullptr && led_on != TimelineId{} && plan.node->timeline > led_on)
+    return Lsn{};
   // Requests from Patroni's nodes and from older versions do not tell who led.
   const bool seen_then =
       !plan.mem.last_leader.empty() && plan.mem.request_seen_at <= plan.mem.unlocked_since;
