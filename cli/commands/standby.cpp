@@ -219,6 +219,28 @@ Exit withdraw_order(Cluster& cluster,
   return Exit::unknown;
 }
 
+// The leader may have missed a failover of the other site. Its log can then be the longer one, and
+// a switchover is refused.
+bool warn_of_newer_timeline(Cluster& cluster, const ClusterView& view, const Member& leader) {
+  for (const auto& member : view.members) {
+    const bool branched = member.branched_early || member.replay_lsn <= leader.xlog_location;
+    if (leader.timeline == TimelineId{} || member.timeline <= leader.timeline || !branched ||
+        !member.own_history.empty())
+      continue;
+    cluster.app().say(fmt::format(
+        "Warning: {0} is on timeline {1}, but the leader {2} is on timeline {3}. The promotion can "
+        "lose the commits of timeline {1}. To keep them instead of the last WAL of {2}, first run "
+        "`spiloctl failover {4} --candidate {0}`.",
+        member.name.str(),
+        to_int(member.timeline),
+        leader.name.str(),
+        to_int(leader.timeline),
+        cluster.name()));
+    return true;
+  }
+  return false;
+}
+
 // A former standby leader can have more WAL than the present one, and does not always get the lock.
 void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Member& leader) {
   const auto position = [&](const Member& member) {
@@ -282,7 +304,8 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
     throw Stop(Exit::error, "Cluster is already in the required state");
   if (!options.force) show_members(app, cluster, picture);
   if (!goal.standby && (follows || picture.view.term.follows_outside)) {
-    warn_of_replica_ahead(cluster, picture.view, *holder);
+    if (!warn_of_newer_timeline(cluster, picture.view, *holder))
+      warn_of_replica_ahead(cluster, picture.view, *holder);
     warn_of_omitted_timeline(cluster, picture.view, *holder);
   }
   if (!options.force) {

@@ -126,6 +126,21 @@ TEST_CASE("promote-cluster warns of a replica that has more WAL than the standby
   CHECK_FALSE(has(output("100000000"), "Warning"));
 }
 
+TEST_CASE("promote-cluster warns of a newer timeline, even if the leader's log is longer") {
+  CliWorld world;
+  world.put_cluster();
+  world.put("config", R"({"ttl":10,"standby_cluster":{"host":"h"}})");
+  world.put("members/n1",
+            R"({"state":"running","role":"standby_leader","xlog_location":9000,"timeline":7})");
+  const auto warns = [&](const std::string& fields) {
+    world.put("members/n2", R"({"state":"running","role":"replica",)" + fields + "}");
+    return has(world.ctl({"promote-cluster"}, "n\n").out, "failover demo --candidate n2`");
+  };
+  CHECK(warns(R"("timeline":8,"replay_lsn":8000)"));
+  CHECK(warns(R"("timeline":8,"replay_lsn":9999,"branched_early":true)"));
+  CHECK_FALSE(warns(R"("timeline":7,"replay_lsn":8000)"));
+}
+
 TEST_CASE("promote-cluster warns if the site has not streamed since its demotion") {
   CliWorld world;
   world.put_cluster();
