@@ -422,6 +422,26 @@ TEST_CASE("sqlite: the path may be a symbolic link") {
   CHECK(std::filesystem::exists(folder / "elsewhere.db-wal"));
 }
 
+TEST_CASE("sqlite: a client follows a changed link to the store's directory") {
+  TempDir folder;
+  for (const char* name : {"old", "new"}) std::filesystem::create_directory(folder / name);
+  std::filesystem::create_symlink("old", folder / "link");
+  boost::asio::io_context io{1};
+  SystemClock clock(io.get_executor());
+  sqlite::Options options;
+  options.file = folder / "link/store.db";
+  options.scope = Scope("demo");
+  sqlite::SqliteStore store(io.get_executor(), clock, std::move(options));
+  dcs::Transaction change;
+  change.put("config", "{}");
+  REQUIRE(run(io, store.commit(std::move(change), clock.now() + 60s)).has_value());
+  std::filesystem::remove(folder / "link");
+  std::filesystem::create_symlink("new", folder / "link");
+  const auto seen = run(io, store.read(dcs::Freshness::linearizable, clock.now() + 60s));
+  REQUIRE(seen.has_value());
+  CHECK(seen->all().empty());
+}
+
 TEST_CASE("sqlite: the log of the database does not grow without end") {
   TempDir folder;
   SqliteSubject subject(folder);

@@ -90,7 +90,7 @@ bool Use::is_null(int column) const noexcept {
 
 // ---- the database ------------------------------------------------------------------------------
 
-Database::Database(const std::string& file) {
+Database::Database(const std::string& file) : file_(file) {
   sqlite3* made = nullptr;
   // NOMUTEX: only one thread uses the connection. EXRESCODE: errors name the system call that
   // failed.
@@ -133,7 +133,12 @@ std::string Database::text(const char* sql) {
 bool Database::has_moved() const noexcept {
   int moved = 0;
   sqlite3_file_control(handle(), "main", SQLITE_FCNTL_HAS_MOVED, &moved);
-  return moved != 0;
+  // SQLite checks only the path in which it has resolved all links. A link can have changed since.
+  struct stat opened {};
+  struct stat configured {};
+  return moved != 0 || ::stat(sqlite3_db_filename(handle(), "main"), &opened) != 0 ||
+         ::stat(file_.c_str(), &configured) != 0 || opened.st_dev != configured.st_dev ||
+         opened.st_ino != configured.st_ino;
 }
 
 bool Database::has_shared_log() const {

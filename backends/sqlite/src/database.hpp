@@ -86,7 +86,7 @@ class Database {
   // True if the path no longer leads to the file that was opened.
   bool has_moved() const noexcept;
   // True if this connection certainly uses the same log and index as a process that opens the file now.
-  // SQLite does not tell which ones it has opened. So both must exist since before this connection.
+  // SQLite does not tell which ones it has opened. So both files must be older than this connection.
   bool has_shared_log() const;
 
   // Number of pages in the write-ahead log after the most recent transaction of this connection.
@@ -100,6 +100,7 @@ class Database {
   // that the number is destroyed after it.
   std::unique_ptr<int> log_pages_ = std::make_unique<int>(0);
   std::unique_ptr<sqlite3, Close> handle_;
+  std::string file_;
   std::pair<ino_t, ino_t> log_inodes_;  // before the first read
 };
 

@@ -281,13 +281,14 @@ std::optional<Error> StoreFile::open() {
   // If the log was deleted, processes that start later use another one, and see other keys.
   if (tables_ && (!tables_->database.has_shared_log() || tables_->database.has_moved())) {
     log_.error(
-        "{}: the file was deleted or replaced while it was open; every session in it is lost",
+        "{}: the file or its log was deleted or replaced while it was open; its sessions may be "
+        "lost",
         file_);
     close_and_keep_log();
   }
   if (tables_) return {};
   if (auto refused = refuse_shared()) return refused;
-  // The first connection may create the log, and only a later one can then be sure of it.
+  // The first connection may create the log. Only a second one can then check that the log is shared.
   for (int connections = 0; connections < 2; ++connections) {
     if (auto refused = connect()) return refused;
     if (tables_->database.has_shared_log()) return {};
