@@ -11,6 +11,7 @@
 #include "cli/patch_config.hpp"
 #include "cli/phase_watch.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/model/site_timelines.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -219,26 +220,32 @@ Exit withdraw_order(Cluster& cluster,
   return Exit::unknown;
 }
 
+MemberTimeline timeline_of(const Member& member) {
+  return {.number = member.timeline, .began = member.timeline_began};
+}
+
 // The leader may have missed a failover of the other site. Its log can then be the longer one, and
 // a switchover is refused.
 bool warn_of_newer_timeline(Cluster& cluster, const ClusterView& view, const Member& leader) {
-  for (const auto& member : view.members) {
-    const bool branched = member.branched_early || member.replay_lsn <= leader.xlog_location;
-    if (leader.timeline == TimelineId{} || member.timeline <= leader.timeline || !branched ||
-        !member.own_history.empty())
-      continue;
-    cluster.app().say(fmt::format(
-        "Warning: {0} is on timeline {1}, but the leader {2} is on timeline {3}. The promotion can "
-        "lose the commits of timeline {1}. To keep them instead of the last WAL of {2}, first run "
-        "`spiloctl failover {4} --candidate {0}`.",
-        member.name.str(),
-        to_int(member.timeline),
-        leader.name.str(),
-        to_int(leader.timeline),
-        cluster.name()));
-    return true;
-  }
-  return false;
+  const auto position = [&](const Member& member) {
+    const bool missed = member.own_history.empty() &&
+                        is_missed_by_leader(view, timeline_of(member), leader.timeline);
+    return missed ? std::pair(member.timeline, member.replay_lsn) : std::pair<TimelineId, Lsn>();
+  };
+  const auto& newest = *std::ranges::max_element(view.members, {}, position);
+  const bool branched = newest.branched_early || newest.replay_lsn <= leader.xlog_location;
+  if (position(newest).first == TimelineId{} || !branched) return false;
+  cluster.app().say(fmt::format(
+      "Warning: {0} is on timeline {1}, but the leader {2} is on timeline {3}. If the other site "
+      "has failed over to timeline {1}, the promotion can lose that site's later commits. To keep "
+      "them, and to give up the commits that only {2} has, first run `spiloctl failover {4} "
+      "--candidate {0}`.",
+      newest.name.str(),
+      to_int(newest.timeline),
+      leader.name.str(),
+      to_int(leader.timeline),
+      cluster.name()));
+  return true;
 }
 
 // A former standby leader can have more WAL than the present one, and does not always get the lock.
@@ -246,7 +253,8 @@ void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Memb
   const auto position = [&](const Member& member) {
     // A newer timeline is the other site's, and lacks the commits that the leader keeps.
     if (!leader.own_history.empty() && member.timeline > leader.timeline) return Lsn{};
-    const bool same_history = member.own_history.empty() && member.timeline >= leader.timeline;
+    const bool same_history = member.own_history.empty() && member.timeline >= leader.timeline &&
+                              !is_given_up(view, timeline_of(member));
     return member.name != leader.name && same_history ? member.replay_lsn : Lsn{};
   };
   const auto& furthest = *std::ranges::max_element(view.members, {}, position);

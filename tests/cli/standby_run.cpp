@@ -139,6 +139,12 @@ TEST_CASE("promote-cluster warns of a newer timeline, even if the leader's log i
   CHECK(warns(R"("timeline":8,"replay_lsn":8000)"));
   CHECK(warns(R"("timeline":8,"replay_lsn":9999,"branched_early":true)"));
   CHECK_FALSE(warns(R"("timeline":7,"replay_lsn":8000)"));
+  // A demotion has discarded timeline 9, before and after the leader's first stream.
+  for (const std::string state : {R"("own_history":true)", R"("followed":7)"}) {
+    world.put("term",
+              R"({"number":3,"holder":"n1","follows_outside":true,"timeline":9,)" + state + "}");
+    CHECK_FALSE(warns(R"("timeline":9,"replay_lsn":8000)"));
+  }
 }
 
 TEST_CASE("promote-cluster warns if the site has not streamed since its demotion") {

@@ -469,5 +469,13 @@ TEST_CASE("decide: an operator can name a member of a standby cluster with a new
     named.answered("n2", 9'000'000);
     named.answered("n3", 1000);
     CHECK(says(named, "n1", "was named to lead") == (timeline == 3));
+
+    // A demotion has discarded timeline 3.
+    for (auto* one : {&leader, &named}) {
+      one->cluster().term.followed = TimelineId{2};
+      one->cluster().term.timeline = TimelineId{3};
+    }
+    CHECK_FALSE(says(leader, "n2", "n2 can lead"));
+    CHECK_FALSE(says(named, "n1", "was named to lead"));
   }
 }

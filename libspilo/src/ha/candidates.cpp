@@ -85,8 +85,7 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   if (named && member != nullptr && !member->own_history.empty()) return {};
   // The same applies to a newer timeline of the other site. A standby leader that has missed the
   // failover there can have more WAL, which that site has given up.
-  const auto leaders_timeline = std::max(plan.node->timeline, plan.cluster->status.timeline);
-  if (named && plan.standby != nullptr && peer.timeline > leaders_timeline) return {};
+  if (named && plan.is_missed_by_leader(peer.node, peer.timeline, peer.lsn)) return {};
   if (!named && plan.is_given_up(peer.node, peer.timeline, peer.lsn))
     return fmt::format("{} has WAL that this cluster has given up", peer.node.str());
   const bool branched_early = member != nullptr && member->branched_early;

@@ -203,9 +203,9 @@ struct Plan {
   bool streams_from_outside() const;
   // Returns the position at which `timeline` began on the server of `member`. 0: unknown.
   Lsn timeline_began(const NodeName& member, TimelineId timeline) const;
-  // Whether the WAL of `member`, which ends at `end` on `timeline`, belongs to a history that a
-  // demotion has discarded. Such a log can be the longest, and still lack acknowledged commits.
+  // These two judge the WAL of `member`, which ends at `end` on `timeline`: see site_timelines.hpp.
   bool is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const;
+  bool is_missed_by_leader(const NodeName& member, TimelineId timeline, Lsn end) const;
   // Whether this server's timeline branches off the standby leader's timeline too early: more than
   // maximum_lag_on_failover bytes before that leader's position.
   // This server's data may then be from an external server that was restored.

@@ -1,5 +1,6 @@
 // What a decision concludes about timelines, and about how complete the log of this node is.
 #include "plan.hpp"
+#include "spilo/model/site_timelines.hpp"
 
 namespace spilo::ha {
 
@@ -162,24 +163,16 @@ bool Plan::branched_early() const {
 }
 
 bool Plan::is_given_up(const NodeName& member, TimelineId timeline, Lsn end) const {
-  const auto& term = cluster->term;
-  if (term.followed == TimelineId{}) return false;
-  // Both sites can use one number for different timelines, so compare where the timelines began.
-  const auto began = timeline_began(member, timeline);
-  const bool compares = began != Lsn{} && term.followed_began != Lsn{};
-  if (timeline == term.followed) return compares && began != term.followed_began;
-  // A later timeline of the other site can't begin before the followed one.
-  if (timeline > term.followed && compares && began < term.followed_began) return true;
-  // The next number is probably that of the other site's next primary: a promoted site skips it.
-  if (timeline > term.followed)
-    return timeline == term.timeline ||
-           (timeline < term.timeline && to_int(timeline) > to_int(term.followed) + 1);
-  // `history` may lack its oldest lines.
-  const auto& history = cluster->history;
-  if (!history || history->empty() || timeline < history->front().timeline) return false;
-  const auto line = std::ranges::find(*history, timeline, &HistoryLine::timeline);
-  if (line == history->end() || line->switch_lsn < within_lag_of(end)) return true;
-  return began != Lsn{} && line != history->begin() && began != (line - 1)->switch_lsn;
+  return cluster->term.followed != TimelineId{} &&
+         spilo::is_given_up(*cluster,
+                            {timeline, timeline_began(member, timeline), within_lag_of(end)});
+}
+
+bool Plan::is_missed_by_leader(const NodeName& member, TimelineId timeline, Lsn end) const {
+  if (standby == nullptr) return false;
+  const auto of_leader = leads_standby ? node->timeline : cluster->status.timeline;
+  return spilo::is_missed_by_leader(
+      *cluster, {timeline, timeline_began(member, timeline), within_lag_of(end)}, of_leader);
 }
 
 bool Plan::on_old_timeline() const {

@@ -96,8 +96,7 @@ Lsn handed_over_at(const Plan& plan) {
   const auto& own = plan.mem.own_history;
   if (own && !own->promoted_by_hand()) return Lsn{};
   // The same applies to a newer timeline of the other site: see cannot_lead().
-  const auto led_on = plan.cluster->status.timeline;
-  if (plan.standby != nullptr && led_on != TimelineId{} && plan.node->timeline > led_on)
+  if (plan.is_missed_by_leader(plan.id.node, plan.node->timeline, plan.node->last_lsn()))
     return Lsn{};
   // Requests from Patroni's nodes and from older versions do not tell who led.
   const bool seen_then =
