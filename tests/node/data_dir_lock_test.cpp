@@ -4,7 +4,10 @@
 
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
+#include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -109,4 +112,33 @@ TEST_CASE("a data directory is refused while a server of another PID namespace u
     ::close(server);
     CHECK(node::DataDirLock::take(data_dir).has_value());
   }
+}
+
+TEST_CASE("a data directory is refused if its server is the first process of this container") {
+  TempDir dir;
+  const std::string data_dir = dir / "data";
+  std::filesystem::create_directory(data_dir);
+  constexpr int no_namespaces = 2;
+  const auto status_of_child = [](const auto& work) {
+    const int child = ::fork();
+    if (child == 0) ::_exit(work());
+    int status = 0;
+    return ::waitpid(child, &status, 0) == child && WIFEXITED(status) ? WEXITSTATUS(status) : 1;
+  };
+  const auto first_process = [&] {
+    if (::mount("proc", "/proc", "proc", 0, nullptr) != 0) return no_namespaces;
+    if (::chdir(data_dir.c_str()) != 0 || node::DataDirLock::take(data_dir).has_error()) return 1;
+    ::prctl(PR_SET_NAME, "postgres");
+    const auto lock = node::DataDirLock::take(data_dir);
+    return lock.has_error() && lock.error().detail().find("first process") != std::string::npos ? 0
+                                                                                                : 1;
+  };
+  const int status = status_of_child([&] {
+    if (::unshare(CLONE_NEWPID | CLONE_NEWNS) != 0 ||
+        ::mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) != 0)
+      return no_namespaces;
+    return status_of_child(first_process);
+  });
+  if (status == no_namespaces) MESSAGE("skipped: this user can't create namespaces");
+  CHECK((status == 0 || status == no_namespaces));
 }

@@ -10,6 +10,7 @@
 #include <cstring>
 
 #include "../pg/server_lock.hpp"
+#include "spilo/guard/end_server.hpp"
 
 namespace spilo::node {
 
@@ -73,6 +74,13 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              owner,
                              path));
   }
+  // No process of a container can stop or kill its first process, and the container ends with it.
+  if (guard::DirectoryId id;
+      guard::directory_id(path.c_str(), id) == 0 && guard::is_server_process(1, id))
+    return Error(errc::conflict,
+                 fmt::format("the server of {} is the first process of this container, so an agent "
+                             "can't stop it; make the agent the container's command instead",
+                             path));
   if (pg::has_foreign_server_lock(path) || pg::has_server_in_container(path) ||
       pg::has_invisible_server(path))
     return Error(errc::conflict, pg::foreign_server_advice(path));
