@@ -146,12 +146,12 @@ Signalled signal_verified(
 
 // Finds a walsender by its title: "postgres: [CLUSTER: ]walsender USER HOST(PORT) streaming
 // 0/3000060". PostgreSQL 13 to 17 set the first title of a process even with update_process_title
-// off. A client's backend whose user or database name contains "walsender " is mistaken for a
-// walsender. This only means that the backend is killed together with the walsenders.
+// off. The backend of a role with the name "walsender" is mistaken for one, and can acknowledge
+// commits until the walsenders are killed.
 bool is_walsender(int pid) noexcept {
   char title[256];
   return read_small(ProcPath(pid, "cmdline").text, title, sizeof title) > 0 &&
-         std::strstr(title, "walsender ") != nullptr;
+         std::strstr(title, ": walsender ") != nullptr;
 }
 
 struct Status {
