@@ -14,7 +14,7 @@ constexpr std::uint32_t page_layout = 1;
 // Raise this number when the guard program learns something that the agent relies on. Agent and
 // program can be of different versions during an upgrade, so this does not change the layout: each
 // program accepts the page of each agent.
-constexpr std::uint32_t program_revision = 1;
+constexpr std::uint32_t program_revision = 2;
 // The number of the page's descriptor in the guard process. An agent that takes over the guard
 // opens the page through it.
 constexpr int page_fd = 3;
