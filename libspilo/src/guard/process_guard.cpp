@@ -31,6 +31,17 @@ bool process_runs(int pid) noexcept {
   return pid > 0 && !has_ended(open_pidfd(pid));
 }
 
+std::string protection_of(const Link& link) {
+  const auto got = link.page->protection.load();
+  return fmt::format(
+      "{}{}{}",
+      (got & guard::has_locked_memory) != 0 ? ", memory locked" : "",
+      (got & guard::has_oom_exemption) != 0 ? ", never chosen when memory is short" : "",
+      (got & guard::has_realtime) != 0
+          ? ", real-time priority"
+          : ", no real-time priority (with systemd, set LimitRTPRIO=1)");
+}
+
 }  // namespace
 
 struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
@@ -131,16 +142,8 @@ struct ProcessGuard::Impl : std::enable_shared_from_this<ProcessGuard::Impl> {
     const auto mine = guard::make_owner(1, static_cast<std::uint32_t>(::getpid()));
     auto next = guard::launch(options, mine, deadline, directory);
     if (!next) return next.error();
-    const auto protection = next->page->protection.load();
     logger.info(
-        "guard of {}: process {} watches{}{}{}",
-        options.data_dir,
-        next->pid,
-        (protection & guard::has_locked_memory) != 0 ? ", memory locked" : "",
-        (protection & guard::has_realtime) != 0
-            ? ", real-time priority"
-            : ", no real-time priority (systemd: LimitRTPRIO=1)",
-        (protection & guard::has_oom_exemption) != 0 ? ", never chosen when memory is short" : "");
+        "guard of {}: process {} watches{}", options.data_dir, next->pid, protection_of(*next));
     take(std::move(*next), mine);
     return {};
   }

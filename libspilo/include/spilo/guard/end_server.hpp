@@ -45,7 +45,8 @@ int directory_id(const char* data_dir, DirectoryId& id) noexcept;
 //       passed.
 //
 // The function never reads from the directory, because a failed disk can be the reason for the
-// call. It takes milliseconds, plus about 0.2 ms of processor time for each connection. If all processes that remain wait for a disk, it gives up after 0.2 s.
+// call. A server with 1,000 connections costs about 0.2 s of processor time, of which step 1 takes
+// less than a tenth. If all processes that remain wait for a disk, the function gives up after 0.2 s.
 // It does not end other programs, such as a shell in the directory or an archive command. If no
 // server runs, it succeeds with killed == 0.
 EndResult end_server(const char* data_dir, int limit_ms = 2000, int sending_ms = 50) noexcept;
