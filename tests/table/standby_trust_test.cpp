@@ -485,6 +485,26 @@ TEST_CASE("decide: a leader that relies on promises tells that commits wait") {
         without_key.conclusion);  // so it is logged
 }
 
+TEST_CASE(
+    "decide: a leader with the lock tells that commits wait for a standby that is connected") {
+  auto c = healthy();
+  leads(c, "on", "2", 0, "n2");
+  streams(c, "n2");
+  streams(c, "n3");
+  std::string_view wanted = "commits wait: n2 confirmed nothing";
+  SUBCASE("the standby is silent") {
+    auto& last = c.memory.confirmations["n2"];
+    last.end = c.node().confirmed_by(c.node().wal_senders.front());
+    last.since = t0 - 1min;
+  }
+  SUBCASE("the agent can't log in") {
+    c.node().problem = "password authentication failed";
+    wanted = "commits may wait";
+  }
+  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+  CHECK_MESSAGE(summary.starts_with(wanted), summary);
+}
+
 TEST_CASE("decide: a leader that relies on promises tells that one of two standbys is missing") {
   auto c = healthy();
   leads(c, "on", "23", 0, "2 (n2,n3)");

@@ -462,7 +462,10 @@ bool unconfirmed(Plan& plan) {
 
 bool keep_lock(Plan& plan) {
   if (!plan.lock_held || !plan.node->accepts_writes()) return false;
-  const bool commits_wait = plan.mem.too_few_standbys_since != TimePoint{};
+  const bool commits_wait =
+      plan.mem.too_few_standbys_since != TimePoint{} || !plan.node->problem.empty() ||
+      std::ranges::any_of(plan.node->wal_senders,
+                          [&](const WalSender& sender) { return is_silent(plan, sender); });
   if ((!plan.config.synchronous_mode || plan.mem.sync_names_failed || commits_wait) &&
       !plan.mem.sync_problem.empty())
     return plan.say("{}", plan.mem.sync_problem);

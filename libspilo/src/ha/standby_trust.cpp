@@ -289,6 +289,12 @@ void watch_standbys(Plan& plan) {
   for (const auto& [name, until] : plan.mem.shared_names)
     plan.mem.sync_problem +=
         (plan.mem.sync_problem.empty() ? "" : "; ") + why_untrusted(plan, name);
+  if (!plan.node->problem.empty() && !plan.cluster->sync.voters.empty()) {
+    plan.mem.sync_problem +=
+        (plan.mem.sync_problem.empty() ? "" : "; ") +
+        std::string(
+            "commits may wait: the agent can't check the synchronous standbys until it can log in");
+  }
   if (has_no_wal_senders(*plan.node)) {
     plan.mem.sync_problem =
         "commits wait for no standby, because PostgreSQL was started with max_wal_senders = 0. "
