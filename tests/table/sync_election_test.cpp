@@ -516,11 +516,13 @@ TEST_CASE("decide: a replica names the synchronous standby that must not lead") 
   c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n3")}, .version = {9, 9}};
   const auto names_it = [&] {
     const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-    return summary.find("standby n3 has the tag nofailover") != std::string::npos;
+    return summary.find("standby n3 can lead once you have removed its tag") != std::string::npos;
   };
   CHECK_FALSE(names_it());
   for (auto& member : c.cluster().members) member.tags.nofailover = member.name == NodeName("n3");
   CHECK(names_it());
+  c.cluster().sync.voters.emplace_back("n4");  // this voter may lead
+  CHECK_FALSE(names_it());
 }
 
 TEST_CASE("decide: a standby without enough votes tells why the others give none") {

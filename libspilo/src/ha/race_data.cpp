@@ -92,21 +92,21 @@ bool race_synchronous(Plan& plan) {
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
   if (had_all && plan.node->replays_own_log && !plan.node->replay_paused)
     return plan.say("not racing: this server still replays its own WAL");
-  for (const auto& member : plan.cluster->members)
-    if (member.name != plan.id.node && sync.names(member.name) && member.tags.nofailover)
-      return plan.say(
-          "not racing: this node may lack acknowledged commits. The synchronous standby {0} has "
-          "the "
-          "tag nofailover: remove it, so that {0} can lead. To go on without these commits, stop "
-          "the last leader, and run `spiloctl failover --candidate {1}`",
-          member.name.str(),
-          plan.id.node.str());
+  const bool none_may_lead =
+      !sync.voters.empty() && std::ranges::all_of(sync.voters, [&](const NodeName& voter) {
+        const auto* member = plan.cluster->member(voter);
+        return member != nullptr && member->tags.nofailover;
+      });
   return plan.say(
-      "not racing: this node may lack acknowledged commits, because {}. If no complete member "
+      "not racing: this node may lack acknowledged commits, because {}.{} If no complete member "
       "comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
       "failover --candidate {}`",
       had_all ? std::string("its data have been replaced, or its WAL is incomplete")
               : fmt::format("it was no synchronous standby of {}", sync.leader.str()),
+      none_may_lead ? fmt::format(" The synchronous standby {} can lead once you have removed its "
+                                  "tag nofailover or failover_priority.",
+                                  sync.voters.front().str())
+                    : "",
       plan.id.node.str());
 }
 
