@@ -34,8 +34,8 @@ std::string unprotected_commits(const Plan& plan) {
 
 std::string member_warnings(const Plan& plan) {
   std::vector<std::string> warnings;
-  if (plan.node != nullptr) warnings.push_back(plan.node->configuration_problem);
   if (plan.node != nullptr && plan.node->disk_full) warnings.emplace_back("its disk is full");
+  if (plan.node != nullptr) warnings.push_back(plan.node->configuration_problem);
   warnings.push_back(plan.id.certificate_problem);
   if (plan.node != nullptr && plan.node->running() && plan.node->problem.empty()) {
     warnings.push_back(missing_copies(plan));

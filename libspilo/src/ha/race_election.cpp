@@ -471,7 +471,7 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   if (knows_all || behind_us >= needed) return false;
   return plan.say(
       "not racing: this node may lack commits, because only {} of {}'s synchronous standbys "
-      "answer, and {} are needed.{} If the others are gone for good, let this node lead: "
+      "give a vote, and {} must.{} If the others are gone for good, let this node lead: "
       "`spiloctl failover --candidate {}`",
       behind_us,
       sync.leader.str(),

@@ -346,7 +346,7 @@ bool follow(Plan& plan) {
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
   const char* change =
       same ? "the server streams without this node's name or slot" : "the leader has changed";
-  if (hides_upstream(plan)) change = "the server does not tell its upstream";
+  if (hides_upstream(plan)) change = "the agent can't read this server's upstream";
   plan.start(
       Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
            .upstream = upstream,
@@ -571,7 +571,7 @@ bool secondary(Plan& plan) {
         plan.paused ? "`spiloctl resume`, and after that " : "");
   const auto since = plan.mem.not_streaming_since;
   const bool stands = !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{};
-  if (stands && plan.node->disk_low)
+  if (stands && plan.node->disk_low && !plan.paused)
     return plan.say("this replica does not stream, and its disk is almost full. Free some space");
   // The rule rejoin does not run during a pause.
   if (plan.paused && stands && plan.now >= since + streaming_patience)
