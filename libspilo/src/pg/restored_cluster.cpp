@@ -84,15 +84,19 @@ Result<void> drop_inherited_cleanup(const PgOptions& options, const Logger& log)
 
 // The agent keeps such a value, because the restored cluster may replace the backup's cluster.
 boost::asio::awaitable<void> warn_of_inherited_archive(const Configuration& configuration,
+                                                       std::string name,
                                                        const Logger& log) {
-  const auto command = co_await configuration.in_files("archive_command");
-  const auto* own = configuration.settings().parameter("archive_command");
-  if (command.has_error() || command->empty() || (own != nullptr && *own == *command)) co_return;
+  const auto value = co_await configuration.in_files(name);
+  const auto* own = configuration.settings().parameter(name);
+  if (value.has_error() || value->empty() || (own != nullptr && *own == *value)) co_return;
   log.warning(
-      "the backup's archive_command applies, so this cluster will write its new timeline into the "
-      "archive of the backup's cluster. If that cluster still runs, its restores then miss its "
-      "later commits. To prevent this, stop this agent, and set archive_command in "
-      "postgresql.parameters and not in postgresql.auto.conf");
+      "the backup's {0} applies, so this cluster will write its new timeline into the archive of "
+      "the "
+      "backup's cluster. A later restore of that cluster then misses its newer commits. If that "
+      "cluster still runs, stop this agent, and remove {0} from the restored files. Also remove "
+      "the "
+      "new timeline's files from that archive",
+      name);
 }
 
 }  // namespace
@@ -296,7 +300,11 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
     const auto mode = co_await configuration.in_files("archive_mode");
     if (mode.has_error()) co_return mode.error();
     if (*mode == "always") more.emplace_back("--archive_mode=on");
-    if (*mode != "off") co_await warn_of_inherited_archive(configuration, log);
+    if (*mode != "off") {
+      co_await warn_of_inherited_archive(configuration, "archive_command", log);
+      if (programs.major() >= 15)
+        co_await warn_of_inherited_archive(configuration, "archive_library", log);
+    }
   }
   more.emplace_back("--listen_addresses=");
   more.push_back("--unix_socket_directories=" + socket.path());
