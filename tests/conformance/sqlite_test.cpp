@@ -420,6 +420,12 @@ TEST_CASE("sqlite: the path may be a symbolic link") {
   CHECK(run(subject.context(), store.commit(std::move(change), subject.clock().now() + 60s))
             .has_value());
   CHECK(std::filesystem::exists(folder / "elsewhere.db-wal"));
+  // A client must not keep the old file for itself.
+  std::filesystem::remove(subject.file());
+  std::filesystem::create_symlink("third.db", subject.file());
+  const auto seen = read(subject, store);
+  REQUIRE(seen.has_error());
+  CHECK_MESSAGE(mentions(seen.error(), "restart this program"), seen.error().text());
 }
 
 TEST_CASE("sqlite: a client follows a changed link to the store's directory") {

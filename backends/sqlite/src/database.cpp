@@ -11,14 +11,16 @@ namespace {
   throw SqlFailure(code, fmt::format("{} (SQLite code {})", text, code));
 }
 
-// The inodes of the log and of its index. Zero: the file does not exist.
-std::pair<ino_t, ino_t> inodes_of_log(sqlite3* handle) {
+// A snapshot of a volume has the same inodes, so the device counts, too.
+FileId id_of(const std::string& path) {
+  struct stat seen {};
+  return ::stat(path.c_str(), &seen) == 0 ? FileId{seen.st_dev, seen.st_ino} : FileId{};
+}
+
+// The log and its index.
+std::pair<FileId, FileId> ids_of_log(sqlite3* handle) {
   const std::string file = sqlite3_db_filename(handle, "main");
-  const auto inode = [&](const char* suffix) {
-    struct stat seen {};
-    return ::stat((file + suffix).c_str(), &seen) == 0 ? seen.st_ino : ino_t{};
-  };
-  return {inode("-wal"), inode("-shm")};
+  return {id_of(file + "-wal"), id_of(file + "-shm")};
 }
 
 }  // namespace
@@ -99,7 +101,7 @@ Database::Database(const std::string& file) : file_(file) {
   const int code = sqlite3_open_v2(file.c_str(), &made, flags, nullptr);
   handle_.reset(made);
   if (code != SQLITE_OK) fail(made, code);
-  log_inodes_ = inodes_of_log(made);
+  log_ids_ = ids_of_log(made);
   // Waiting for a lock would block the event loop; the store repeats the attempt instead.
   sqlite3_busy_timeout(made, 0);
   // This hook replaces SQLite's own, which would make a checkpoint in the middle of a commit. The
@@ -130,20 +132,16 @@ std::string Database::text(const char* sql) {
   return row.step() ? row.text_at(0) : std::string();
 }
 
-bool Database::has_moved() const noexcept {
+bool Database::has_moved() const {
   int moved = 0;
   sqlite3_file_control(handle(), "main", SQLITE_FCNTL_HAS_MOVED, &moved);
   // SQLite checks only the path in which it has resolved all links. A link can have changed since.
-  struct stat opened {};
-  struct stat configured {};
-  return moved != 0 || ::stat(sqlite3_db_filename(handle(), "main"), &opened) != 0 ||
-         ::stat(file_.c_str(), &configured) != 0 || opened.st_dev != configured.st_dev ||
-         opened.st_ino != configured.st_ino;
+  return moved != 0 || id_of(sqlite3_db_filename(handle(), "main")) != id_of(file_);
 }
 
 bool Database::has_shared_log() const {
-  const auto now = inodes_of_log(handle());
-  return now == log_inodes_ && now.first != 0 && now.second != 0;
+  const auto now = ids_of_log(handle());
+  return now == log_ids_ && now.first != FileId{} && now.second != FileId{};
 }
 
 // ---- transactions ------------------------------------------------------------------------------

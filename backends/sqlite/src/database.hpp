@@ -35,6 +35,8 @@ class SqlFailure {
 
 class Database;
 
+using FileId = std::pair<dev_t, ino_t>;  // zero: the file does not exist
+
 // One use of a prepared statement: binds parameters, steps through the rows, and resets the
 // statement at the end.
 class Use {
@@ -84,9 +86,10 @@ class Database {
   int changes() const noexcept { return sqlite3_changes(handle()); }
   bool is_read_only() const noexcept { return sqlite3_db_readonly(handle(), "main") == 1; }
   // True if the path no longer leads to the file that was opened.
-  bool has_moved() const noexcept;
+  bool has_moved() const;
   // True if this connection certainly uses the same log and index as a process that opens the file now.
-  // SQLite does not tell which ones it has opened. So both files must be older than this connection.
+  // SQLite does not tell which ones it has opened. So both files must have existed before this
+  // connection was opened.
   bool has_shared_log() const;
 
   // Number of pages in the write-ahead log after the most recent transaction of this connection.
@@ -101,7 +104,7 @@ class Database {
   std::unique_ptr<int> log_pages_ = std::make_unique<int>(0);
   std::unique_ptr<sqlite3, Close> handle_;
   std::string file_;
-  std::pair<ino_t, ino_t> log_inodes_;  // before the first read
+  std::pair<FileId, FileId> log_ids_;  // before the first read
 };
 
 // A transaction from BEGIN IMMEDIATE to COMMIT. Its destructor rolls it back if it was not

@@ -9,7 +9,6 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <cstdio>
-#include <filesystem>
 #include <random>
 #include <utility>
 
@@ -72,17 +71,6 @@ Async<bool> receive(Wake::Signal& signal) {
   co_return true;
 }
 
-// SQLite follows a symbolic link, and creates its log beside the target. The store must find that log.
-Options with_real_file(Options options) {
-  std::error_code failed;
-  const std::filesystem::path link = options.file;
-  const auto target = std::filesystem::read_symlink(link, failed);
-  if (failed) return options;
-  const auto real = std::filesystem::weakly_canonical(link.parent_path() / target, failed);
-  if (!failed) options.file = real.string();
-  return options;
-}
-
 }  // namespace
 
 class SqliteStore::Impl {
@@ -97,8 +85,8 @@ class SqliteStore::Impl {
              options.boot_id.empty() ? kernel_boot_id() : options.boot_id,
              options.log),
         wake(ex),
-        wake_file(options.file + "-wake") {
-    if (options.survive_power_failure) flusher.emplace(ex, options.file);
+        wake_file(file.name() + "-wake") {
+    if (options.survive_power_failure) flusher.emplace(ex, file.name());
     file.on_commit([](void* self) { static_cast<Wake*>(self)->announce(); }, &wake);
   }
 
@@ -201,8 +189,7 @@ std::optional<Error> SqliteStore::Impl::refuse(const dcs::Transaction& transacti
 }
 
 SqliteStore::SqliteStore(asio::any_io_executor executor, Clock& clock, Options options)
-    : impl_(
-          std::make_unique<Impl>(std::move(executor), clock, with_real_file(std::move(options)))) {}
+    : impl_(std::make_unique<Impl>(std::move(executor), clock, std::move(options))) {}
 
 SqliteStore::~SqliteStore() = default;
 

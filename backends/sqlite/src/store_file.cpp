@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <filesystem>
 #include <utility>
 
 #include "database.hpp"
@@ -50,6 +51,16 @@ std::string new_session_id() {
   std::string id;
   for (const unsigned char byte : bytes) id += fmt::format("{:02x}", byte);
   return id;
+}
+
+// SQLite follows a symbolic link, and creates its log beside the target. The store must find that log.
+std::string real_file(const std::string& path) {
+  std::error_code failed;
+  const std::filesystem::path link = path;
+  const auto target = std::filesystem::read_symlink(link, failed);
+  if (failed) return path;
+  const auto real = std::filesystem::weakly_canonical(link.parent_path() / target, failed);
+  return failed ? path : real.string();
 }
 
 // The SQL condition that a session is alive. ?2 is our boot id, and ?3 is the current time.
@@ -166,7 +177,8 @@ class StoreFile::Change {
 StoreFile::StoreFile(
     Clock& clock, std::string file, std::string scope, std::string boot_id, Logger log)
     : clock_(clock),
-      file_(std::move(file)),
+      configured_(std::move(file)),
+      file_(real_file(configured_)),
       scope_(std::move(scope)),
       boot_id_(std::move(boot_id)),
       log_(std::move(log)) {}
@@ -278,11 +290,19 @@ std::optional<Error> StoreFile::refuse_shared() const {
 
 // Opens the file, unless it is open and its path still leads to it and to its log.
 std::optional<Error> StoreFile::open() {
+  // Programs that start from now on use the link's new target, and see other keys.
+  if (const auto real = real_file(configured_); real != file_)
+    return Error(errc::unavailable,
+                 fmt::format("{}: it led to {} when this program started, and now leads to {}; "
+                             "restart this program",
+                             configured_,
+                             file_,
+                             real));
   // If the log was deleted, processes that start later use another one, and see other keys.
   if (tables_ && (!tables_->database.has_shared_log() || tables_->database.has_moved())) {
     log_.error(
-        "{}: the file or its log was deleted or replaced while it was open; its sessions may be "
-        "lost",
+        "{}: the file or its log was deleted or replaced while it was open; the store may have "
+        "lost its sessions",
         file_);
     close_and_keep_log();
   }

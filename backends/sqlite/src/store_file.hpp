@@ -78,7 +78,8 @@ class StoreFile {
   void finish(class WriteTransaction& transaction, bool is_changed);
 
   Clock& clock_;
-  std::string file_;
+  std::string configured_;
+  std::string file_;  // the target, if `configured_` is a symbolic link
   std::string scope_;
   std::string boot_id_;
   Logger log_;
