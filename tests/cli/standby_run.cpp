@@ -145,6 +145,13 @@ TEST_CASE("promote-cluster warns of a newer timeline, even if the leader's log i
               R"({"number":3,"holder":"n1","follows_outside":true,"timeline":9,)" + state + "}");
     CHECK_FALSE(warns(R"("timeline":9,"replay_lsn":8000)"));
   }
+  // n2 has led on the other site's timeline 9, and n1 keeps WAL that the other site has given up.
+  world.put("term",
+            R"({"number":3,"holder":"n1","follows_outside":true,"timeline":9,"own_history":true})");
+  world.put(
+      "members/n1",
+      R"({"state":"running","role":"standby_leader","xlog_location":9000,"timeline":7,"own_history":"x"})");
+  CHECK(warns(R"("timeline":9,"replay_lsn":8000)"));
 }
 
 TEST_CASE("promote-cluster warns if the site has not streamed since its demotion") {

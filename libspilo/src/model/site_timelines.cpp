@@ -28,8 +28,12 @@ bool is_given_up(const ClusterView& cluster, const MemberTimeline& timeline) {
 bool is_missed_by_leader(const ClusterView& cluster,
                          const MemberTimeline& timeline,
                          TimelineId of_leader) {
-  // A leader that was just rewound to the other site has not recorded `followed` yet.
-  const bool is_own = cluster.term.own_history && timeline.number <= cluster.term.timeline;
+  // A leader that was just rewound to the other site has not recorded `followed` yet. But if the leader
+  // keeps its WAL, `term.timeline` can also be a timeline of the other site that another member has led on.
+  const auto& term = cluster.term;
+  const auto* leader = cluster.member(term.holder);
+  const bool keeps_wal = leader != nullptr && !leader->own_history.empty();
+  const bool is_own = term.own_history && !keeps_wal && timeline.number <= term.timeline;
   return of_leader != TimelineId{} && timeline.number > of_leader && !is_own &&
          !is_given_up(cluster, timeline);
 }
