@@ -501,8 +501,15 @@ TEST_CASE(
     c.node().problem = "password authentication failed";
     wanted = "commits may wait";
   }
-  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-  CHECK_MESSAGE(summary.starts_with(wanted), summary);
+  SUBCASE("the agent can't log in, and commits wait for a standby that is no voter yet") {
+    c.node().problem = "password authentication failed";
+    c.cluster().sync.voters.clear();
+    c.memory.sync_in_force = c.node().sync_names;
+    wanted = "commits may wait";
+  }
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK_MESSAGE(decision.summary.starts_with(wanted), decision.summary);
+  CHECK_FALSE(decision.conclusion.empty());  // so it is logged
 }
 
 TEST_CASE("decide: a leader that relies on promises tells that one of two standbys is missing") {

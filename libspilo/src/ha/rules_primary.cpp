@@ -624,7 +624,7 @@ constexpr std::array primary_table = {
               "that server can be followed.",
               demote_cluster,
               Outcome::varies},
-    RuleEntry{"keep-lock", "The leader with the lock goes on.", keep_lock},
+    RuleEntry{"keep-lock", "The leader with the lock goes on.", keep_lock, Outcome::varies},
     RuleEntry{
         "keep-without-store",
         "If the store does not answer, the leader goes on until another node could take the lock.",

@@ -289,7 +289,8 @@ void watch_standbys(Plan& plan) {
   for (const auto& [name, until] : plan.mem.shared_names)
     plan.mem.sync_problem +=
         (plan.mem.sync_problem.empty() ? "" : "; ") + why_untrusted(plan, name);
-  if (!plan.node->problem.empty() && !plan.cluster->sync.voters.empty()) {
+  const bool may_wait = !plan.cluster->sync.voters.empty() || plan.mem.sync_in_force.count > 0;
+  if (!plan.node->problem.empty() && may_wait) {
     plan.mem.sync_problem +=
         (plan.mem.sync_problem.empty() ? "" : "; ") +
         std::string(
