@@ -521,7 +521,9 @@ TEST_CASE("decide: a replica names the synchronous standby that must not lead") 
   CHECK_FALSE(names_it());
   for (auto& member : c.cluster().members) member.tags.nofailover = member.name == NodeName("n3");
   CHECK(names_it());
-  c.cluster().sync.voters.emplace_back("n4");  // this voter may lead
+  c.cluster().sync.voters.emplace_back("n4");  // this voter is lost
+  CHECK(names_it());
+  c.cluster().members.emplace_back().name = NodeName("n4");
   CHECK_FALSE(names_it());
 }
 

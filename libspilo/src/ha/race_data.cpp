@@ -27,6 +27,24 @@ bool is_newer(const dcs::Version& one, const dcs::Version& other) {
   return std::tie(one.era, one.count) > std::tie(other.era, other.count);
 }
 
+// Names a synchronous standby that only its tag keeps from leading. Empty: there is none, or another
+// synchronous standby may lead.
+std::string advice_for_tagged_voter(const Plan& plan) {
+  const auto& sync = plan.cluster->sync;
+  std::string advice;
+  for (const auto& member : plan.cluster->members) {
+    if (member.name == plan.id.node || !sync.names(member.name) ||
+        !sync.means(member.name, member.home))
+      continue;
+    if (!member.tags.nofailover) return {};
+    advice = fmt::format(
+        " The synchronous standby {} can lead once you have removed its tag `nofailover` or "
+        "`failover_priority: 0`.",
+        member.name.str());
+  }
+  return advice;
+}
+
 }  // namespace
 
 void note_newer_sync(Plan& plan, const PeerStatus& peer) {
@@ -92,21 +110,13 @@ bool race_synchronous(Plan& plan) {
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
   if (had_all && plan.node->replays_own_log && !plan.node->replay_paused)
     return plan.say("not racing: this server still replays its own WAL");
-  const bool none_may_lead =
-      !sync.voters.empty() && std::ranges::all_of(sync.voters, [&](const NodeName& voter) {
-        const auto* member = plan.cluster->member(voter);
-        return member != nullptr && member->tags.nofailover;
-      });
   return plan.say(
       "not racing: this node may lack acknowledged commits, because {}.{} If no complete member "
       "comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
       "failover --candidate {}`",
       had_all ? std::string("its data have been replaced, or its WAL is incomplete")
               : fmt::format("it was no synchronous standby of {}", sync.leader.str()),
-      none_may_lead ? fmt::format(" The synchronous standby {} can lead once you have removed its "
-                                  "tag nofailover or failover_priority.",
-                                  sync.voters.front().str())
-                    : "",
+      advice_for_tagged_voter(plan),
       plan.id.node.str());
 }
 
