@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include <filesystem>
+#include <fstream>
 #include <optional>
 
 #include "support/process.hpp"
@@ -127,8 +128,10 @@ TEST_CASE("a data directory is refused if its server is the first process of thi
   };
   const auto first_process = [&] {
     if (::mount("proc", "/proc", "proc", 0, nullptr) != 0) return no_namespaces;
-    if (::chdir(data_dir.c_str()) != 0 || node::DataDirLock::take(data_dir).has_error()) return 1;
+    // Without postmaster.pid, this process could be a script such as postgres-entrypoint.sh.
     ::prctl(PR_SET_NAME, "postgres");
+    if (::chdir(data_dir.c_str()) != 0 || node::DataDirLock::take(data_dir).has_error()) return 1;
+    std::ofstream(data_dir + "/postmaster.pid") << "1\n";
     const auto lock = node::DataDirLock::take(data_dir);
     return lock.has_error() && lock.error().detail().find("first process") != std::string::npos ? 0
                                                                                                 : 1;

@@ -75,8 +75,9 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
                              path));
   }
   // No process of a container can stop or kill its first process, and the container ends with it.
-  if (guard::DirectoryId id;
-      guard::directory_id(path.c_str(), id) == 0 && guard::is_server_process(1, id))
+  if (guard::DirectoryId id; guard::postmaster_pid(path.c_str()) == 1 &&
+                             guard::directory_id(path.c_str(), id) == 0 &&
+                             guard::is_server_process(1, id))
     return Error(errc::conflict,
                  fmt::format("the server of {} is the first process of this container, so an agent "
                              "can't stop it; make the agent the container's command instead",
