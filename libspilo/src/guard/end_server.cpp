@@ -241,9 +241,9 @@ int find_postmaster(const DirectoryId& id, bool& any) noexcept {
 }
 
 // Signals all children of a stopped postmaster, with one system call for each. They need no check: a
-// stopped parent reaps no child, so no other process can get a child's id. Even if the postmaster is
-// killed meanwhile, the kernel first hands out all other free ids. This function does nothing on a
-// kernel without CONFIG_PROC_CHILDREN.
+// stopped parent reaps no child, so no other process can get a child's id. Only if the postmaster is
+// killed meanwhile could a new process get one. This function does nothing on a kernel without
+// CONFIG_PROC_CHILDREN.
 void signal_children(int postmaster, int signal) noexcept {
   // The first process of a container can't be stopped from within, and also adopts the guard.
   if (postmaster == 1) return;

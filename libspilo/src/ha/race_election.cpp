@@ -470,8 +470,8 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
   if (knows_all || behind_us >= needed) return false;
   return plan.say(
-      "not racing: this node may lack commits, because only {} of {}'s synchronous standbys "
-      "give a vote, and {} must.{} If the others are gone for good, let this node lead: "
+      "not racing: this node may lack commits, because it has {} votes from other synchronous "
+      "standbys of {}, and needs {}.{} If the others are gone for good, let this node lead: "
       "`spiloctl failover --candidate {}`",
       behind_us,
       sync.leader.str(),
