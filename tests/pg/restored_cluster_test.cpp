@@ -98,17 +98,18 @@ TEST_CASE("a new cluster from a backup recovers as configured, and gets the conf
   REQUIRE_OK(e.perform(ha::TaskKind::bootstrap));
   CHECK(wait_until([&] { return !slurp(archiver).empty(); }, 60s));
   CHECK(slurp(archiver).find("postgresql.creating.conf") == std::string::npos);
-  constexpr std::string_view warning = "the backup's archive_command applies";
-  CHECK(e.logged.find(warning) == std::string::npos);
-  std::ofstream(backup + "/postgresql.base.conf", std::ios::app)
-      << "archive_mode = on\narchive_command = 'true'\n";
-  Node f(bench, "n7");
-  f.options.bootstrap_method = e.options.bootstrap_method;
-  f.agent();
-  REQUIRE_OK(f.perform(ha::TaskKind::bootstrap));
-  CHECK(f.logged.find(warning) != std::string::npos);
   CHECK(to_int(e.observe().timeline) == 2);
   CHECK(e.logged.find("keep_existing_recovery_conf: true") != std::string::npos);
+  constexpr std::string_view warning = "the backup's archive_command applies";
+  CHECK(e.logged.find(warning) == std::string::npos);
+  Node g(bench, "n8");
+  const auto archiving = "cp -a " + backup +
+                         " $datadir\nprintf \"archive_mode = on\\narchive_command = 'true'\\n\" >> "
+                         "$datadir/postgresql.base.conf";
+  g.options.bootstrap_method = method("restore", script(bench, "archiving.sh", archiving));
+  g.agent();
+  REQUIRE_OK(g.perform(ha::TaskKind::bootstrap));
+  CHECK(g.logged.find(warning) != std::string::npos);
   // With keep_existing_recovery_conf, both recovery_conf and the program's settings apply.
   Node f(bench, "n7");
   const std::string asked = bench.directory / "asked";
