@@ -44,15 +44,19 @@ void run_sql(const std::string& file, const std::string& sql) {
   sqlite3_close(db);
 }
 
+sqlite::Options options_for(const std::string& file) {
+  sqlite::Options options;
+  options.file = file;
+  options.scope = Scope("demo");
+  return options;
+}
+
 // Returns the error of a read from `file`, which can't be used as a store. A write must fail with
 // the same code.
 Error refusal(const std::string& file) {
   boost::asio::io_context io{1};
   SystemClock clock(io.get_executor());
-  sqlite::Options options;
-  options.file = file;
-  options.scope = Scope("demo");
-  sqlite::SqliteStore store(io.get_executor(), clock, std::move(options));
+  sqlite::SqliteStore store(io.get_executor(), clock, options_for(file));
   auto first = run(io, store.read(dcs::Freshness::linearizable, clock.now() + 30s));
   REQUIRE(first.has_error());
   dcs::Transaction change;
@@ -428,16 +432,28 @@ TEST_CASE("sqlite: the path may be a symbolic link") {
   CHECK_MESSAGE(mentions(seen.error(), "restart this program"), seen.error().text());
 }
 
+TEST_CASE("sqlite: a relative path may be a link to a file that does not exist yet") {
+  TempDir folder;
+  const auto before = std::filesystem::current_path();
+  std::filesystem::current_path(folder.path());
+  std::filesystem::create_symlink("target.db", "link.db");
+  {
+    boost::asio::io_context io{1};
+    SystemClock clock(io.get_executor());
+    sqlite::SqliteStore store(io.get_executor(), clock, options_for("link.db"));
+    for (int reads = 0; reads < 2; ++reads)
+      CHECK(run(io, store.read(dcs::Freshness::linearizable, clock.now() + 60s)).has_value());
+  }
+  std::filesystem::current_path(before);
+}
+
 TEST_CASE("sqlite: a client follows a changed link to the store's directory") {
   TempDir folder;
   for (const char* name : {"old", "new"}) std::filesystem::create_directory(folder / name);
   std::filesystem::create_symlink("old", folder / "link");
   boost::asio::io_context io{1};
   SystemClock clock(io.get_executor());
-  sqlite::Options options;
-  options.file = folder / "link/store.db";
-  options.scope = Scope("demo");
-  sqlite::SqliteStore store(io.get_executor(), clock, std::move(options));
+  sqlite::SqliteStore store(io.get_executor(), clock, options_for(folder / "link/store.db"));
   dcs::Transaction change;
   change.put("config", "{}");
   REQUIRE(run(io, store.commit(std::move(change), clock.now() + 60s)).has_value());

@@ -56,7 +56,8 @@ std::string new_session_id() {
 // SQLite follows a symbolic link, and creates its log beside the target. The store must find that log.
 std::string real_file(const std::string& path) {
   std::error_code failed;
-  const std::filesystem::path link = path;
+  // A relative result would become absolute once the target exists.
+  const auto link = std::filesystem::absolute(path, failed);
   const auto target = std::filesystem::read_symlink(link, failed);
   if (failed) return path;
   const auto real = std::filesystem::weakly_canonical(link.parent_path() / target, failed);
