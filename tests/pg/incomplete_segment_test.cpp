@@ -144,5 +144,5 @@ TEST_CASE("a standby notices a split record that it has restored from the archiv
   std::filesystem::copy(a.options.data_dir + "/pg_wal/" + name, cluster.archive);
   REQUIRE_OK(a.controller->kill_now());
   REQUIRE(cluster.has_rows("2"));
-  CHECK(cluster.b.observe().may_have_split_record);
+  CHECK(cluster.b.observe_until([](const NodeView& view) { return view.may_have_split_record; }));
 }
