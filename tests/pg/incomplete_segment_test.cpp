@@ -139,13 +139,18 @@ TEST_CASE("a standby notices a split record that it has restored from the archiv
   const auto name = a.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
   const pid_t sender = std::stoi(a.value("SELECT pid FROM pg_stat_replication"));
   REQUIRE(::kill(sender, SIGSTOP) == 0);
-  cluster.insert();
+  std::string rows = "1";
+  SUBCASE("the archive also brings a commit") {
+    cluster.insert();
+    rows = "2";
+  }
+  SUBCASE("the replay stays at the received position") {}
   REQUIRE_OK(a.sql("SELECT pg_logical_emit_message(true, 'x', repeat('x', 17000000))"));
   std::filesystem::copy(a.options.data_dir + "/pg_wal/" + name, cluster.archive);
   // kill_now() would let this walsender send the record. A running postmaster would start another one.
   REQUIRE(::kill(a.observe().postmaster_pid, SIGSTOP) == 0);
   REQUIRE(::kill(sender, SIGKILL) == 0);
   REQUIRE_OK(a.controller->kill_now());
-  REQUIRE(cluster.has_rows("2"));
-  CHECK(cluster.b.observe().may_have_split_record);
+  REQUIRE(cluster.has_rows(rows));
+  CHECK(cluster.b.observe_until([](const NodeView& view) { return view.may_have_split_record; }));
 }

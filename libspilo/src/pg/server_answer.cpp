@@ -140,15 +140,18 @@ bool has_fixed_standbys(pid_t postmaster) {
 
 // Whether this standby has WAL up to the end of a segment, and has not replayed all of it.
 bool may_end_with_split_record(const std::string& data_dir, const NodeView& view) {
-  const bool from_archive =
-      view.received != Lsn{} && view.received < view.replayed && !view.restore_command.empty();
-  if (view.received <= view.replayed && !from_archive) return false;
+  // PostgreSQL reads the archive only while it does not stream.
+  const bool from_archive = view.received != Lsn{} && !view.restore_command.empty() &&
+                            (view.received < view.replayed || !view.streaming);
+  const bool lags = view.received > view.replayed;
+  if (!lags && !from_archive) return false;
   const auto control = read_control_file(data_dir);
   if (control.has_error() || control->wal_segment_size == 0) return true;
   const std::uint64_t size = control->wal_segment_size;
+  if (lags && to_int(view.received) % size == 0) return true;
   // WAL from the archive does not count as received, so only the files show its end.
-  return from_archive ? to_int(log_end(data_dir, *control)) / size > to_int(view.replayed) / size
-                      : to_int(view.received) % size == 0;
+  const auto known = to_int(std::max(view.received, view.replayed));
+  return from_archive && to_int(log_end(data_dir, *control)) / size > known / size;
 }
 
 void add_problem(NodeView& view, std::string_view problem) {
@@ -377,8 +380,6 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
       if (const auto control = read_control_file(options.data_dir); control.has_value())
         *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
     }
-    view.may_have_split_record =
-        replay.stalled() || may_end_with_split_record(options.data_dir, view);
     view.replayed_timestamp = rows.text(0, Column::replayed_at);
     const int receiver = to_number(rows.text(0, Column::receiver_pid));
     // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
@@ -389,6 +390,8 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
     // PostgreSQL ends a receiver whose WAL it can't replay. So if the same receiver is still connected, a
     // stalled replay only waits for the rest of a large record.
     view.streaming = connected && (known || !replay.stalled());
+    view.may_have_split_record =
+        replay.stalled() || may_end_with_split_record(options.data_dir, view);
     if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
       view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
     } else {
