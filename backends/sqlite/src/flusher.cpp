@@ -37,24 +37,22 @@ class Descriptor {
 // SQLite's write-ahead log on the disk. Used only on the flusher's thread.
 class Log {
  public:
-  explicit Log(std::string file) : file_(std::move(file)) {}
-
   // When a process closes a descriptor of a file, it loses all its locks on that file. This does no
   // harm here, because SQLite has no locks on the log file itself.
-  error_code flush() {
-    const Descriptor log(file_ + "-wal", 0);
+  error_code flush(const std::string& file) {
+    const Descriptor log(file + "-wal", 0);
     struct stat seen {};
     if (log.number < 0 || ::fstat(log.number, &seen) != 0 || ::fdatasync(log.number) != 0)
       return last_error();
     // After a power failure the directory must still contain a newly created log, so flush the
     // directory as well.
-    if (seen.st_ino == in_folder_) return {};
-    const Descriptor folder(folder_of(file_), O_DIRECTORY);
+    if (seen.st_ino == in_folder_ && file == file_) return {};
+    const Descriptor folder(folder_of(file), O_DIRECTORY);
     if (folder.number < 0 || ::fsync(folder.number) != 0) return last_error();
+    file_ = file;
     in_folder_ = seen.st_ino;
     return {};
   }
-  const std::string& file() const noexcept { return file_; }
 
  private:
   std::string file_;
@@ -86,8 +84,7 @@ std::string folder_of(const std::string& file) {
 struct Flusher::State : std::enable_shared_from_this<Flusher::State> {
   using Batch = std::vector<std::shared_ptr<Signal>>;
 
-  State(asio::any_io_executor ex, std::string name)
-      : executor(std::move(ex)), log(std::make_shared<Log>(std::move(name))) {}
+  explicit State(asio::any_io_executor ex) : executor(std::move(ex)) {}
 
   asio::thread_pool& worker() {
     if (!pool) pool.emplace(1);
@@ -97,13 +94,14 @@ struct Flusher::State : std::enable_shared_from_this<Flusher::State> {
   void start() {
     flushing = true;
     auto batch = std::exchange(waiting, {});
-    asio::post(worker(), [log = log, ex = executor, self = weak_from_this(), batch]() mutable {
-      const error_code outcome = log->flush();
+    auto work = [log = log, file = file, ex = executor, self = weak_from_this(), batch]() mutable {
+      const error_code outcome = log->flush(file);
       asio::post(ex, [self = std::move(self), batch = std::move(batch), outcome] {
         for (const auto& signal : batch) signal->try_send(outcome);
         if (const auto state = self.lock()) state->flushed();
       });
-    });
+    };
+    asio::post(worker(), std::move(work));
   }
 
   void flushed() {
@@ -112,33 +110,35 @@ struct Flusher::State : std::enable_shared_from_this<Flusher::State> {
   }
 
   asio::any_io_executor executor;
-  std::shared_ptr<Log> log;
+  std::shared_ptr<Log> log = std::make_shared<Log>();
+  std::string file;  // of the next flush
   Batch waiting;
   bool flushing = false;
   bool checkpointing = false;
   std::optional<asio::thread_pool> pool;
 };
 
-Flusher::Flusher(asio::any_io_executor executor, std::string file)
-    : state_(std::make_shared<State>(std::move(executor), std::move(file))) {}
+Flusher::Flusher(asio::any_io_executor executor)
+    : state_(std::make_shared<State>(std::move(executor))) {}
 
 Flusher::~Flusher() {
   if (state_->pool) state_->pool->join();
 }
 
-std::shared_ptr<Flusher::Signal> Flusher::flush() {
+std::shared_ptr<Flusher::Signal> Flusher::flush(const std::string& file) {
+  state_->file = file;
   auto signal = std::make_shared<Signal>(state_->executor, 1);
   state_->waiting.push_back(signal);
   if (!state_->flushing) state_->start();
   return signal;
 }
 
-void Flusher::checkpoint() {
+void Flusher::checkpoint(const std::string& file) {
   if (state_->checkpointing) return;
   state_->checkpointing = true;
   asio::post(state_->worker(),
-             [log = state_->log, ex = state_->executor, self = state_->weak_from_this()]() mutable {
-               copy_log(log->file());
+             [file, ex = state_->executor, self = state_->weak_from_this()]() mutable {
+               copy_log(file);
                asio::post(ex, [self = std::move(self)] {
                  if (const auto state = self.lock()) state->checkpointing = false;
                });

@@ -26,18 +26,19 @@ class Flusher {
  public:
   using Signal = boost::asio::experimental::channel<void(boost::system::error_code)>;
 
-  Flusher(boost::asio::any_io_executor executor, std::string file);
+  explicit Flusher(boost::asio::any_io_executor executor);
   // Waits until the disk has finished the current flush or checkpoint.
   ~Flusher();
   Flusher(const Flusher&) = delete;
   Flusher& operator=(const Flusher&) = delete;
 
-  // Writes everything that is in the log now to the disk, then sends the outcome to the returned
-  // channel. All calls that come during a flush share the next flush.
-  std::shared_ptr<Signal> flush();
+  // Writes everything that is in the log of `file` now to the disk, then sends the outcome to the returned
+  // channel. All calls that come during a flush share the next flush. It uses the `file` of the last
+  // call, because the store has left an earlier one.
+  std::shared_ptr<Signal> flush(const std::string& file);
   // Copies the log into the database, so that the log can start again. Does nothing while another
   // checkpoint runs.
-  void checkpoint();
+  void checkpoint(const std::string& file);
 
  private:
   struct State;

@@ -84,9 +84,8 @@ class SqliteStore::Impl {
              options.scope.str(),
              options.boot_id.empty() ? kernel_boot_id() : options.boot_id,
              options.log),
-        wake(ex),
-        wake_file(file.name() + "-wake") {
-    if (options.survive_power_failure) flusher.emplace(ex, file.name());
+        wake(ex) {
+    if (options.survive_power_failure) flusher.emplace(ex);
     file.on_commit([](void* self) { static_cast<Wake*>(self)->announce(); }, &wake);
   }
 
@@ -99,8 +98,9 @@ class SqliteStore::Impl {
   Async<void> flush(TimePoint deadline);
   // Starts a checkpoint if the log has grown long. Call this after each transaction.
   void keep_log_short() {
-    if (flusher && file.log_pages() >= checkpoint_pages) flusher->checkpoint();
+    if (flusher && file.log_pages() >= checkpoint_pages) flusher->checkpoint(file.name());
   }
+  Result<void> open_wake() { return wake.open(file.name() + "-wake"); }
   // Waits for an announcement, at most until `at`. Returns true if there was one.
   Async<bool> wait(Wake::Waiter& waiter, TimePoint at);
   Error refuse(std::string_view what, std::string text) const {
@@ -113,7 +113,6 @@ class SqliteStore::Impl {
   Logger log;
   StoreFile file;
   Wake wake;
-  std::string wake_file;
   std::optional<Flusher> flusher;
   std::string session;
   // Random numbers for the jitter of the pauses. They change the order of attempts, never their
@@ -159,7 +158,7 @@ Async<bool> SqliteStore::Impl::wait(Wake::Waiter& waiter, TimePoint at) {
 }
 
 Async<void> SqliteStore::Impl::flush(TimePoint deadline) {
-  const std::shared_ptr<Flusher::Signal> flushed = flusher->flush();
+  const std::shared_ptr<Flusher::Signal> flushed = flusher->flush(file.name());
   auto outcome = co_await with_deadline(clock, deadline, receive(*flushed));
   if (outcome.has_value()) co_return Result<void>();
   const Error error = outcome.error();
@@ -211,7 +210,7 @@ Async<dcs::Committed> SqliteStore::commit(dcs::Transaction transaction, TimePoin
   for (int attempt = 0;; ++attempt) {
     auto ready = co_await impl_->turn("commit", deadline, errc::unavailable, attempt);
     if (!ready.has_value()) co_return ready.error();
-    if (auto opened = impl_->wake.open(impl_->wake_file); !opened.has_value())
+    if (auto opened = impl_->open_wake(); !opened.has_value())
       impl_->log.warning("{}: others are told late: {}", impl_->file.name(), opened.error().text());
     auto written = impl_->file.commit(transaction, impl_->session);
     if (!written) continue;
@@ -274,7 +273,7 @@ Async<dcs::Index> SqliteStore::changed_since(dcs::Index seen, TimePoint deadline
     auto ready = co_await impl_->turn("changed_since", deadline, errc::timed_out, attempt);
     if (!ready.has_value()) co_return ready.error();
     // Open the watch before reading the database, so that a change in between is signalled.
-    if (auto opened = impl_->wake.open(impl_->wake_file); !opened.has_value())
+    if (auto opened = impl_->open_wake(); !opened.has_value())
       impl_->log.debug("{}: looking by itself: {}", impl_->file.name(), opened.error().text());
     auto position = impl_->file.position();
     if (!position) {

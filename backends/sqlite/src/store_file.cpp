@@ -55,12 +55,18 @@ std::string new_session_id() {
 
 // SQLite follows a symbolic link, and creates its log beside the target. The store must find that log.
 std::string real_file(const std::string& path) {
+  constexpr int links_max = 40;  // the kernel's limit
   std::error_code failed;
-  // A relative result would become absolute once the target exists.
-  const auto link = std::filesystem::absolute(path, failed);
-  const auto target = std::filesystem::read_symlink(link, failed);
-  if (failed) return path;
-  const auto real = std::filesystem::weakly_canonical(link.parent_path() / target, failed);
+  if (!std::filesystem::is_symlink(path, failed)) return path;
+  // The result must stay the same after the target is created. But weakly_canonical() keeps a relative
+  // path and follows no link while the target is missing.
+  auto file = std::filesystem::absolute(path, failed);
+  for (int links = 0; links < links_max; ++links) {
+    const auto target = std::filesystem::read_symlink(file, failed);
+    if (failed) break;
+    file = file.parent_path() / target;
+  }
+  const auto real = std::filesystem::weakly_canonical(file, failed);
   return failed ? path : real.string();
 }
 
@@ -291,14 +297,12 @@ std::optional<Error> StoreFile::refuse_shared() const {
 
 // Opens the file, unless it is open and its path still leads to it and to its log.
 std::optional<Error> StoreFile::open() {
-  // Programs that start from now on use the link's new target, and see other keys.
-  if (const auto real = real_file(configured_); real != file_)
-    return Error(errc::unavailable,
-                 fmt::format("{}: it led to {} when this program started, and now leads to {}; "
-                             "restart this program",
-                             configured_,
-                             file_,
-                             real));
+  // Follow a changed link, because programs that start from now on use its new target.
+  if (auto real = real_file(configured_); real != file_) {
+    log_.warning("{}: it now leads to {} instead of {}", configured_, real, file_);
+    if (tables_) close_and_keep_log();
+    file_ = std::move(real);
+  }
   // If the log was deleted, processes that start later use another one, and see other keys.
   if (tables_ && (!tables_->database.has_shared_log() || tables_->database.has_moved())) {
     log_.error(

@@ -16,6 +16,17 @@
 namespace spilo::sqlite {
 namespace asio = boost::asio;
 
+namespace {
+
+bool leads_to(const std::string& path, int descriptor) {
+  struct stat named {};
+  struct stat opened {};
+  return ::stat(path.c_str(), &named) == 0 && ::fstat(descriptor, &opened) == 0 &&
+         named.st_dev == opened.st_dev && named.st_ino == opened.st_ino;
+}
+
+}  // namespace
+
 struct Wake::State : std::enable_shared_from_this<Wake::State> {
   explicit State(asio::any_io_executor ex) : executor(std::move(ex)), events(executor) {}
 
@@ -72,9 +83,8 @@ bool Wake::is_listening() const noexcept {
 
 Result<void> Wake::open(const std::string& file) {
   State& state = *state_;
-  // If the wake file was deleted or replaced, other processes watch the new file. Open that one.
-  struct stat seen {};
-  if (state.file >= 0 && (::fstat(state.file, &seen) != 0 || seen.st_nlink == 0)) state.close();
+  // If the path leads to another file now, other processes watch that file. Open it.
+  if (state.file >= 0 && !leads_to(file, state.file)) state.close();
   if (state.file < 0) state.file = ::open(file.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
   if (state.file < 0) {
     const int failed = errno;
