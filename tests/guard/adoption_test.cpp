@@ -178,7 +178,7 @@ TEST_CASE_FIXTURE(Fixture, "the replacement of another version's guard ends a mo
   auto guard = make_guard();
   const int old = guard_pid;
   guard->watch_server(guard::postmaster_pid(server.data_dir().c_str()));
-  REQUIRE(ok(guard->hold_until(clock.now() + 60s)));
+  REQUIRE(ok(guard->hold_until(clock.now() + 1h)));
   guard.reset();
   pose_as_other_version(old);
   const auto elsewhere = server.data_dir() + ".moved";

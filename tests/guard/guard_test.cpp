@@ -417,8 +417,12 @@ TEST_CASE_FIXTURE(Fixture, "all backends stand still before the first one is kil
   int status = 0;
   REQUIRE(::waitpid(ender, &status, 0) == ender);
   REQUIRE((WIFSIGNALED(status) && WTERMSIG(status) == SIGSYS));
-  CHECK(server.exists());
-  CHECK(wait_until([&] { return !server.acts(); }, patience));
+  const auto postmaster = std::to_string(guard::postmaster_pid(server.data_dir().c_str()));
+  std::ifstream children("/proc/" + postmaster + "/task/" + postmaster + "/children");
+  int backends = 0;
+  for (int pid = 0; children >> pid; ++backends)
+    CHECK(wait_until([&] { return state_of(pid) == 'T'; }, patience));
+  CHECK(backends > 1);
   CHECK(guard::end_server(server.data_dir().c_str(), 60'000).complete());
 }
 
