@@ -91,11 +91,10 @@ boost::asio::awaitable<void> warn_of_inherited_archive(const Configuration& conf
   if (value.has_error() || value->empty() || (own != nullptr && *own == *value)) co_return;
   log.warning(
       "the backup's {0} applies, so this cluster may write its new timeline into the archive of "
-      "the "
-      "backup's cluster. A later restore of that cluster then misses its newer commits. If that "
-      "cluster still runs, remove {0} in the bootstrap method's program. Once this cluster exists, "
-      "remove {0} from postgresql.base.conf and postgresql.auto.conf on every member instead, and "
-      "remove the new timeline's files from that archive",
+      "the backup's cluster. A later restore of that cluster then misses its newer commits. If "
+      "that cluster still runs, remove {0} from postgresql.base.conf and postgresql.auto.conf on "
+      "every member, and reload. Then remove the new timeline's files from that archive. For later "
+      "copies, let the bootstrap method's program remove {0}",
       name);
 }
 
