@@ -470,11 +470,11 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
   if (knows_all || behind_us >= needed) return false;
   return plan.say(
-      "not racing: this node may lack commits, because it has {} votes from other synchronous "
-      "standbys of {}, and needs {}.{} If the others are gone for good, let this node lead: "
+      "not racing: this node may lack commits, because too few other synchronous standbys of {} "
+      "vote for it: {} of {}.{} If the others are gone for good, let this node lead: "
       "`spiloctl failover --candidate {}`",
-      behind_us,
       sync.leader.str(),
+      behind_us,
       needed,
       why_no_votes(plan, probes, of_keyless),
       plan.id.node.str());
