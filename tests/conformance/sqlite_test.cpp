@@ -425,32 +425,36 @@ TEST_CASE("sqlite: the path may be a symbolic link") {
   CHECK(run(subject.context(), store.commit(std::move(change), subject.clock().now() + 60s))
             .has_value());
   CHECK(std::filesystem::exists(folder / "elsewhere.db-wal"));
+  // A client must neither keep the old file for itself, nor begin a store that the others lack.
+  std::filesystem::remove(subject.file());
+  SUBCASE("the link is missing") {}
+  SUBCASE("the link leads to a copy") {
+    std::filesystem::copy(folder / "elsewhere.db", folder / "copy.db");
+    std::filesystem::create_symlink("copy.db", subject.file());
+  }
+  const auto seen = read(subject, store);
+  REQUIRE(seen.has_error());
+  CHECK_MESSAGE(mentions(seen.error(), "restart this program"), seen.error().text());
+  std::filesystem::remove(subject.file());
+  std::filesystem::create_symlink("elsewhere.db", subject.file());
+  CHECK(read(subject, store).has_value());
 }
 
-TEST_CASE("sqlite: a client follows a link that has replaced the store's file") {
+TEST_CASE("sqlite: a client follows a link to its moved store") {
   TempDir folder;
   SqliteSubject subject(folder);
   auto& store = subject.client(Scope("demo"));
   REQUIRE(put(subject, store, "config").has_value());
-  std::size_t keys = 1;
-  SUBCASE("the store was moved") {
-    for (const std::string suffix : {"", "-wal", "-shm"})
-      std::filesystem::rename(subject.file() + suffix, folder / ("moved.db" + suffix));
-    keys = 2;
-  }
-  SUBCASE("the link leads to a new store") {
-    for (const char* suffix : {"", "-wal", "-shm"})
-      std::filesystem::remove(subject.file() + suffix);
-  }
+  for (const std::string suffix : {"", "-wal", "-shm"})
+    std::filesystem::rename(subject.file() + suffix, folder / ("moved.db" + suffix));
   std::filesystem::create_symlink("moved.db", subject.file());
   // The commit fails if the client flushes the log at the old path.
   const auto written = put(subject, store, "leader");
   REQUIRE_MESSAGE(written.has_value(), written.error().text());
+  CHECK(std::filesystem::file_size(folder / "moved.db-wake") == 1);  // it has woken the new clients
   const auto seen = read(subject, subject.client(Scope("demo")));
   REQUIRE(seen.has_value());
-  CHECK(seen->all().size() == keys);
-  REQUIRE(put(subject, store, "status").has_value());
-  CHECK(std::filesystem::file_size(folder / "moved.db-wake") == 1);  // it wakes the new clients
+  CHECK(seen->all().size() == 2);
 }
 
 TEST_CASE("sqlite: a relative path may be a link to a file that does not exist yet") {

@@ -11,12 +11,6 @@ namespace {
   throw SqlFailure(code, fmt::format("{} (SQLite code {})", text, code));
 }
 
-// A snapshot of a volume has the same inodes, so the device counts, too.
-FileId id_of(const std::string& path) {
-  struct stat seen {};
-  return ::stat(path.c_str(), &seen) == 0 ? FileId{seen.st_dev, seen.st_ino} : FileId{};
-}
-
 // The log and its index.
 std::pair<FileId, FileId> ids_of_log(sqlite3* handle) {
   const std::string file = sqlite3_db_filename(handle, "main");
@@ -24,6 +18,12 @@ std::pair<FileId, FileId> ids_of_log(sqlite3* handle) {
 }
 
 }  // namespace
+
+// A snapshot of a volume has the same inodes, so the device counts, too.
+FileId id_of(const std::string& path) {
+  struct stat seen {};
+  return ::stat(path.c_str(), &seen) == 0 ? FileId{seen.st_dev, seen.st_ino} : FileId{};
+}
 
 // ---- statements --------------------------------------------------------------------------------
 

@@ -100,7 +100,10 @@ class SqliteStore::Impl {
   void keep_log_short() {
     if (flusher && file.log_pages() >= checkpoint_pages) flusher->checkpoint(file.name());
   }
-  Result<void> open_wake() { return wake.open(file.name() + "-wake"); }
+  Result<void> open_wake() {
+    file.follow_link();  // the operation that follows reports an error
+    return wake.open(file.name() + "-wake");
+  }
   // Waits for an announcement, at most until `at`. Returns true if there was one.
   Async<bool> wait(Wake::Waiter& waiter, TimePoint at);
   Error refuse(std::string_view what, std::string text) const {

@@ -11,7 +11,6 @@
 #include <filesystem>
 #include <utility>
 
-#include "database.hpp"
 #include "flusher.hpp"
 #include "spilo/runtime/file_system.hpp"
 
@@ -295,14 +294,26 @@ std::optional<Error> StoreFile::refuse_shared() const {
   return {};
 }
 
+// If the link leads to another file, neither file is safe. Programs that start from now on use the new
+// file. But other nodes may have their own links, which still lead to the old one.
+std::optional<Error> StoreFile::follow_link() {
+  auto real = real_file(configured_);
+  if (real == file_) return {};
+  if (used_ && id_of(real) != *used_)
+    return Error(errc::unavailable,
+                 fmt::format("{}: it no longer leads to the store {}; restore the link, or let all "
+                             "nodes use the same file and restart this program",
+                             configured_,
+                             file_));
+  log_.info("{}: the store has moved to {}", file_, real);
+  if (tables_) close_and_keep_log();
+  file_ = std::move(real);
+  return {};
+}
+
 // Opens the file, unless it is open and its path still leads to it and to its log.
 std::optional<Error> StoreFile::open() {
-  // Follow a changed link, because programs that start from now on use its new target.
-  if (auto real = real_file(configured_); real != file_) {
-    log_.warning("{}: it now leads to {} instead of {}", configured_, real, file_);
-    if (tables_) close_and_keep_log();
-    file_ = std::move(real);
-  }
+  if (auto refused = follow_link()) return refused;
   // If the log was deleted, processes that start later use another one, and see other keys.
   if (tables_ && (!tables_->database.has_shared_log() || tables_->database.has_moved())) {
     log_.error(
@@ -316,6 +327,7 @@ std::optional<Error> StoreFile::open() {
   // The first connection may create the log. Only a second one can then check that the log is shared.
   for (int connections = 0; connections < 2; ++connections) {
     if (auto refused = connect()) return refused;
+    used_ = id_of(file_);
     if (tables_->database.has_shared_log()) return {};
     close_and_keep_log();
   }

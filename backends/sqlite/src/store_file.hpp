@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "database.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/core/time.hpp"
@@ -28,6 +29,8 @@ class StoreFile {
   ~StoreFile();
 
   const std::string& name() const noexcept { return file_; }
+  // Updates name() if a changed symbolic link still leads to this store. Fails if it leads elsewhere.
+  std::optional<Error> follow_link();
 
   class Position {
    public:
@@ -62,7 +65,7 @@ class StoreFile {
 
   template <class T, class Work>
   Attempt<T> attempt(std::string_view what, Work work);
-  Error explain(std::string_view what, const class SqlFailure& failure) const;
+  Error explain(std::string_view what, const SqlFailure& failure) const;
   std::optional<Error> open();
   std::optional<Error> connect();
   void close_and_keep_log();
@@ -75,11 +78,12 @@ class StoreFile {
   std::optional<Error> check(const dcs::Transaction& transaction,
                              const std::string& session,
                              TimePoint now);
-  void finish(class WriteTransaction& transaction, bool is_changed);
+  void finish(WriteTransaction& transaction, bool is_changed);
 
   Clock& clock_;
   std::string configured_;
-  std::string file_;  // the target, if `configured_` is a symbolic link
+  std::string file_;            // the target, if `configured_` is a symbolic link
+  std::optional<FileId> used_;  // the file of the last connection
   std::string scope_;
   std::string boot_id_;
   Logger log_;
