@@ -224,6 +224,15 @@ MemberTimeline timeline_of(const Member& member) {
   return {.number = member.timeline, .began = member.timeline_began};
 }
 
+// The advised command refuses a candidate with this tag.
+std::string tag_advice(const Member& candidate) {
+  if (!candidate.tags.nofailover) return {};
+  return fmt::format(
+      " Before that command, remove the tag nofailover from the file of {}, and run `spiloctl "
+      "reload`.",
+      candidate.name.str());
+}
+
 // The leader may have missed a failover of the other site. Its log can then be the longer one, and
 // a switchover is refused.
 bool warn_of_newer_timeline(Cluster& cluster, const ClusterView& view, const Member& leader) {
@@ -239,12 +248,13 @@ bool warn_of_newer_timeline(Cluster& cluster, const ClusterView& view, const Mem
       "Warning: {0} is on timeline {1}, but the leader {2} is on timeline {3}. If the other site "
       "has failed over to timeline {1}, the promotion can lose that site's later commits. To keep "
       "them, and to give up the commits that only {2} has, first run `spiloctl failover {4} "
-      "--candidate {0}`.",
+      "--candidate {0}`.{5}",
       newest.name.str(),
       to_int(newest.timeline),
       leader.name.str(),
       to_int(leader.timeline),
-      cluster.name()));
+      cluster.name(),
+      tag_advice(newest)));
   return true;
 }
 
@@ -267,12 +277,14 @@ void warn_of_replica_ahead(Cluster& cluster, const ClusterView& view, const Memb
   if (now.lsn == Lsn{} || now.has_more || furthest.replay_lsn <= now.lsn) return;
   app.say(fmt::format(
       "Warning: {0} has WAL up to {1}, but the leader {2} only up to {3}. The promotion can lose "
-      "the commits in between. To keep them, first run `spiloctl switchover {4} --candidate {0}`.",
+      "the commits in between. To keep them, first run `spiloctl switchover {4} --candidate "
+      "{0}`.{5}",
       furthest.name.str(),
       to_text(furthest.replay_lsn),
       leader.name.str(),
       to_text(now.lsn),
-      cluster.name()));
+      cluster.name(),
+      tag_advice(furthest)));
 }
 
 // PostgreSQL can't change to a timeline that began before the end of its own WAL.

@@ -138,6 +138,12 @@ TEST_CASE("promote-cluster warns of a newer timeline, even if the leader's log i
   };
   CHECK(warns(R"("timeline":8,"replay_lsn":8000)"));
   CHECK(warns(R"("timeline":8,"replay_lsn":9999,"branched_early":true)"));
+  const auto names_tag = [&] {
+    return has(world.ctl({"promote-cluster"}, "n\n").out, "remove the tag nofailover");
+  };
+  CHECK_FALSE(names_tag());
+  CHECK(warns(R"("timeline":8,"replay_lsn":8000,"tags":{"nofailover":true})"));
+  CHECK(names_tag());
   CHECK_FALSE(warns(R"("timeline":7,"replay_lsn":8000)"));
   // A demotion has discarded timeline 9, before and after the leader's first stream.
   for (const std::string state : {R"("own_history":true)", R"("followed":7)"}) {
