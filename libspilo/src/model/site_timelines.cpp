@@ -29,7 +29,7 @@ bool is_missed_by_leader(const ClusterView& cluster,
                          const MemberTimeline& timeline,
                          TimelineId of_leader) {
   // A leader that was just rewound to the other site has not recorded `followed` yet. A leader that keeps
-  // its own WAL was not rewound. Then `term.timeline` may belong to the other site.
+  // its own WAL was not rewound. For such a leader, `term.timeline` may belong to the other site.
   const auto& term = cluster.term;
   const auto* leader = cluster.member(term.holder);
   const bool keeps_wal = leader != nullptr && !leader->own_history.empty();
