@@ -335,6 +335,13 @@ TEST_CASE("decide: a primary whose disk hangs") {
     c.answered("n2", 1000);
     c.answered("n3", 1000);
   };
+  const auto published = [&](Duration time) {
+    auto c = healthy();
+    hangs(c, time);
+    return ha::disk_problem(c.id, c.facts, c.memory);
+  };
+  CHECK(published(1s).empty());
+  CHECK(published(25s).starts_with("commits wait: the disk"));
   const char* killed = "kill-server: another node is to lead";
   check({
       {"a primary whose disk is slow for a moment goes on",

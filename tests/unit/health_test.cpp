@@ -490,7 +490,7 @@ TEST_CASE("metrics: commits that wait for the disk") {
   auto status = primary();
   const std::string name = "spilo_disk_problem{scope=\"demo\",name=\"n1\"} ";
   CHECK(metrics_text(status, now).find(name + "0\n") != std::string::npos);
-  status.cluster->members.front().disk_problem = "commits wait";
+  status.disk_problem = "commits wait";
   CHECK(metrics_text(status, now).find(name + "1\n") != std::string::npos);
 }
 

@@ -398,6 +398,12 @@ std::string member_role(const Identity& identity, const Facts& facts, const Memo
   return role_of(Plan(identity, facts, memory));
 }
 
+std::string disk_problem(const Identity& identity, const Facts& facts, const Memory& memory) {
+  if (memory.disk_waits_since == TimePoint{}) return {};  // the usual case needs no plan
+  const Plan plan(identity, facts, memory);
+  return plan.disk_hangs() ? plan.disk_problem() : std::string();
+}
+
 void gather(Plan& plan) {
   const auto& f = plan.f;
   const auto every = look_again_after(plan);

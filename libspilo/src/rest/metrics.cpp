@@ -196,10 +196,9 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
   page.gauge("spilo_sync_problem",
              "1 if this leader lacks a synchronous standby, or one does not confirm commits.",
              !status.sync_problem.empty());
-  const auto* self = status.cluster ? status.cluster->member(status.identity.node) : nullptr;
   page.gauge("spilo_disk_problem",
              "1 if commits of this leader wait for a disk that hangs.",
-             self != nullptr && !self->disk_problem.empty());
+             !status.disk_problem.empty());
   page.gauge("patroni_is_paused", "1 if automatic failover is paused.", is_paused(status));
 }
 

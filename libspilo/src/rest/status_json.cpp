@@ -137,10 +137,11 @@ json::Value member_json(const PublicStatus& status, const Member& member) {
   if (member.left) row.set("left", true);
   if (!member.configuration_problem.empty())
     row.set("configuration_problem", member.configuration_problem);
-  const auto& sync_problem =
-      member.name == status.identity.node ? status.sync_problem : member.sync_problem;
+  const bool is_own = member.name == status.identity.node;
+  const auto& sync_problem = is_own ? status.sync_problem : member.sync_problem;
   if (!sync_problem.empty()) row.set("sync_problem", sync_problem);
-  if (!member.disk_problem.empty()) row.set("disk_problem", member.disk_problem);
+  const auto& disk_problem = is_own ? status.disk_problem : member.disk_problem;
+  if (!disk_problem.empty()) row.set("disk_problem", disk_problem);
   if (member.backup.is_object()) row.set("backup", member.backup);
   if (!member.own_history.empty() && (!leads || role == "standby_leader"))
     row.set("own_history", member.own_history);

@@ -51,6 +51,7 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
                             });
   status->unrecorded = memory.unrecorded;
   status->sync_problem = memory.sync_problem;
+  status->disk_problem = ha::disk_problem(identity, facts, memory);
   status->watchdog_failed = !facts.guard_ready && facts.guard_lost_at != TimePoint{};
   status->hands_over = memory.handover.has_value();
   if (facts.task) {

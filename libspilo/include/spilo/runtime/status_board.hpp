@@ -71,8 +71,9 @@ struct PublicStatus {
   std::optional<dcs::Version> config_loaded;
   // The store was restored from a backup, and no node has taken the lock since.
   bool store_restored = false;
-  // As Member::sync_problem. Without the store, the member key in `cluster` is outdated.
+  // As in Member. Without the store, the member key in `cluster` is outdated.
   std::string sync_problem;
+  std::string disk_problem;
 };
 
 // Use it from one strand only.
