@@ -36,7 +36,7 @@ class SqlFailure {
 class Database;
 
 using FileId = std::pair<dev_t, ino_t>;  // zero: the file does not exist
-FileId id_of(const std::string& path); 
+FileId id_of(const std::string& path);
 
 // One use of a prepared statement: binds parameters, steps through the rows, and resets the
 // statement at the end.
