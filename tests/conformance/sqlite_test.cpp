@@ -428,6 +428,10 @@ TEST_CASE("sqlite: the path may be a symbolic link") {
   // A client must neither keep the old file for itself, nor begin a store that the others lack.
   std::filesystem::remove(subject.file());
   SUBCASE("the link is missing") {}
+  SUBCASE("the link leads to the same file without its log") {
+    std::filesystem::create_hard_link(folder / "elsewhere.db", folder / "second.db");
+    std::filesystem::create_symlink("second.db", subject.file());
+  }
   SUBCASE("the link leads to a copy") {
     std::filesystem::copy(folder / "elsewhere.db", folder / "copy.db");
     std::filesystem::create_symlink("copy.db", subject.file());

@@ -33,7 +33,7 @@ class Flusher {
   Flusher& operator=(const Flusher&) = delete;
 
   // Writes everything that is in the log of `file` now to the disk, then sends the outcome to the returned
-  // channel. All calls that come during a flush share the next flush. It uses the `file` of the last
+  // channel. All calls that come during a flush share the next flush. That flush uses the `file` of the last
   // call, because a moved store has the same log under a new name.
   std::shared_ptr<Signal> flush(const std::string& file);
   // Copies the log into the database, so that the log can start again. Does nothing while another

@@ -69,6 +69,11 @@ std::string real_file(const std::string& path) {
   return failed ? path : real.string();
 }
 
+// The newest keys are only in the log. So the same file with another log is another store.
+std::pair<FileId, FileId> ids_of_store(const std::string& file) {
+  return {id_of(file), id_of(file + "-wal")};
+}
+
 // The SQL condition that a session is alive. ?2 is our boot id, and ?3 is the current time.
 // Containers on one machine may have different boot ids (LXC and systemd-nspawn give each its own),
 // but they share the kernel's clock. So a session with another boot id is dead only in two cases.
@@ -299,9 +304,9 @@ std::optional<Error> StoreFile::refuse_shared() const {
 std::optional<Error> StoreFile::follow_link() {
   auto real = real_file(configured_);
   if (real == file_) return {};
-  if (used_ && id_of(real) != *used_)
+  if (used_ && ids_of_store(real) != *used_)
     return Error(errc::unavailable,
-                 fmt::format("{}: it no longer leads to the store {}; restore the link, or let all "
+                 fmt::format("{} no longer leads to the store {}; restore the link, or let all "
                              "nodes use the same file and restart this program",
                              configured_,
                              file_));
@@ -327,7 +332,7 @@ std::optional<Error> StoreFile::open() {
   // The first connection may create the log. Only a second one can then check that the log is shared.
   for (int connections = 0; connections < 2; ++connections) {
     if (auto refused = connect()) return refused;
-    used_ = id_of(file_);
+    used_ = ids_of_store(file_);
     if (tables_->database.has_shared_log()) return {};
     close_and_keep_log();
   }

@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "database.hpp"
@@ -29,7 +30,7 @@ class StoreFile {
   ~StoreFile();
 
   const std::string& name() const noexcept { return file_; }
-  // Updates name() if a changed symbolic link still leads to this store. Fails if it leads elsewhere.
+  // Updates name() if a changed symbolic link still leads to this store. Fails if the link leads elsewhere.
   std::optional<Error> follow_link();
 
   class Position {
@@ -82,8 +83,8 @@ class StoreFile {
 
   Clock& clock_;
   std::string configured_;
-  std::string file_;            // the target, if `configured_` is a symbolic link
-  std::optional<FileId> used_;  // the file of the last connection
+  std::string file_;  // the target, if `configured_` is a symbolic link
+  std::optional<std::pair<FileId, FileId>> used_;  // the file and the log of the last connection
   std::string scope_;
   std::string boot_id_;
   Logger log_;
