@@ -28,22 +28,7 @@ class CallSet : public std::enable_shared_from_this<CallSet> {
           std::function<void()> ended)
       : executor_(std::move(executor)), failed_(std::move(failed)), ended_(std::move(ended)) {}
 
-  Id start(boost::asio::awaitable<void> call) {
-    auto entry = std::make_shared<Entry>();
-    entry->id = ++last_id_;
-    entry->cancellation = std::make_shared<Cancellation>(executor_);
-    entries_.push_back(entry);
-    auto done = [self = shared_from_this(), entry](std::exception_ptr failure) {
-      self->entries_.remove(entry);
-      if (failure && self->failed_) self->failed_(failure);
-      if (self->ended_) self->ended_();
-    };
-    boost::asio::co_spawn(
-        executor_,
-        entry->cancellation->watch(std::move(call)),
-        boost::asio::bind_cancellation_slot(entry->cancellation->slot(), std::move(done)));
-    return entry->id;
-  }
+  Id start(boost::asio::awaitable<void> call);
 
   // Cancels the call with cancellation_type::terminal. The call might still run when this returns;
   // `ended` is called at its end.

@@ -32,17 +32,7 @@ class Cancellation : public std::enable_shared_from_this<Cancellation> {
   // Sends the signal from the executor's own thread: at once if the caller runs there, otherwise
   // later. Outside of io_context::run(), co_spawn would pass it on later through a raw pointer. If
   // the coroutine ended before that, the signal could reach a coroutine that was started since.
-  void emit() {
-    // The coroutine can end before the signal is sent or during it, and drop its reference to this
-    // object.
-    auto send = [keep = shared_from_this()] {
-      keep->signal_.emit(boost::asio::cancellation_type::terminal);
-    };
-    if (begun_)
-      boost::asio::dispatch(executor_, std::move(send));
-    else  // the coroutine's start is already in the executor's queue, so it comes first
-      boost::asio::post(executor_, std::move(send));
-  }
+  void emit();
 
  private:
   template <class T>

@@ -9,6 +9,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <exception>
+#include <optional>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -17,6 +18,20 @@
 #include "spilo/ports/clock.hpp"
 
 namespace spilo {
+namespace detail {
+
+// The part of with_limit() that does not depend on the result's type. It is no template, because
+// each instance of Asio's parallel group takes about a second to compile.
+enum class First { op, limit, cancellation };
+boost::asio::awaitable<First> run_until_limit(boost::asio::awaitable<bool> limit,
+                                              boost::asio::awaitable<void> op);
+
+template <class T>
+boost::asio::awaitable<void> keep(Async<T> op, std::optional<Result<T>>& result) {
+  result.emplace(co_await std::move(op));
+}
+
+}  // namespace detail
 
 // Runs `op`, and returns its result. If `limit` completes first, `op` is cancelled, and the result
 // is errc::timed_out with the text `what`. If the caller is cancelled with
@@ -24,30 +39,15 @@ namespace spilo {
 // case the function returns only after `op` has ended.
 template <class T>
 Async<T> with_limit(boost::asio::awaitable<bool> limit, Async<T> op, std::string what = {}) {
-  auto executor = co_await boost::asio::this_coro::executor;
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  auto group = boost::asio::experimental::make_parallel_group(
-      boost::asio::co_spawn(executor, std::move(op), boost::asio::deferred),
-      boost::asio::co_spawn(executor, std::move(limit), boost::asio::deferred));
-  auto outcome = co_await group.async_wait(boost::asio::experimental::wait_for_one(),
-                                           boost::asio::use_awaitable);
-  const auto& order = std::get<0>(outcome);
-  auto& failure = std::get<1>(outcome);
-  auto& result = std::get<2>(outcome);
-  const auto state = co_await boost::asio::this_coro::cancellation_state;
-  if (order[0] == 0) {
-    if (failure) {
-      if (state.cancelled() != boost::asio::cancellation_type::none)
-        co_return Error(errc::cancelled, std::move(what));
-      std::rethrow_exception(failure);
-    }
-    co_return std::move(result);
-  }
-  if (state.cancelled() != boost::asio::cancellation_type::none)
-    co_return Error(errc::cancelled, std::move(what));
+  std::optional<Result<T>> result;
+  const auto first =
+      co_await detail::run_until_limit(std::move(limit), detail::keep(std::move(op), result));
+  if (first == detail::First::op) co_return std::move(*result);
+  if (first == detail::First::cancellation) co_return Error(errc::cancelled, std::move(what));
   // `op` might have been completed before the cancellation took effect. Return its value then: it
   // says that something was done.
-  if (!failure && result.has_value()) co_return std::move(result);
+  if (result && result->has_value()) co_return std::move(*result);
   co_return Error(errc::timed_out, std::move(what));
 }
 
