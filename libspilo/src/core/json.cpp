@@ -149,6 +149,15 @@ void dump_to(std::string& out, const Value& value, Style style, int depth) {
 
 }  // namespace
 
+Value::Value(const Value&) = default;
+Value::Value(Value&&) noexcept = default;
+Value& Value::operator=(const Value&) = default;
+Value& Value::operator=(Value&&) noexcept = default;
+Value::~Value() = default;
+bool Value::operator==(const Value& other) const {
+  return data_ == other.data_;
+}
+
 std::string_view Value::type_name() const noexcept {
   constexpr std::string_view names[] = {
       "null", "boolean", "integer", "number", "text", "list", "object"};

@@ -36,6 +36,12 @@ class Value {
   Value(std::string value) : data_(std::move(value)) {}
   Value(Array value) : data_(std::move(value)) {}
   Value(Object value) : data_(std::move(value)) {}
+  // These are defined in json.cpp. Otherwise each file that uses a Value would compile them again.
+  Value(const Value&);
+  Value(Value&&) noexcept;
+  Value& operator=(const Value&);
+  Value& operator=(Value&&) noexcept;
+  ~Value();
 
   static Value object() { return Value(Object{}); }
   static Value array() { return Value(Array{}); }
@@ -81,7 +87,7 @@ class Value {
   // Patroni uses this text to compare settings.
   std::string scalar_text() const;
 
-  bool operator==(const Value&) const = default;
+  bool operator==(const Value&) const;
 
  private:
   std::variant<std::monostate, bool, std::int64_t, double, std::string, Array, Object> data_;
