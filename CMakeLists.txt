@@ -41,6 +41,7 @@ find_package(PostgreSQL REQUIRED)
 find_package(SQLite3 REQUIRED)
 find_package(yaml-cpp REQUIRED)
 find_package(ZooKeeper 3.8 REQUIRED)
+include(QuickCompile)
 include(Precompiled)
 
 add_subdirectory(libspilo)

@@ -10,7 +10,7 @@ function(spilo_backend name)
   target_link_libraries(spilo_${name}
     PUBLIC spilo_runtime ${ARG_PUBLIC}
     PRIVATE $<BUILD_INTERFACE:spilo_warnings> $<BUILD_INTERFACE:spilo_sanitizers> ${ARG_PRIVATE})
-  spilo_precompiled(spilo_${name} library)
+  spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
 endfunction()
 

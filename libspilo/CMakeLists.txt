@@ -1,8 +1,7 @@
 # Adds the library of one layer, with all sources in the layer's folders. Each layer is a library of its own and links only the layers that it may
-# include. SPEED: an optimisation option for layers in which simulations spend their time. It is used in Release builds, and takes precedence over the
-# option for all other code.
+# include.
 function(spilo_component name)
-  cmake_parse_arguments(ARG "" "SPEED" "FOLDERS;PUBLIC;PRIVATE" ${ARGN})
+  cmake_parse_arguments(ARG "" "" "FOLDERS;PUBLIC;PRIVATE" ${ARGN})
   set(sources)
   foreach(folder IN LISTS ARG_FOLDERS)
     file(GLOB found CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/${folder}/*.cpp)
@@ -17,23 +16,19 @@ function(spilo_component name)
   target_link_libraries(spilo_${name}
     PUBLIC ${ARG_PUBLIC}
     PRIVATE $<BUILD_INTERFACE:spilo_warnings> $<BUILD_INTERFACE:spilo_sanitizers> ${ARG_PRIVATE})
-  if(ARG_SPEED AND CMAKE_BUILD_TYPE STREQUAL "Release")
-    target_compile_options(spilo_${name} PRIVATE ${ARG_SPEED})
-  else()
-    spilo_precompiled(spilo_${name} library)
-  endif()
+  spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
 endfunction()
 
-spilo_component(core SPEED -O2 FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
-spilo_component(runtime SPEED -O2 FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
+spilo_component(core FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
+spilo_component(runtime FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
 spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
 spilo_component(guard FOLDERS guard PUBLIC spilo_runtime)
 spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE PostgreSQL::PostgreSQL)
 spilo_component(rest FOLDERS rest PUBLIC spilo_runtime spilo_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
 target_compile_definitions(spilo_rest PRIVATE SPILO_VERSION="${PROJECT_VERSION}")
 spilo_component(config FOLDERS config PUBLIC spilo_runtime PRIVATE yaml-cpp OpenSSL::Crypto)
-spilo_component(testing SPEED -O1 FOLDERS testing PUBLIC spilo_runtime)
+spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
 # spilo_node, a complete member of a cluster. It is the only layer that uses all others.
 spilo_component(node FOLDERS node PUBLIC spilo_config spilo_runtime
   PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)

@@ -21,7 +21,7 @@ def compiles(path: Path) -> bool:
     return subprocess.run([*compiler, "-fsyntax-only", "-include-pch", precompiled, path], check=False).returncode == 0
 
 
-header = build / "CMakeFiles/spilo_precompiled_library.dir/cmake_pch.hxx"
+header = build / "CMakeFiles/spilo_precompiled_product.dir/cmake_pch.hxx"
 subprocess.run([*compiler, "-fpch-instantiate-templates", "-x", "c++-header", header, "-o", precompiled], check=True)
 files = [path for folder in ("backends", "cli", "examples", "libspilo") for path in sorted((source / folder).rglob("*.cpp"))]
 with ThreadPoolExecutor(2) as pool:
