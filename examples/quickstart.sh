@@ -38,11 +38,9 @@ echo "all there"
 
 if [ -z "$build" ]; then
   build=$PWD/build
-  title "build (some minutes the first time)"
-  log=$(mktemp)
-  { cmake --preset default && cmake --build --preset default --target installed spilo_writer; } >"$log" 2>&1 ||
-    { tail -40 "$log" >&2; rm -f "$log"; exit 1; }
-  rm -f "$log"
+  title "build (the first time, about three minutes on two processors)"
+  with_progress cmake --preset default
+  with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_writer
   echo "built into $build/bin"
 fi
 

@@ -1,6 +1,7 @@
 # Sourced by other scripts: installs what a fresh Debian 12, Debian 13 or Ubuntu 24.04 lacks, as root or with sudo. `boost` and `server`
 # (PostgreSQL) are not names of packages: which packages they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
+source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 build_packages=(cmake ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server util-linux procps file dpkg-dev)
 # The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves out the one for etcd.
@@ -41,7 +42,7 @@ install_packages() {
   "${become[@]}" mkdir -p /etc/postgresql-common
   [ -e /etc/postgresql-common/createcluster.conf ] ||
     echo 'create_main_cluster = false' | "${become[@]}" tee /etc/postgresql-common/createcluster.conf >/dev/null
-  "${become[@]}" apt-get update -qq
+  with_progress "${become[@]}" apt-get update -qq || return 1
   for package in "${missing[@]}"; do
     case "$package" in
       boost) read -ra boost < <(boost_packages) && names+=("${boost[@]}") ;;
@@ -50,9 +51,7 @@ install_packages() {
     esac
   done
   echo "installing: ${names[*]}"
-  "${become[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends \
-    "${names[@]}" >/tmp/spilo-apt.$$ 2>&1 || { cat /tmp/spilo-apt.$$; rm -f /tmp/spilo-apt.$$; return 1; }
-  rm -f /tmp/spilo-apt.$$
+  with_progress "${become[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${names[@]}"
 }
 
 # Consul for the tests. Current releases have no package of Consul, but the program of an older release works. It comes from the mirror that
