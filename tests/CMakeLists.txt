@@ -53,6 +53,12 @@ function(spilo_test name)
   endforeach()
 endfunction()
 
+# spilo_long(TEST…): only `run.sh --long` runs these tests. Use it for a test that repeats another one on a further store or version, or with more
+# seeds. At least one test of each kind stays without this label.
+function(spilo_long)
+  set_property(TEST ${ARGN} APPEND PROPERTY LABELS long)
+endfunction()
+
 # Tests that need no server have the label `sanitized`, and also run under AddressSanitizer and UBSan. Tests that run a supervisor have the label
 # `threaded`, and also run under ThreadSanitizer. The targets sanitized_tests and threaded_tests build only the programs of these tests.
 add_custom_target(sanitized_tests)

@@ -1,17 +1,22 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds everything and runs all tests. Needs Debian 12 or 13, and root or a user with sudo. Options:
-# `--quick` leaves out the sanitizer builds; `--only REGEX` runs only the tests whose names match, in the default build.
+# Installs what the tests need, builds everything and runs every kind of test. Needs Debian 12 or 13, and root or a user with sudo.
+#   --long        also runs the repetitions on further stores and versions, and the long random runs
+#   --quick       leaves out the sanitizer builds and clang-tidy
+#   --only REGEX  runs only the tests whose names match, also long ones, in the default build
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/support/install.sh
 
-quick=0
-only=""
+arguments=("$@") quick=0 long=0 only=""
 while [ $# -gt 0 ]; do
   case "$1" in
+    --long) long=1 ;;
     --quick) quick=1 ;;
-    --only) only="$2"; quick=1; shift ;;
-    -h|--help) sed -n '2,3p' "$0"; exit 0 ;;
+    --only)
+      [ -n "${2:-}" ] || { echo "tests/run.sh: --only needs a regular expression; see --help" >&2; exit 2; }
+      only=$2 quick=1
+      shift ;;
+    -h|--help) sed -n '2,5p' "$0" | cut -c3-; exit 0 ;;
     *) echo "tests/run.sh: unknown argument '$1'; see --help" >&2; exit 2 ;;
   esac
   shift
@@ -39,15 +44,12 @@ if [ "$(id -u)" = 0 ] && ! setpriv --reuid=postgres --regid=postgres --clear-gro
   cp -a . "$copy/spilo"
   rm -rf "$copy"/spilo/build*
   chmod 755 "$copy/spilo"
-  arguments=()
-  [ "$quick" = 0 ] || arguments+=(--quick)
-  [ -z "$only" ] || arguments=(--only "$only")
   "$copy/spilo/tests/run.sh" "${arguments[@]}"
   mkdir -p build && cp -a "$copy/spilo/build/bin" build/
   exit
 fi
 
-jobs=$(nproc)
+jobs=$(compile_jobs)
 [ "$jobs" -le 4 ] || jobs=4
 build() { # build PRESET [TARGET…]
   local preset=$1 options=(-DSPILO_BUILD_TESTS=ON -DSPILO_WERROR=ON)
@@ -55,22 +57,8 @@ build() { # build PRESET [TARGET…]
   # Leave out line numbers in the sanitizer builds, which then take an eighth less time. To look for a fault, build the preset by hand: then
   # it has line numbers.
   [ "$preset" = default ] || options+=("-DCMAKE_CXX_FLAGS_DEBUG=-O0")
-  cmake --preset "$preset" "${options[@]}" >"build-$preset.log" 2>&1 || { cat "build-$preset.log"; return 1; }
-  rm -f "build-$preset.log"
-  cmake --build --preset "$preset" -j "$jobs" ${1:+--target "$@"} 2>&1 | progress
-}
-# Shows every tenth of the lines "[7/300] Building …", and all other lines. It does not use awk, because mawk would hold the lines back.
-progress() {
-  local line now tenth=0
-  while IFS= read -r line || [ -n "$line" ]; do
-    if [[ $line =~ ^\[([0-9]+)/([0-9]+)\]\ (Building|Linking) ]]; then
-      now=$((BASH_REMATCH[1] * 10 / BASH_REMATCH[2]))
-      [ "$now" -gt "$tenth" ] || continue
-      tenth=$now
-      line="[${BASH_REMATCH[1]}/${BASH_REMATCH[2]}]"
-    fi
-    printf '%s\n' "$line"
-  done
+  with_progress cmake --preset "$preset" "${options[@]}" &&
+    with_progress cmake --build --preset "$preset" -j "$jobs" ${1:+--target "$@"}
 }
 
 stage "build: what users run (g++, optimised)"
@@ -116,11 +104,8 @@ if [ "$quick" = 0 ]; then
   set +m
 fi
 
-stage "tests: everything, with real servers"
-run_tests default -j $((jobs + 2)) ${only:+-R "$only"}
-
-# After a complete run, the results of the scenarios become the page tests/integration/README.md.
-[ -n "$only" ] || { tests/integration/report.sh build/integration-results >build/scenarios.md && cp build/scenarios.md tests/integration/README.md; }
+stage "tests: every kind, with real servers"
+if [ -n "$only" ]; then run_tests default -j $((jobs + 2)) -R "$only"; else run_tests default -j $((jobs + 2)) -LE '^long$'; fi
 
 if [ "$quick" = 0 ]; then
   stage "build: clang with AddressSanitizer and UBSan, and with ThreadSanitizer; clang-tidy"
@@ -133,6 +118,13 @@ if [ "$quick" = 0 ]; then
   # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
   stage "tests: ThreadSanitizer, the supervisor and its simulator"
   run_tests tsan -j "$jobs" -L threaded
+fi
+if [ "$long" = 1 ] && [ -z "$only" ]; then
+  stage "tests: further stores and versions, long random runs"
+  run_tests default -j $((jobs + 2)) -L '^long$'
+  # The scenarios have now run on every store. Their results become the page tests/integration/README.md.
+  tests/integration/report.sh build/integration-results >build/scenarios.md
+  cp build/scenarios.md tests/integration/README.md
 fi
 stage "all passed"
 echo "100% tests passed, 0 tests failed out of $passed"

@@ -57,3 +57,11 @@ foreach(store etcd zookeeper consul)
   trouble(store_lost ${store} "NETWORK=" store_wiped store_slow store_replaced ${frozen_${store}})
   trouble(cut_off ${store} "NETWORK=1" isolated cut_from_store cut_from_peers store_gone)
 endforeach()
+
+# Each store has a handover in every run. The other scenarios on further stores repeat those on etcd.
+spilo_long(integration_lost_sqlite)
+foreach(store zookeeper consul)
+  foreach(name lost patronictl store_trouble store_lost cut_off)
+    spilo_long(integration_${name}_${store})
+  endforeach()
+endforeach()

@@ -19,7 +19,7 @@ connection, and its record decides whether the scenario passes. `scenario.sh` te
 
 ## A store in trouble
 
-`tests/run.sh` writes this table from its own run (`report.sh`). The write outage is the longest pause between two acknowledged commits,
+`tests/run.sh --long` writes this table from its own run (`report.sh`). The write outage is the longest pause between two acknowledged commits,
 on a busy machine. Missing rows are acknowledged rows that the last primary does not have.
 
 TEXT

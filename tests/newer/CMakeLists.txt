@@ -12,3 +12,5 @@ newer(zookeeper 70 $<TARGET_FILE:conformance_zookeeper> --test-case=*three*)
 # These scenarios also run a Patroni node, which raises a ttl below 20 s to 20 s. So our nodes use 20 s, too.
 newer(cluster 120 ${CMAKE_CURRENT_SOURCE_DIR}/../integration/scenario.sh $<TARGET_FILE_DIR:spilod> etcd diverged patroni_and_back major_upgrade)
 set_tests_properties(newer_cluster PROPERTIES ENVIRONMENT "TTL=20")
+# newer_cluster has scenarios of its own, on the newer PostgreSQL, etcd and Patroni. The other tests are repetitions.
+spilo_long(newer_lifecycle newer_replication newer_slot_files newer_etcd newer_zookeeper)

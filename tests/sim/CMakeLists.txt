@@ -10,20 +10,27 @@ find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warnings spilo_sanitizers)
 
-# Runs two thousand simulations, on all processors. With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer
-# also checks that simulations in different threads share no data.
-add_test(NAME sim_seeds COMMAND spilo-sim --seed 1 --seeds 2000)
-set_tests_properties(sim_seeds PROPERTIES LABELS sim TIMEOUT 1800 RESOURCE_LOCK computing PROCESSORS 2 COST 200)
+# spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
+function(spilo_seeds name first all)
+  math(EXPR next "${first} + 1")
+  math(EXPR others "${all} - ${first}")
+  add_test(NAME ${name} COMMAND spilo-sim --seed 1 --seeds ${first} ${ARGN})
+  add_test(NAME ${name}_long COMMAND spilo-sim --seed ${next} --seeds ${others} ${ARGN})
+  set_tests_properties(${name} ${name}_long PROPERTIES LABELS sim TIMEOUT 2400 RESOURCE_LOCK computing)
+  spilo_long(${name}_long)
+endfunction()
+spilo_seeds(sim_seeds 200 2000)
+set_tests_properties(sim_seeds sim_seeds_long PROPERTIES COST 200)
 # These faults happen only with the option --fault.
 foreach(fault replay noreads nowrites badkey)
-  add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 200 --fault ${fault})
-  set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
+  spilo_seeds(sim_seeds_${fault} 20 200 --fault ${fault})
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
 foreach(fault coldstore mount promote handover)
-  add_test(NAME sim_seeds_${fault} COMMAND spilo-sim --seed 1 --seeds 60 --fault ${fault})
-  set_tests_properties(sim_seeds_${fault} PROPERTIES LABELS sim TIMEOUT 600 RESOURCE_LOCK computing)
+  spilo_seeds(sim_seeds_${fault} 10 60 --fault ${fault})
 endforeach()
+# With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer also checks that simulations in different threads share no
+# data.
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)
 set_tests_properties(sim_seeds_sanitized PROPERTIES LABELS sanitized TIMEOUT 600)
 add_test(NAME sim_seeds_threaded COMMAND spilo-sim --seed 6001 --seeds 6)
