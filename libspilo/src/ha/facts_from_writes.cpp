@@ -172,6 +172,8 @@ void AddEvent::operator()(WriteFailed& event) {
     auto& failed = f_.failed_writes[event.kind];
     failed.not_before = f_.now + times::write_retry(++failed.in_a_row, timing(id_, f_).loop_wait);
   }
+  if (error.is(errc::denied) || error.is(errc::invalid_argument) || error.is(errc::unsupported))
+    f_.write_refused_at = f_.now;
   if (event.kind == InFlight::status) {
     m_.status_at = f_.now;
     m_.status_version = dcs::Version{};

@@ -12,8 +12,13 @@ namespace spilo::testing {
 void PauseChecker::after_step(NodeId node,
                               const ha::Machine& machine,
                               const ha::Decision& decision) {
+  check_step(truth_.world.name(node), machine, decision);
+}
+
+void PauseChecker::check_step(const std::string& name,
+                              const ha::Machine& machine,
+                              const ha::Decision& decision) {
   const auto& facts = machine.facts();
-  const auto& name = truth_.world.name(node);
   // The agent saves the configuration with a reload, and reloads only a server that answers. Until then
   // its next run learns of the pause only from the store.
   if (!facts.cluster && unsaved_.contains(name)) paused_.erase(name);

@@ -296,6 +296,10 @@ struct Facts : StoreFacts, ServerFacts, GuardFacts, LastPrimaryFacts, OutsideFac
   bool stop_requested = false;
   std::set<InFlight> in_flight;
 
+  // Deprecated: no rule reads it, see `failed_writes`. When the store last refused a write for a
+  // reason that a new read does not cure, such as missing rights.
+  TimePoint write_refused_at{};
+
   bool operator==(const Facts&) const = default;
 };
 

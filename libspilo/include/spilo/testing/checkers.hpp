@@ -281,6 +281,8 @@ class SyncCommitChecker final : public ServerWatcher {
   void became_writable(SimServer& server) override;
 
   void after_step(NodeId node, const ha::Machine& machine);
+  // Deprecated: add the candidate to Truth::named.
+  void named(const std::string& candidate) { truth_.named.insert(candidate); }
 
  private:
   bool stranger_is_new(const SimServer& primary);
@@ -328,11 +330,19 @@ class PauseChecker final : public ServerWatcher {
   explicit PauseChecker(Truth& truth) : truth_(truth) {}
   void named(const std::string& candidate) { named_.insert(candidate); }
   void after_step(NodeId node, const ha::Machine& machine, const ha::Decision& decision);
+  // Deprecated: pass the node. This form takes the member's name for the name of its machine.
+  void after_step(const ha::Machine& machine, const ha::Decision& decision) {
+    check_step(machine.identity().node.str(), machine, decision);
+  }
   void fenced(SimServer& server) override;
   void promotion_began(SimServer& server) override;
   void became_writable(SimServer& server) override;
 
  private:
+  void check_step(const std::string& name,
+                  const ha::Machine& machine,
+                  const ha::Decision& decision);
+
   Truth& truth_;
   std::set<std::string> paused_;
   std::set<std::string> named_;

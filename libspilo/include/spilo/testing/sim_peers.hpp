@@ -34,6 +34,10 @@ class SimPhoneBook {
     const auto found = lines_.find(machine);
     return found == lines_.end() ? nullptr : &found->second;
   }
+  // Deprecated: pass the machine. These forms take the member's name for the name of its machine.
+  void enter(const NodeName& name, Line line) { enter(name.str(), std::move(line)); }
+  void remove(const NodeName& name) { remove(name.str()); }
+  const Line* find(const NodeName& name) const { return find(name.str()); }
 
   // Records whether the agent on `machine` answered the latest question of `asker` about its state.
   void note_answer(const std::string& asker, const std::string& machine, bool answered) {

@@ -182,7 +182,7 @@ class SimServer {
   void created(bool well);
   void copy_from(SimServer& source, Child done);
   // `keep`: if the rewind fails, the old data are restored.
-  void rewind_from(SimServer& source, Child done, bool keep);
+  void rewind_from(SimServer& source, Child done, bool keep = false);
   void launch(bool as_primary, Done done);
   void stop(ha::StopMode mode, Done done);
   void promote(TimelineId timeline_min, Done done);
