@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# released_programs.sh CACHE_DIR: prints a directory with spilod, spilo-guard and spiloctl of the last release. Builds them from the git history,
+# unless they are in CACHE_DIR, or SPILO_RELEASED_BIN names such a directory. Exit status 77 (skipped): there is no such history.
+set -euo pipefail
+commit=fb1884407fbff6a7e4deac70c48f95011f5aebd3
+source=$(cd "$(dirname "$0")/../.." && pwd)
+bin=${SPILO_RELEASED_BIN:-$1/$commit}
+
+if [ -z "${SPILO_RELEASED_BIN:-}" ] && [ ! -d "$bin" ]; then
+  git -C "$source" cat-file -e "$commit^{commit}" || {
+    echo "skipped: git can't read the release $commit here. Use a full clone, or set SPILO_RELEASED_BIN to a directory with its programs." >&2
+    exit 77
+  }
+  work=$(mktemp -d "$1/build.XXXXXX")
+  trap 'rm -rf "$work"' EXIT
+  git -C "$source" archive "$commit" | tar -x -C "$work"
+  echo "building the release $commit" >&2
+  {
+    cmake -S "$work" --preset default -DCMAKE_BUILD_TYPE=Debug -DCMAKE_CXX_FLAGS_DEBUG=-O0 -DSPILO_BUILD_TESTS=OFF &&
+      cmake --build "$work/build" -j2 --target spilod spiloctl
+  } >"$work/log" 2>&1 || { tail -n 40 "$work/log" >&2; exit 1; }
+  chmod -R a+rX "$work/build/bin"
+  mv -T "$work/build/bin" "$bin"
+fi
+for program in spilod spilo-guard spiloctl; do
+  [ -x "$bin/$program" ] || { echo "$bin has no program $program" >&2; exit 1; }
+done
+realpath "$bin"
