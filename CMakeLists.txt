@@ -1,5 +1,6 @@
 cmake_minimum_required(VERSION 3.25)
-project(spilo VERSION 0.1.0 LANGUAGES CXX
+include(${CMAKE_CURRENT_LIST_DIR}/cmake/Version.cmake)
+project(spilo VERSION ${spilo_version} LANGUAGES CXX
         DESCRIPTION "PostgreSQL high availability as a C++20 library")
 
 include(GNUInstallDirs)
