@@ -1,7 +1,7 @@
 # `cpack -G DEB` in the build directory makes two packages: `spilo` (agent, guard, spiloctl, systemd unit) and `libspilo-dev`. Build the target
 # `installed` first. The packages have no maintainer scripts, so installing or upgrading them starts and stops no service.
 set(CPACK_GENERATOR DEB)
-set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@localhost>")
+set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@libspilo.invalid>" CACHE STRING "Maintainer of the Debian packages")
 set(CPACK_PACKAGE_VERSION ${PROJECT_VERSION})
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/packages)
 set(CPACK_COMPONENTS_ALL programs library)
@@ -12,20 +12,24 @@ set(CPACK_SET_DESTDIR ON)
 set(CPACK_INSTALL_PREFIX /usr)
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
 set(CPACK_DEBIAN_PACKAGE_HOMEPAGE "")
+set(CPACK_PRE_BUILD_SCRIPTS ${CMAKE_CURRENT_LIST_DIR}/debian/documents.cmake)
+# Without a common summary, the first line of each description below is the synopsis of its package.
+set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "")
 
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME spilo)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_RECOMMENDS postgresql)
-set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "High availability for PostgreSQL
- The agent spilod keeps the PostgreSQL server of this machine in its cluster,
- and spiloctl operates the cluster.")
+set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - agent and command line
+The agent spilod keeps the PostgreSQL server of this machine in its cluster,
+and spiloctl operates the cluster.")
 
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_NAME libspilo-dev)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_SECTION libdevel)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS "spilo (= ${PROJECT_VERSION}), libboost1.81-dev | libboost-dev (>= 1.81), \
 libboost-json1.81-dev | libboost-json-dev (>= 1.81), libboost-url1.81-dev | libboost-url-dev (>= 1.81), libfmt-dev, libpq-dev, libssl-dev, \
 libsqlite3-dev, libyaml-cpp-dev, libzookeeper-st-dev")
-set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "High availability for PostgreSQL as a C++20 library
- Headers and static libraries for programs that keep PostgreSQL available.")
+set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "high availability for PostgreSQL - C++20 development files
+Headers and static libraries for programs that keep PostgreSQL available,
+with files for CMake and pkg-config.")
 include(CPack)

@@ -47,6 +47,21 @@ foreach(program IN ITEMS spiloctl spilod spilo_appliance)
   endif()
 endforeach()
 
+# The path of the source tree must not end up in the programs. Failed assertions name their file from the top of the tree.
+target_compile_options(spilo_warnings INTERFACE "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
+
+function(spilo_manual_page program summary)
+  install(CODE "
+    include(\"${CMAKE_CURRENT_FUNCTION_LIST_DIR}/ManualPage.cmake\")
+    spilo_install_manual_page(\"$<TARGET_FILE:${program}>\" \"${summary}\" ${PROJECT_VERSION}
+                              \"${CMAKE_INSTALL_MANDIR}/man1\" \"${CMAKE_CURRENT_BINARY_DIR}\")" COMPONENT programs)
+endfunction()
+if(SPILO_BUILD_PROGRAMS AND NOT CMAKE_CROSSCOMPILING)  # the programs must run here
+  spilo_manual_page(spilod "keep a PostgreSQL server in its highly available cluster")
+  spilo_manual_page(spiloctl "show and operate a highly available PostgreSQL cluster")
+  spilo_manual_page(spilo_appliance "run a PostgreSQL node that environment variables configure")
+endif()
+
 # Builds everything that `cmake --install` copies. Tests are not part of it.
 add_custom_target(installed DEPENDS ${components} spilo_guard_program)
 if(SPILO_BUILD_PROGRAMS)
@@ -64,8 +79,9 @@ install(EXPORT spilo-targets NAMESPACE spilo:: DESTINATION ${spilo_cmake_dir})
 set(spilo_guard_program ${CMAKE_INSTALL_LIBEXECDIR}/spilo/spilo-guard)
 configure_package_config_file(cmake/spilo-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
                               INSTALL_DESTINATION ${spilo_cmake_dir} PATH_VARS spilo_guard_program)
+# A release keeps the names of earlier releases, so it also serves a project that asks for one of them.
 write_basic_package_version_file(${CMAKE_CURRENT_BINARY_DIR}/spilo-config-version.cmake
-                                 COMPATIBILITY SameMinorVersion)
+                                 COMPATIBILITY SameMajorVersion)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
               ${CMAKE_CURRENT_BINARY_DIR}/spilo-config-version.cmake
               ${CMAKE_CURRENT_SOURCE_DIR}/cmake/FindZooKeeper.cmake

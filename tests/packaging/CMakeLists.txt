@@ -10,7 +10,7 @@ if(NOT SPILO_SANITIZE)
   if(SPILO_BUILD_PROGRAMS)
     add_test(NAME packaging_debian COMMAND
       ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR})
-    set_tests_properties(packaging_debian PROPERTIES LABELS Packaging TIMEOUT 300 COST 40 SKIP_RETURN_CODE 77)
+    set_tests_properties(packaging_debian PROPERTIES LABELS Packaging TIMEOUT 900 COST 40 SKIP_RETURN_CODE 77)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)
   set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_third_party_store

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# debian_test.sh BUILD_DIR: makes the Debian packages, installs them below a temporary directory, and upgrades them while an installed
-# spilod runs. Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
+# debian_test.sh BUILD_DIR: makes the Debian packages, checks them with lintian, installs them below a temporary directory, and upgrades them
+# while an installed spilod runs. Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
 set -euo pipefail
 build=$1
 work=$(mktemp -d "${TMPDIR:-/tmp}/spilo-debian.XXXXXX")
@@ -23,7 +23,22 @@ until_true() { # until_true SECONDS COMMAND…
 
 (cd "$build" && cpack -G DEB -B "$work/packages") >"$work/cpack.log" 2>&1 || die "cpack failed"
 package=$(ls "$work"/packages/spilo_*.deb)
-[ -e "$(ls "$work"/packages/libspilo-dev_*.deb)" ] || die "there is no package libspilo-dev"
+library=$(ls "$work"/packages/libspilo-dev_*.deb)
+lintian --fail-on error "$package" "$library" >"$work/lintian.log" 2>&1 || die "lintian reports an error"
+[ "$(dpkg-deb -f "$package" Description | sed -n 1p)" != "$(dpkg-deb -f "$library" Description | sed -n 1p)" ] || die "the synopses are equal"
+files=$work/files
+dpkg-deb -x "$package" "$files"
+dpkg-deb -x "$library" "$files"
+version=$(dpkg-deb -f "$package" Version)
+zgrep -qF "spilo ($version) " "$files/usr/share/doc/spilo/changelog.gz" || die "cmake/debian/changelog has no entry for $version"
+for program in "$files"/usr/bin/*; do
+  "$program" --version | grep >/dev/null -wF "$version" || die "$program does not have the version $version"
+  zgrep -qF '\-\-help' "$files/usr/share/man/man1/${program##*/}.1.gz" || die "$program has no manual page with its options"
+done
+zgrep -qx '.SS switchover' "$files/usr/share/man/man1/spiloctl.1.gz" || die "the manual page of spiloctl lacks the commands"
+source=$(cd "$(dirname "$0")/../.." && pwd)
+! grep -rlF -e "$source/libspilo/" -e "$source/backends/" -e "$source/cli/" -e "$source/examples/" "$files"/usr/{bin,libexec} ||
+  die "these programs contain the path of the source tree"
 # The package has no maintainer scripts, so an installation neither starts nor stops a server.
 [ "$(dpkg-deb --ctrl-tarfile "$package" | tar -t | grep -cE 'inst$|rm$')" = 0 ] || die "the package has scripts"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |

@@ -1,0 +1,11 @@
+# cpack runs this script after it has staged the files. It adds the documents that Debian's policy asks for, in the form that it asks for.
+foreach(component IN ITEMS programs library)
+  string(TOUPPER ${component} upper)
+  set(share "${CPACK_TEMPORARY_DIRECTORY}/${component}/usr/share")
+  set(documents "${share}/doc/${CPACK_DEBIAN_${upper}_PACKAGE_NAME}")
+  file(COPY "${CMAKE_CURRENT_LIST_DIR}/changelog" "${CMAKE_CURRENT_LIST_DIR}/copyright" DESTINATION "${documents}" NO_SOURCE_PERMISSIONS)
+  file(GLOB pages "${share}/man/man1/*.1")
+  execute_process(COMMAND gzip -9nf "${documents}/changelog" ${pages} COMMAND_ERROR_IS_FATAL ANY)
+endforeach()
+configure_file("${CMAKE_CURRENT_LIST_DIR}/spilo.lintian-overrides" "${CPACK_TEMPORARY_DIRECTORY}/programs/usr/share/lintian/overrides/spilo"
+               COPYONLY NO_SOURCE_PERMISSIONS)
