@@ -68,7 +68,7 @@ children=$(pgrep -P "$agent")
 
 dpkg-deb -R "$package" "$work/next"
 sed -i 's/^Version: .*/Version: 999/' "$work/next/DEBIAN/control"
-dpkg-deb --root-owner-group -b "$work/next" "$work/next.deb" >/dev/null
+dpkg-deb --root-owner-group -Znone -b "$work/next" "$work/next.deb" >/dev/null
 install_package "$work/next.deb"
 grep -qx 'Version: 999' "$root/var/lib/dpkg/status" || die "the package was not upgraded"
 leads >/dev/null || die "the node does not lead after the upgrade"
