@@ -242,7 +242,7 @@ class Reader {
                                source.address));
     source.conf = whole_conf(source.conf);
     if (walg)
-      out_.backups.walg_environment = walg_environment(
+      out_.backups.source_variables = walg_environment(
           *place, variable, reader.directory(scope == nullptr ? std::string() : *scope));
 
     const auto add = [&](const char* key, json::Value setting, const char* from) {
@@ -264,8 +264,8 @@ class Reader {
     } else {
       add("bootstrap.clone.own", own_conf(server_.run_dir), "CLONE_METHOD");
     }
-    if (!out_.backups.walg_environment.empty())
-      add("bootstrap.clone.walg", walg_file(server_.run_dir), "CLONE_METHOD");
+    if (walg)
+      add("bootstrap.clone.walg", variables_file(source_conf(server_.run_dir)), "CLONE_METHOD");
     if (const auto time = target_time(); !time.empty())
       add("bootstrap.clone.time", time, "CLONE_TARGET_TIME");
     if (const auto* line = find("CLONE_TARGET_TIMELINE"))
@@ -316,27 +316,17 @@ BackupSettings make_backups(const Environment& environment, const Server& server
   return Reader(environment, server).read();
 }
 
-Words pgbackrest(const std::string& config, const Words& more, bool progress) {
-  Words out{"pgbackrest",
-            "--config=" + config,
-            fmt::format("--stanza={}", stanza),
-            progress ? "--log-level-console=info" : "--log-level-console=off",
-            progress ? "--log-level-stderr=off" : "--log-level-stderr=warn"};
-  out.insert(out.end(), more.begin(), more.end());
-  return out;
-}
-
 std::string own_conf(const std::string& run_dir) {
   return run_dir + "/pgbackrest.conf";
 }
 std::string source_conf(const std::string& run_dir) {
   return run_dir + "/clone.conf";
 }
-std::string walg_file(const std::string& run_dir) {
-  return run_dir + "/clone.env";
-}
 std::string status_file(const std::string& run_dir) {
   return run_dir + "/backup.json";
+}
+std::string variables_file(const std::string& config) {
+  return config + ".env";
 }
 
 }  // namespace appliance

@@ -6,7 +6,6 @@
 #include <string>
 #include <vector>
 
-#include "process.hpp"
 #include "schedule.hpp"
 #include "spilo/config/load.hpp"
 #include "spilo/core/json.hpp"
@@ -47,7 +46,7 @@ struct Backups {
   bool from_replica = false;
 
   Repository source;             // of a clone
-  std::string walg_environment;  // shell commands that let wal-g read the source; empty: no wal-g
+  std::string source_variables;  // shell commands that set the variables of the tools that read it
 };
 
 struct BackupSettings {
@@ -63,14 +62,11 @@ struct BackupSettings {
 
 BackupSettings make_backups(const spilo::config::Environment& environment, const Server& server);
 
-// Returns a pgBackRest command that prints only warnings and errors. With `progress` it also prints
-// what it is doing.
-Words pgbackrest(const std::string& config, const Words& more, bool progress = false);
-
 // These functions return paths of files in `run_dir`. The files are lost when the container ends.
 std::string own_conf(const std::string& run_dir);
 std::string source_conf(const std::string& run_dir);
-std::string walg_file(const std::string& run_dir);
 std::string status_file(const std::string& run_dir);
+// Returns the file beside pgBackRest's configuration that holds `source_variables`.
+std::string variables_file(const std::string& config);
 
 }  // namespace appliance

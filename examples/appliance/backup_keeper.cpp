@@ -23,6 +23,7 @@
 #include "log.hpp"
 #include "machine.hpp"
 #include "tls.hpp"
+#include "tools.hpp"
 
 namespace appliance {
 namespace {
@@ -203,10 +204,10 @@ class Keeper {
     if (!primary_ && !plan_.from_replica) return;
     if (catalog_at_ != Clock::time_point{} && Clock::now() < catalog_at_ + catalog_age) return;
     catalog_at_ = Clock::now();
-    const auto listed = run(own({"info", "--output=json"}), 2min);
-    list_problem_ = listed.ok() ? "" : plan_.own.address + " does not answer: " + listed.words();
-    if (!listed.ok()) return;
-    catalog_ = parse_catalog(listed.output);
+    auto listed = read_catalog(own_conf(server_.run_dir));
+    list_problem_ = listed ? "" : plan_.own.address + " " + listed.error().detail();
+    if (!listed) return;
+    catalog_ = std::move(*listed);
     // If the repository has no backups of our data, it was deleted, or another repository is
     // mounted in its place. Create the stanza again.
     if (catalog_.system_id != system_id_) prepared_for_.clear();

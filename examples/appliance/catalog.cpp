@@ -7,7 +7,9 @@
 #include <map>
 #include <sstream>
 
+#include "process.hpp"
 #include "spilo/core/ids.hpp"
+#include "spilo/model/codec.hpp"
 
 namespace appliance {
 namespace {
@@ -44,14 +46,54 @@ std::uint64_t number_of_segment(std::string_view name, std::uint64_t size) {
   return part(8) * (0x1'0000'0000U / size) + part(16);
 }
 
+// Returns the line of a tool's output that is a list in JSON.
+std::optional<spilo::json::Array> list_in(std::string_view text) {
+  std::istringstream lines{std::string(text)};
+  for (std::string line; std::getline(lines, line);)
+    if (auto parsed = spilo::json::parse(line); parsed.has_value() && parsed->as_array() != nullptr)
+      return std::move(*parsed->as_array());
+  return {};
+}
+
+spilo::Error no_list(std::string_view text) {
+  return {spilo::errc::protocol, fmt::format("this is no list of backups: \"{}\"", one_line(text))};
+}
+
+// Returns the reason why pgBackRest could not read the repository, or an empty text. `info` exits
+// with 0 in both cases. The codes are 0: ok, 1: no directory, 2: no backup, 3: no stanza. For other
+// codes the status of the stanza has only the word "other", and that of the repository the reason.
+std::string failure_in(const spilo::json::Value& about) {
+  std::vector<const spilo::json::Value*> parts;
+  if (const auto* all = about.find("repo"); all && all->as_array())
+    for (const auto& repository : *all->as_array()) parts.push_back(&repository);
+  parts.push_back(&about);
+  for (const auto* part : parts) {
+    const auto* status = part->find("status");
+    const auto code = status == nullptr ? std::nullopt : status->get_int("code");
+    if (!code) return "pgBackRest does not tell its status";
+    if (*code >= 0 && *code <= 3) continue;
+    const auto reason = status->get_string("message");
+    const bool garbled = reason.find("CryptoError") != reason.npos ||
+                         reason.find("FormatError") != reason.npos;
+    return fmt::format("{}status {} of pgBackRest: {}",
+                       garbled ? "is the passphrase right (BACKUP_PASSPHRASE, or "
+                                 "CLONE_BACKUP_PASSPHRASE for the source of a clone)? "
+                               : "",
+                       *code,
+                       one_line(reason));
+  }
+  return {};
+}
+
 }  // namespace
 
-Catalog parse_catalog(std::string_view text) {
-  Catalog out;
-  const auto parsed = spilo::json::parse(text);
-  const auto* stanzas = parsed.has_value() ? parsed->as_array() : nullptr;
-  if (stanzas == nullptr || stanzas->empty()) return out;
+spilo::Result<Catalog> parse_catalog(std::string_view text) {
+  const auto stanzas = list_in(text);
+  if (!stanzas || stanzas->empty()) return no_list(text);
   const auto& about = stanzas->front();
+  if (const auto failure = failure_in(about); !failure.empty())
+    return spilo::Error(spilo::errc::command_failed, failure);
+  Catalog out;
   if (const auto* all = about.find("db"); all && all->as_array() && !all->as_array()->empty())
     out.system_id = all->as_array()->back().find("system-id")
                         ? all->as_array()->back().find("system-id")->scalar_text()
@@ -80,6 +122,26 @@ Catalog parse_catalog(std::string_view text) {
     if (const auto* lsn = entry.find("lsn")) backup.stop_lsn = lsn->get_string("stop");
     if (const auto* info = entry.find("info")) backup.size = info->get_int("size").value_or(0);
     if (const auto* wal = entry.find("archive")) backup.first_wal = wal->get_string("start");
+    out.backups.push_back(std::move(backup));
+  }
+  std::ranges::sort(out.backups, {}, &Backup::stop);
+  return out;
+}
+
+spilo::Result<Catalog> parse_walg_catalog(std::string_view text) {
+  Catalog out;
+  const auto backups = list_in(text);
+  if (!backups) {
+    // For an empty repository, some versions of wal-g print only this log line.
+    if (text.find("No backups found") != text.npos) return out;
+    return no_list(text);
+  }
+  for (const auto& entry : *backups) {
+    Backup backup;
+    backup.label = entry.get_string("backup_name");
+    const auto end = spilo::codec::parse_wall_time(entry.get_string("finish_time"));
+    if (backup.label.empty() || !end) return no_list(spilo::json::dump(entry));
+    backup.stop = std::chrono::ceil<std::chrono::seconds>(*end).time_since_epoch().count();
     out.backups.push_back(std::move(backup));
   }
   std::ranges::sort(out.backups, {}, &Backup::stop);

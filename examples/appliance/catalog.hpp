@@ -1,4 +1,4 @@
-// Reads pgBackRest's list of the backups in a repository, and decides which backup is due. Pure
+// Reads the list of the backups in a repository, and decides which backup is due. Pure
 // functions.
 #pragma once
 
@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "backup.hpp"
+#include "spilo/core/error.hpp"
 #include "spilo/core/time.hpp"
 
 namespace appliance {
@@ -31,8 +32,11 @@ struct Catalog {
   bool has_wal = false;
 };
 
-// Reads the output of `pgbackrest info --output=json`.
-Catalog parse_catalog(std::string_view text);
+// These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list
+// --detail --json`, which can also have log lines. The catalog is empty only if the tool says that
+// the repository is empty. For wal-g, a backup has only `label` and `stop`.
+spilo::Result<Catalog> parse_catalog(std::string_view text);
+spilo::Result<Catalog> parse_walg_catalog(std::string_view text);
 
 // Returns the newest backup that was complete at `time`, or null. The times in the repository come
 // from the clock of the node that made the backup.

@@ -145,9 +145,10 @@ std::string standby_variable(const Configuration& configuration) {
 bool write_backup_files(const Configuration& configuration) {
   const auto& backups = configuration.backups;
   const auto& directory = configuration.run_dir;
+  const auto source = source_conf(directory);
   for (const auto& [file, text] : {std::pair(own_conf(directory), &backups.own.conf),
-                                   std::pair(source_conf(directory), &backups.source.conf),
-                                   std::pair(walg_file(directory), &backups.walg_environment)})
+                                   std::pair(source, &backups.source.conf),
+                                   std::pair(variables_file(source), &backups.source_variables)})
     if (!text->empty() && !write_private(file, *text)) return false;
   return true;
 }
@@ -175,20 +176,18 @@ int start(const Configuration& configuration,
       !write_private(clone_file(configuration.run_dir), configuration.clone_script) ||
       !write_backup_files(configuration))
     return 1;
+  clear_environment(environment);  // the checks must see the same variables as the agent
   // Check the image and the repository only before the node gets its first data. A mistake in the
   // variables is most likely then.
   const bool empty = !fs::exists(data_dir + "/PG_VERSION");
   if (empty) {
     problem = image_problem(configuration);
-    if (problem.empty()) problem = repository_problem(configuration.backups);
-    const auto standby = standby_variable(configuration);
-    if (problem.empty() && !standby.empty())
-      problem = standby_problem(configuration.backups, standby);
+    if (problem.empty())
+      problem = repository_problem(configuration.backups, standby_variable(configuration));
   }
   if (!problem.empty()) return refuse(problem);
   if (refresh(configuration.tls, std::time(nullptr), problem) == Refreshed::failed)
     return refuse(problem);
-  clear_environment(environment);
   name_the_user();
   ::setenv("TMPDIR", configuration.run_dir.c_str(), 1);  // /tmp may be read-only
   keep_backups(configuration.backups, json);
@@ -222,6 +221,7 @@ int main(int argc, char** argv) {
   if (command == "restore") return restore(argc - 2, argv + 2);
   if (command == "get-wal" && argc >= 5)
     return get_wal({argv[2], argv[3], argv[4], argc > 5 ? argv[5] : ""});
+  if (command == "get-walg-wal" && argc == 5) return get_walg_wal({argv[2], argv[3], argv[4], ""});
   if (command == "put-wal" && argc == 4) return put_wal(argv[2], argv[3]);
   CLI::App app("One node of a highly available PostgreSQL, configured by environment variables.",
                "spilo-appliance");

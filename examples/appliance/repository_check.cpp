@@ -9,8 +9,8 @@
 #include <filesystem>
 #include <system_error>
 
-#include "catalog.hpp"
 #include "configure.hpp"
+#include "tools.hpp"
 
 namespace appliance {
 namespace {
@@ -27,9 +27,26 @@ bool is_in_image(const std::string& directory) {
          (place.stx_mask & STATX_MNT_ID) != 0 && place.stx_mnt_id == root.stx_mnt_id;
 }
 
+// Returns an error message if the backups in the repository belong to another cluster than this
+// standby cluster. If the store has a configuration of the cluster, the cluster is not new, and the
+// backups are its own.
+std::string standby_problem(const Backups& plan, const std::string& variable) {
+  const auto asked =
+      run({"spiloctl", "-c", configuration_file(plan.server.run_dir), "show-config"}, 20s);
+  if (asked.ok()) return {};
+  if (asked.output.find("has no configuration") == std::string::npos)
+    return "the store does not tell whether this cluster exists: " + asked.words();
+  return fmt::format(
+      "{}: asks for a standby cluster, but {} already holds the backups of a cluster, and both "
+      "would archive into it after `spiloctl promote-cluster`. Set another SCOPE, or "
+      "WAL_BUCKET_SCOPE_SUFFIX=-2, on each node of the standby cluster",
+      variable,
+      plan.own.address);
+}
+
 }  // namespace
 
-std::string repository_problem(const Backups& plan) {
+std::string repository_problem(const Backups& plan, const std::string& standby) {
   const auto& own = plan.own;
   if (own.variable.empty()) return {};
   if (own.address.starts_with('/')) {
@@ -48,38 +65,15 @@ std::string repository_problem(const Backups& plan) {
           own.variable,
           own.address);
   }
-  const auto written =
-      run(pgbackrest(own_conf(plan.server.run_dir), {"--io-timeout=10", "repo-put", "check"}),
-          60s,
-          "ok\n");
-  if (written.ok()) return {};
-  return fmt::format(
-      "{}: the repository {} does not answer: {}", own.variable, own.address, written.words());
-}
-
-// Returns an error message if a new standby cluster would use a repository that already has
-// backups. If the store has a configuration of the cluster, the cluster is not new, and the backups
-// are its own.
-std::string standby_problem(const Backups& plan, const std::string& variable) {
-  const auto& own = plan.own;
-  if (own.variable.empty()) return {};
-  const auto& run_dir = plan.server.run_dir;
-  const auto listed = run(pgbackrest(own_conf(run_dir), {"--output=json", "info"}), 2min);
-  if (!listed.ok())
-    return fmt::format(
-        "{}: the repository {} does not answer: {}", own.variable, own.address, listed.words());
-  if (parse_catalog(listed.output).system_id.empty()) return {};
-  const auto asked = run({"spiloctl", "-c", configuration_file(run_dir), "show-config"}, 20s);
-  if (asked.ok()) return {};
-  if (asked.output.find("has no configuration") == std::string::npos)
-    return "the store does not tell whether this cluster exists: " + asked.words();
-  return fmt::format(
-      "{}: asks for a standby cluster, but {} already holds the backups of a cluster, and both "
-      "would "
-      "archive into it after `spiloctl promote-cluster`. Set another SCOPE, or "
-      "WAL_BUCKET_SCOPE_SUFFIX=-2, on each node of the standby cluster",
-      variable,
-      own.address);
+  const auto conf = own_conf(plan.server.run_dir);
+  const auto unusable = [&](const std::string& reason) {
+    return fmt::format("{}: the repository {} {}", own.variable, own.address, reason);
+  };
+  const auto written = run(pgbackrest(conf, {"--io-timeout=10", "repo-put", "check"}), 60s, "ok\n");
+  if (!written.ok()) return unusable("does not answer: " + written.words());
+  const auto catalog = read_catalog(conf);
+  if (!catalog) return unusable(catalog.error().detail());
+  return standby.empty() || catalog->system_id.empty() ? "" : standby_problem(plan, standby);
 }
 
 }  // namespace appliance

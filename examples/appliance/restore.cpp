@@ -2,7 +2,7 @@
 
 #include <fmt/chrono.h>
 #include <fmt/format.h>
-#include <unistd.h>
+#include <sys/wait.h>
 
 #include <cstdio>
 #include <cstdlib>
@@ -10,17 +10,17 @@
 #include <map>
 #include <stdexcept>
 #include <string>
+#include <utility>
 
-#include "catalog.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/model/codec.hpp"
+#include "tools.hpp"
 #include "wal.hpp"
 
 namespace appliance {
 namespace {
 
 using namespace std::chrono_literals;
-using spilo::WallTime;
 
 // Ends this program with an error. The agent shows the last line of the output as the reason.
 [[noreturn]] void refuse(const std::string& sentence) {
@@ -52,10 +52,10 @@ class Restorer {
     return text.empty() ? otherwise : std::atoll(text.c_str());
   }
 
-  Catalog list(const std::string& conf) const {
-    const auto listed = run(pgbackrest(conf, {"--output=json", "info"}), 2min);
-    if (!listed.ok()) refuse("the repository does not answer: " + listed.words());
-    return parse_catalog(listed.output);
+  static Catalog list(const std::string& conf, const std::string& repository) {
+    auto listed = read_catalog(conf);
+    if (!listed) refuse(repository + " " + listed.error().detail());
+    return std::move(*listed);
   }
 
   Words restore_from(const Backup& backup) const {
@@ -66,7 +66,7 @@ class Restorer {
   // ---- the data directory of a replica
 
   int replica() {
-    const auto catalog = list(option("config"));
+    const auto catalog = list(option("config"), "the repository");
     if (catalog.backups.empty()) refuse("there is no backup yet");
     const auto& backup = catalog.backups.back();
     if (!option("connstring").empty()) compare_with_leader(backup, catalog.system_id);
@@ -111,37 +111,27 @@ class Restorer {
           "CLONE_WAL_BUCKET_SCOPE_SUFFIX is not set. Set it to the WAL_BUCKET_SCOPE_SUFFIX of the "
           "source, or to an empty text if the source had none");
     refuse_used_repository();
-    const auto target = option("time");
-    const auto time = target.empty() ? std::nullopt : spilo::codec::parse_wall_time(target);
-    const auto catalog = list(option("config"));
-    if (catalog.backups.empty() && !option("walg").empty()) return clone_from_walg(time);
-    if (catalog.backups.empty())
-      refuse(fmt::format("{} has no backup; are CLONE_SCOPE and the repository right?",
-                         option("address")));
-    const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
-    if (backup == nullptr)
-      refuse(fmt::format("CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
-                         target,
-                         option("address"),
-                         as_text(catalog.backups.front().stop)));
+    const auto catalog = list(option("config"), option("address"));
+    if (catalog.backups.empty() && !option("walg").empty()) return clone_from_walg();
+    const auto backup = choose_backup(catalog, option("address"));
     const auto major = option("major");
-    if (!major.empty() && !backup->version.empty() && backup->version != major)
+    if (!major.empty() && !backup.version.empty() && backup.version != major)
       refuse(fmt::format(
           "the backup belongs to PostgreSQL {0}, but this node uses PostgreSQL {1}; set "
           "PGVERSION={0} on each node",
-          backup->version,
+          backup.version,
           major));
     std::printf("restoring the %s backup of %s from %s\n",
-                backup->type.c_str(),
-                as_text(backup->stop).c_str(),
+                backup.type.c_str(),
+                as_text(backup.stop).c_str(),
                 option("address").c_str());
-    auto command = restore_from(*backup);
+    auto command = restore_from(backup);
     // Replace the restore_command that pgBackRest would write. It would contain the current path of
     // the data directory, but the directory is renamed before the recovery.
     command.push_back("--recovery-option=restore_command=" + restore_command(option("config"), ""));
     if (const auto line = option("timeline"); !line.empty())
       command.push_back("--target-timeline=" + line);
-    if (time) {
+    if (const auto target = option("time"); !target.empty()) {
       command.insert(
           command.end(),
           {"--type=time", "--target=" + postgres_time(target), "--target-action=promote"});
@@ -151,12 +141,26 @@ class Restorer {
     become(command);
   }
 
+  // Returns the backup with which the clone begins. `source` names the repository in messages.
+  Backup choose_backup(const Catalog& catalog, const std::string& source) const {
+    if (catalog.backups.empty())
+      refuse(source + " has no backup; are CLONE_SCOPE and the repository right?");
+    const auto time = spilo::codec::parse_wall_time(option("time"));
+    const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
+    if (backup == nullptr)
+      refuse(fmt::format("CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
+                         option("time"),
+                         source,
+                         as_text(catalog.backups.front().stop)));
+    return *backup;
+  }
+
   // Ends this program if the new cluster's own repository is already in use. A clone has the same
   // system identifier as its source, so pgBackRest can't tell the WAL of two clones apart. It would
   // refuse the WAL of the second clone.
   void refuse_used_repository() const {
     if (option("own").empty()) return;
-    const auto own = list(option("own"));
+    const auto own = list(option("own"), "the repository for the new cluster's own backups");
     if (!own.backups.empty() || own.has_wal)
       refuse(
           "the repository for the new cluster's own backups already holds those of an earlier "
@@ -173,45 +177,33 @@ class Restorer {
     return text;
   }
 
-  int clone_from_walg(std::optional<WallTime> time) {
-    const auto shell = fmt::format(". '{}' && exec wal-g ", option("walg"));
-    const auto listed = run({"sh", "-c", shell + "backup-list --detail --json"}, 2min);
-    // The output also has log lines of wal-g, before the list of backups.
-    const auto begin = listed.output.find("[{");
-    const auto parsed = spilo::json::parse(
-        begin == listed.output.npos ? "" : std::string_view(listed.output).substr(begin));
-    if (!listed.ok() || parsed.has_error())
-      refuse(fmt::format("{} has no backup of pgBackRest, and wal-g finds none either: {}",
-                         option("address"),
-                         listed.words()));
-    std::string name;
-    WallTime newest{};
-    for (const auto& backup : *parsed->as_array()) {
-      const auto end = spilo::codec::parse_wall_time(backup.get_string("finish_time"));
-      if (!end || (time && *end > *time) || *end < newest) continue;
-      newest = *end;
-      name = backup.get_string("backup_name");
-    }
-    if (name.empty()) refuse("wal-g has no backup that was complete at CLONE_TARGET_TIME");
-    std::printf("restoring %s with wal-g\n", name.c_str());
-    std::fflush(stdout);
+  int clone_from_walg() const {
+    const auto variables = option("walg");
+    const auto source =
+        fmt::format("wal-g's repository ({} has no backup of pgBackRest)", option("address"));
+    const auto listed = run(wal_g(variables, {"backup-list", "--detail", "--json"}), 2min);
+    if (!listed.ok()) refuse(source + " does not answer: " + listed.words());
+    const auto catalog = parse_walg_catalog(listed.output);
+    if (!catalog) refuse(source + " can't be read: " + catalog.error().detail());
+    const auto name = choose_backup(*catalog, source).label;
+    std::printf("restoring %s from %s\n", name.c_str(), source.c_str());
     const auto directory = option("datadir");
-    if (std::system(
-            fmt::format(
-                ". '{}' && exec wal-g backup-fetch '{}' '{}'", option("walg"), directory, name)
-                .c_str()) != 0)
-      refuse("wal-g could not restore the backup");
-    std::string settings = fmt::format(
-        "restore_command = '. \"{}\" && exec wal-g wal-fetch \"%f\" \"%p\"'\n", option("walg"));
-    if (time)
+    const pid_t child = start_process(wal_g(variables, {"backup-fetch", directory, name}));
+    int status = 0;
+    if (child < 0 || ::waitpid(child, &status, 0) != child || status != 0)
+      refuse("wal-g could not restore the backup " + name);
+    // The line break ends the last line of the restored file.
+    auto settings = fmt::format("\nrestore_command = '{}'\n", walg_restore_command(variables));
+    if (!option("time").empty())
       settings += fmt::format("recovery_target_time = '{}'\nrecovery_target_inclusive = {}\n",
                               postgres_time(option("time")),
                               option("exclusive").empty() ? "on" : "off");
     if (const auto line = option("timeline"); !line.empty())
       settings += fmt::format("recovery_target_timeline = '{}'\n", line);
-    std::ofstream(directory + "/postgresql.auto.conf", std::ios::app) << settings;
-    std::ofstream signal(directory + "/recovery.signal");
-    return signal ? 0 : 1;
+    std::ofstream file(directory + "/postgresql.auto.conf", std::ios::app);
+    if (!(file << settings).flush() || !std::ofstream(directory + "/recovery.signal"))
+      refuse("the settings for the recovery can't be written to " + directory);
+    return 0;
   }
 
   std::map<std::string, std::string> options_;

@@ -15,9 +15,8 @@
 #include <optional>
 #include <system_error>
 
-#include "backup.hpp"
 #include "machine.hpp"
-#include "process.hpp"
+#include "tools.hpp"
 
 namespace appliance {
 namespace {
@@ -26,7 +25,8 @@ namespace fs = std::filesystem;
 using namespace std::chrono_literals;
 using Clock = std::chrono::steady_clock;
 
-constexpr int missing = 1;
+constexpr int missing = 1;  // for PostgreSQL, and from pgBackRest
+constexpr int missing_for_walg = 74;  // since version 2.0; wal-g exits with 1 for errors
 constexpr int ends_recovery = 200;  // PostgreSQL ends the recovery with an error above 125
 
 bool is_there(const fs::path& path) {
@@ -78,15 +78,19 @@ class Answers {
   std::map<std::string, std::int64_t> known_;
 };
 
-pid_t ask_repository(const WalRequest& request) {
+pid_t start_tool(const Words& command) {
+  Launch how;
+  how.ends_with_parent = true;
+  return start_process(command, how);
+}
+
+Words archive_get(const WalRequest& request) {
   Words command = pgbackrest(request.config, {});
   // Do not wait long for the repository. If the leader has failed, this replica connects to the
   // next leader only after this command has ended.
   if (!request.promotion.empty()) command.emplace_back("--io-timeout=5");
   command.insert(command.end(), {"archive-get", request.name, request.target});
-  Launch how;
-  how.ends_with_parent = true;
-  return start_process(command, how);
+  return command;
 }
 
 // Returns false if the server has ended or is shutting down. A server that shuts down waits for its
@@ -96,26 +100,27 @@ bool runs(const fs::path& wal) {
   return status.find("\nready") != std::string::npos;
 }
 
-int get_for_new_cluster(const WalRequest& request, const WalLimits& limits) {
+// Repeats `command` until it gets the file `name`, or exits with `absent`: no such file.
+int get_for_new_cluster(const Words& command, int absent, const std::string& name, const WalLimits& limits) {
   const auto deadline = Clock::now() + limits.attempts;
   for (;;) {
-    const pid_t child = ask_repository(request);
+    const pid_t child = start_tool(command);
     const auto left = std::chrono::duration_cast<WalLimits::Time>(deadline - Clock::now());
     const auto status = child > 0 ? wait_for(child, left) : std::nullopt;
-    if (status && WIFEXITED(*status) && WEXITSTATUS(*status) <= missing)
-      return WEXITSTATUS(*status);
+    if (status == 0) return 0;
+    if (status && WIFEXITED(*status) && WEXITSTATUS(*status) == absent) return missing;
     if (child > 0 && !status) ::kill(child, SIGKILL);
     if (Clock::now() + limits.pause >= deadline) break;
     ::poll(nullptr, 0, static_cast<int>(limits.pause.count()));
   }
-  std::printf("%s can't be read from the repository, so the recovery ends\n", request.name.c_str());
+  std::printf("%s can't be read from the repository, so the recovery fails\n", name.c_str());
   return ends_recovery;
 }
 
 }  // namespace
 
 int get_wal(const WalRequest& request, const WalLimits& limits) {
-  if (request.promotion.empty()) return get_for_new_cluster(request, limits);
+  if (request.promotion.empty()) return get_for_new_cluster(archive_get(request), missing, request.name, limits);
   const auto own = fs::path(request.target).parent_path();
   const std::string no_answer = "-";
   const bool dispensable = can_do_without(own, request.name);
@@ -126,7 +131,7 @@ int get_wal(const WalRequest& request, const WalLimits& limits) {
     if (request.name.ends_with(".history") && is_there(own / request.name)) return missing;
     if (answers.has(request.name) || (dispensable && answers.has(no_answer))) return missing;
   }
-  pid_t child = ask_repository(request);
+  pid_t child = start_tool(archive_get(request));
   if (child < 0) return missing;
   std::optional<Clock::time_point> deadline;
   for (;;) {
@@ -157,9 +162,14 @@ int get_wal(const WalRequest& request, const WalLimits& limits) {
       return missing;
     }
     ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
-    child = ask_repository(request);
+    child = start_tool(archive_get(request));
     if (child < 0) return missing;
   }
+}
+
+int get_walg_wal(const WalRequest& request, const WalLimits& limits) {
+  const auto command = wal_g(request.config, {"wal-fetch", request.name, request.target});
+  return get_for_new_cluster(command, missing_for_walg, request.name, limits);
 }
 
 int put_wal(const std::string& config, const std::string& path, const WalLimits& limits) {
@@ -193,6 +203,10 @@ std::string restore_command(const std::string& config, const std::string& promot
   auto out = fmt::format("spilo-appliance get-wal {} %f \"%p\"", config);
   if (!promotion.empty()) out += fmt::format(" \"{}\"", promotion);
   return out;
+}
+
+std::string walg_restore_command(const std::string& variables) {
+  return fmt::format(R"(spilo-appliance get-walg-wal "{}" %f "%p")", variables);
 }
 
 }  // namespace appliance

@@ -8,7 +8,7 @@
 namespace appliance {
 
 struct WalRequest {
-  std::string config;     // of pgBackRest
+  std::string config;     // of pgBackRest, or the file with the variables of wal-g
   std::string name;       // a segment, or a history file such as 00000002.history
   std::string target;     // path for the file, beside the server's own WAL
   std::string promotion;  // a file that exists while the server is promoted; empty: a new cluster
@@ -37,6 +37,9 @@ struct WalLimits {
 // instead. Otherwise the new cluster would silently lack changes.
 int get_wal(const WalRequest& request, const WalLimits& limits = {});
 
+// The same with wal-g, which is only used in the recovery of a new cluster.
+int get_walg_wal(const WalRequest& request, const WalLimits& limits = {});
+
 // Archives a WAL file, and returns the exit status for PostgreSQL. A new cluster has WAL to archive
 // before backup_keeper.cpp has created the stanza. So this function waits for the stanza while the
 // server runs. If it failed instead, PostgreSQL would log errors and pause for a minute.
@@ -44,6 +47,7 @@ int put_wal(const std::string& config, const std::string& path, const WalLimits&
 
 // Return the values of PostgreSQL's restore_command and archive_command.
 std::string restore_command(const std::string& config, const std::string& promotion);
+std::string walg_restore_command(const std::string& variables);
 std::string archive_command(const std::string& config);
 
 }  // namespace appliance

@@ -192,7 +192,7 @@ TEST_CASE("appliance: the source of a clone is described like the cluster's own 
                                   server());
   CHECK(joined(other.errors) == "");
   CHECK(other.backups.source.address == "s3://c/spilo/old/pgbackrest");
-  const auto& walg = other.backups.walg_environment;
+  const auto& walg = other.backups.source_variables;
   CHECK(walg.find("export AWS_SECRET_ACCESS_KEY='it'\\''s'\n") != std::string::npos);
   CHECK(walg.find("export WALG_S3_PREFIX='s3://c/spilo/old/wal/15'\n") != std::string::npos);
 }
@@ -288,11 +288,14 @@ TEST_CASE("appliance: the WAL of earlier leaders that a restore needs") {
 }
 
 TEST_CASE("appliance: pgBackRest's list of backups") {
-  const auto catalog = parse_catalog(
+  const auto parsed = parse_catalog(
+      "WARN: a line of the log\n"
       R"([{"archive":[{"id":"15-1","max":"000000010000000000000002","min":"000000010000000000000001"}],)"
       R"("backup":[{"archive":{"start":"000000010000000000000002","stop":"000000010000000000000002"},"database":{"id":1,"repo-key":1},"info":{"size":22992586},"label":"20261221-002454F","lsn":{"start":"0/2000028","stop":"0/2000138"},)"
       R"("timestamp":{"start":1797812694,"stop":1797812709},"type":"full"}],)"
-      R"("db":[{"id":1,"system-id":7721546624936831602,"version":"15"}],"name":"main"}])");
+      R"("db":[{"id":1,"system-id":7721546624936831602,"version":"15"}],"name":"main","status":{"code":0}}])");
+  REQUIRE(parsed.has_value());
+  const auto& catalog = *parsed;
   CHECK(catalog.system_id == "7721546624936831602");
   CHECK(catalog.has_wal);
   CHECK(catalog.archive == "15-1");
@@ -301,12 +304,31 @@ TEST_CASE("appliance: pgBackRest's list of backups") {
   CHECK(catalog.backups[0].stop_lsn == "0/2000138");
   CHECK(catalog.backups[0].first_wal == "000000010000000000000002");
   CHECK(catalog.backups[0].version == "15");
-  for (const char* text :
-       {"", "x", "{}", "[]", "[1]", R"([{"archive":[],"backup":[],"db":[],"name":"main"}])"}) {
-    CAPTURE(text);
-    const auto empty = parse_catalog(text);
-    CHECK(empty.system_id.empty());
-    CHECK(empty.backups.empty());
-    CHECK_FALSE(empty.has_wal);
+}
+
+TEST_CASE("appliance: a repository is empty only if its tool says so") {
+  for (const int code : {1, 2, 3, 4, 99}) {
+    CAPTURE(code);
+    const auto status = R"("status":{"code":)" + std::to_string(code);
+    const auto parsed = parse_catalog(R"([{"backup":[],"db":[],"repo":[{)" + status +
+                                      R"(,"message":"reason"}}],)" + status + "}}]");
+    REQUIRE(parsed.has_value() == (code <= 3));
+    CHECK((parsed ? parsed->backups.empty() : parsed.error().detail().ends_with("reason")));
   }
+  for (const char* text : {"", "x", "{}", "[1]", R"([{"backup":[)", R"([{"backup":[],"db":[]}])"}) {
+    CAPTURE(text);
+    CHECK(parse_catalog(text).has_error());
+    CHECK(parse_walg_catalog(text).has_error());
+  }
+  CHECK(parse_catalog("[]").has_error());
+  for (const char* text : {"[]", "INFO: 2026/05/06 07:08:09.1 No backups found\n"})
+    CHECK(parse_walg_catalog(text).value().backups.empty());
+  const auto walg = parse_walg_catalog(
+      "INFO: [default]\n"
+      R"([{"backup_name":"b","finish_time":"1970-01-01T00:00:07.123456789Z"},)"
+      R"({"backup_name":"a","finish_time":"1970-01-01T00:00:05Z"}])"
+      "\nINFO: done\n");
+  REQUIRE(walg.value().backups.size() == 2);
+  CHECK(walg->backups[1].label == "b");
+  CHECK(walg->backups[1].stop == 8);
 }

@@ -48,6 +48,14 @@ until_true 90 at_least slow 1 'full '
 ! logged slow 'creating the cluster failed' || die "the repository was prepared before the cluster existed"
 kill_container slow
 
+say "a repository that can't be read does not count as empty"
+start_node bad3 10.77.0.22 BACKUP_PASSPHRASE=wrong
+start_node bad4 10.77.0.23 SCOPE=bad4 CLONE_METHOD=CLONE_WITH_WALG CLONE_SCOPE=demo CLONE_BACKUP_PASSPHRASE=wrong
+until_true 30 ended bad3
+logged bad3 '^error: BACKUP_DIRECTORY: .* can.t be read: .*BACKUP_PASSPHRASE' || die "no sentence about BACKUP_PASSPHRASE"
+until_true 30 logged bad4 '/backups/demo can.t be read: .*CLONE_BACKUP_PASSPHRASE'
+kill_container bad4 || true # it may have given up already
+
 say "a leader is lost before it has archived its WAL" # its successor makes a new backup after some minutes, which is checked last
 start_node w1 10.77.0.31 SCOPE=wal
 until_true 90 at_least w1 1 'full '
@@ -80,16 +88,21 @@ cat >"$BACKUPS/bin/wal-g" <<'WALG'
 case $1 in
   backup-list) echo 'INFO: a line of the log' && echo '[{"backup_name": "base_1", "finish_time": "2026-01-01T00:00:00Z"}]' ;;
   backup-fetch) cp -r "$WALG_FILE_PREFIX/$3/." "$2" ;;
-  *) exit 74 ;; # there is no such WAL
+  wal-fetch)
+    [ -e "$WALG_FILE_PREFIX/$2" ] || exit 74
+    ! mkdir "$WALG_FILE_PREFIX/failed" 2>/dev/null || exit 1 # the first attempt meets an outage
+    cp "$WALG_FILE_PREFIX/$2" "$3" ;;
 esac
 WALG
 chmod 755 "$BACKUPS/bin/wal-g"
 query n1 "CREATE TABLE old AS SELECT 5 AS id"
 in_container n1 sh -c '/usr/lib/postgresql/*/bin/pg_basebackup -U standby -c fast -D /backups/old/base_1'
+query n1 "UPDATE old SET id = 6"
+cp "$work/n1.volume/pgroot/data/pg_wal/$(query n1 "SELECT pg_walfile_name(pg_current_wal_lsn())")" "$BACKUPS/old"
 chown -R 101:103 "$BACKUPS/old"
 start_node g1 10.77.0.16 SCOPE=new CLONE_METHOD=CLONE_WITH_WALG CLONE_SCOPE=old PATH=/backups/bin:/usr/bin:/usr/sbin
 until_true 90 row g1 g1 'Leader.*running'
-answers g1 "SELECT id FROM old" 5 || die "the cluster lacks the table"
+answers g1 "SELECT id FROM old" 6 || die "the cluster lacks the commit after the backup"
 kill_container g1
 
 say "a standby cluster does not share the repository of its source"

@@ -21,7 +21,7 @@ std::string effect_of(const Environment& environment) {
   facts.engines = {{15, "/usr/lib/postgresql/15/bin"}, {17, "/usr/lib/postgresql/17/bin"}};
   const auto made = configure(environment, facts);
   auto out = spilo::json::dump(made.document) + made.run_dir + made.roles_sql + made.clone_script +
-             made.backups.own.conf + made.backups.source.conf + made.backups.walg_environment +
+             made.backups.own.conf + made.backups.source.conf + made.backups.source_variables +
              (made.backups.from_replica ? "replica" : "");
   for (const auto& schedule : {made.backups.full, made.backups.differential})
     if (schedule)

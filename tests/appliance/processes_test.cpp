@@ -1,9 +1,11 @@
 // Tests the processes of the container, with scripts in place of the programs that they start.
 #include <doctest/doctest.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -15,11 +17,13 @@
 #include <map>
 #include <string>
 #include <utility>
+#include <vector>
 
 #include "backup_keeper.hpp"
 #include "machine.hpp"
 #include "restore.hpp"
 #include "supervise.hpp"
+#include "tools.hpp"
 
 using namespace appliance;
 
@@ -95,7 +99,21 @@ bool becomes_true(const std::function<bool()>& condition) {
 // One full backup of PostgreSQL 15, made in 1970.
 const std::string catalog =
     R"([{"db":[{"id":1,"system-id":7,"version":"15"}],"backup":[{"database":{"id":1},)"
-    R"("label":"b","type":"full","timestamp":{"start":1,"stop":2}}]}])";
+    R"("label":"b","type":"full","timestamp":{"start":1,"stop":2}}],"status":{"code":0}}])";
+
+struct Restored {
+  int status = 0;
+  std::string log;
+};
+
+Restored restore_with(const Scripts& scripts, Words options) {
+  std::vector<char*> arguments;
+  for (auto& option : options) arguments.push_back(option.data());
+  Child restorer(scripts.directory + "/log",
+                 [&] { return restore(static_cast<int>(arguments.size()), arguments.data()); });
+  const int status = restorer.exit_status();
+  return {status, scripts.text("log")};
+}
 
 }  // namespace
 
@@ -143,13 +161,77 @@ TEST_CASE("appliance: a clone is refused before the copy if its result would be 
                           Row{"--unclear=yes", "CLONE_WAL_BUCKET_SCOPE_SUFFIX"},
                           Row{"--major=15", ""}}) {
     CAPTURE(row.option);
-    std::string words[] = {"--config=c", "--datadir=d", row.option};
-    char* arguments[] = {words[0].data(), words[1].data(), words[2].data()};
-    Child restorer(scripts.directory + "/log", [&] { return restore(3, arguments); });
-    CHECK(restorer.exit_status() == (row.variable.empty() ? 0 : 1));
-    CHECK(scripts.text("log").find(row.variable) != std::string::npos);
+    const auto restored = restore_with(scripts, {"--config=c", "--datadir=d", row.option});
+    CHECK(restored.status == (row.variable.empty() ? 0 : 1));
+    CHECK(restored.log.find(row.variable) != std::string::npos);
     CHECK(scripts.text("done") == (row.variable.empty() ? "x\n" : ""));
   }
+}
+
+TEST_CASE("appliance: a repository that the real pgBackRest can't read does not count as empty") {
+  const Scripts scripts;
+  scripts.add("wal-g", "echo x >>$here/done; echo []");
+  const auto& here = scripts.directory;
+  const auto conf = [&](const std::string& name, const std::string& lines) {
+    REQUIRE(write_private(here + name, "[global]\nlog-level-file=off\nio-timeout=0.1\n" + lines));
+    REQUIRE(write_private(variables_file(here + name), ""));
+    return here + name;
+  };
+  const auto encrypted = "repo1-path=" + here + "/r\nrepo1-cipher-type=aes-256-cbc\n";
+  const auto right = conf("/right", encrypted + "repo1-cipher-pass=right\n");
+  const auto clone = [&](const std::string& source) {
+    return restore_with(
+        scripts, {"--config=" + source, "--datadir=d", "--walg=" + variables_file(source)});
+  };
+  CHECK(restore_with(scripts, {"--role=new", "--own=" + right}).status == 0);
+  CHECK(clone(right).log.find("has no backup; are CLONE_SCOPE") != std::string::npos);
+  REQUIRE(scripts.text("done") == "x\n");
+
+  const Words put{"pgbackrest", "--config=" + right, "repo-put", "backup/main/backup.info"};
+  REQUIRE(run(put, std::chrono::minutes(1), "[db]\n").ok());
+  // This port refuses connections, because the socket does not listen.
+  const int closed = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  sockaddr_in address{AF_INET, 0, {htonl(INADDR_LOOPBACK)}, {}};
+  socklen_t size = sizeof address;
+  REQUIRE(::bind(closed, reinterpret_cast<sockaddr*>(&address), size) == 0);
+  REQUIRE(::getsockname(closed, reinterpret_cast<sockaddr*>(&address), &size) == 0);
+  const std::pair<std::string, const char*> rows[] = {
+      {conf("/wrong", encrypted + "repo1-cipher-pass=wrong\n"), "BACKUP_PASSPHRASE"},
+      {conf("/none", "repo1-path=" + here + "/r\n"), "BACKUP_PASSPHRASE"},
+      {conf("/away",
+            "repo1-type=s3\nrepo1-s3-bucket=b\nrepo1-s3-region=r\nrepo1-s3-uri-style=path\n"
+            "repo1-s3-key=k\nrepo1-s3-key-secret=s\nrepo1-s3-endpoint=127.0.0.1:" +
+                std::to_string(ntohs(address.sin_port)) + "\n"),
+       "unable to connect"}};
+  for (const auto& [source, reason] : rows)
+    for (const auto& restored :
+         {clone(source),
+          restore_with(scripts, {"--role=new", "--own=" + source}),
+          restore_with(scripts, {"--role=replica", "--config=" + source, "--datadir=d"})}) {
+      INFO(restored.log);
+      CHECK(restored.status == 1);
+      CHECK(restored.log.find(reason) != std::string::npos);
+    }
+  CHECK(scripts.text("done") == "x\n");  // wal-g's older backups are no substitute
+  ::close(closed);
+}
+
+TEST_CASE("appliance: the leader reports a repository that it can't read") {
+  const Scripts scripts;
+  scripts.add("psql", "echo 'f|7|16777216|000000010000000000000001||0'");
+  scripts.add("spiloctl", R"(echo '[{"Member":"n1","Role":"Leader"}]')");
+  scripts.add("pgbackrest", R"(echo '[{"repo":[{"status":{"code":99,"message":"outage"}}]}]')");
+  Server server;
+  server.name = "n1";
+  server.run_dir = server.data_dir = server.bin_dir = scripts.directory;
+  const auto plan = make_backups({{"BACKUP_DIRECTORY", "/b"}}, server).backups;
+  const Child container(scripts.directory + "/log", [&] {
+    keep_backups(plan, false);
+    return ::pause();
+  });
+  CHECK(becomes_true([&] {
+    return read_text(status_file(server.run_dir)).find("outage") != std::string::npos;
+  }));
 }
 
 TEST_CASE("appliance: a node that gets data of another version ends, and its restart uses them") {

@@ -37,8 +37,8 @@ class FakeRepository {
   FakeRepository(const FakeRepository&) = delete;
   FakeRepository& operator=(const FakeRepository&) = delete;
 
-  void answers(const std::string& commands) const {
-    const auto program = directory + "/pgbackrest";
+  void answers(const std::string& commands, const std::string& tool = "pgbackrest") const {
+    const auto program = directory + "/" + tool;
     REQUIRE(write_private(program, "#!/bin/sh\necho >>" + directory + "/asked\n" + commands));
     ::chmod(program.c_str(), 0700);
   }
@@ -59,6 +59,13 @@ class FakeRepository {
                     directory + "/pg_wal/RECOVERYXLOG",
                     replica ? directory + "/promoting" : ""},
                    limits);
+  }
+
+  int get_with_walg() const {
+    WalLimits limits;
+    limits.pause = 1ms;
+    limits.attempts = attempts;
+    return get_walg_wal({directory + "/variables", segment, "target", ""}, limits);
   }
 
   // Archives the WAL file `segment`.
@@ -152,6 +159,23 @@ TEST_CASE("appliance: the recovery of a new cluster does not end early") {
   for (const char* problem : {"exit 103", "exec sleep 100000"}) {
     repository.answers(problem);
     CHECK(repository.get(segment, false) > 125);  // PostgreSQL ends
+  }
+}
+
+TEST_CASE("appliance: an error of wal-g is not the end of the archive") {
+  FakeRepository repository;
+  repository.touch("variables");
+  repository.answers("[ $(wc -l <" + repository.directory + "/asked) -ge 3 ] && [ \"$*\" = 'wal-fetch " +
+                         segment + " target' ]",
+                     "wal-g");
+  CHECK(repository.get_with_walg() == 0);
+  CHECK(repository.questions() == 3);
+  repository.answers("exit 74", "wal-g");  // the end of the archive
+  CHECK(repository.get_with_walg() == 1);
+  repository.attempts = 20ms;
+  for (const char* problem : {"exit 1", "exit 2", "exec sleep 100000"}) {
+    repository.answers(problem, "wal-g");
+    CHECK(repository.get_with_walg() > 125);  // PostgreSQL ends
   }
 }
 
