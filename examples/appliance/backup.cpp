@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cctype>
 #include <string_view>
 #include <utility>
 
@@ -12,6 +13,7 @@
 #include "wal.hpp"
 
 #include "spilo/model/shell_word.hpp"
+#include "spilo/model/spelling.hpp"
 
 namespace appliance {
 namespace {
@@ -19,26 +21,62 @@ namespace {
 using spilo::config::Environment;
 namespace json = spilo::json;
 
+bool is_remote(const Repository& repository) {
+  return repository.address.find("://") != std::string::npos;
+}
+
+bool asks_walg_to_encrypt(std::string_view name) {
+  return starts_with_any(name,
+                         {"WALG_LIBSODIUM_",
+                          "WALG_PGP_",
+                          "WALG_GPG_",
+                          "WALE_GPG_",
+                          "WALG_ENVELOPE_PGP_",
+                          "WALG_CSE_",
+                          "WALG_S3_SSE_C",
+                          "GCS_ENCRYPTION_KEY",
+                          "YC_CSE_"});
+}
+
+// Returns true for the variables that wal-g reads, except those that tell where its repository is.
+bool is_for_walg(std::string_view name) {
+  const auto is_word = [](unsigned char letter) { return std::isalnum(letter) || letter == '_'; };
+  return std::ranges::all_of(name, is_word) &&
+         !starts_with_any(
+             name, {"WALG_S3_PREFIX", "WALG_GS_PREFIX", "WALG_AZ_PREFIX", "WALG_FILE_PREFIX"}) &&
+         (starts_with_any(name, {"AWS_", "WALG_", "S3_", "GOOGLE_", "GCS_", "AZURE_"}) ||
+          asks_walg_to_encrypt(name) || spilo::lower_case(name).ends_with("_proxy"));
+}
+
+// Returns shell commands that set the variables. An empty value removes a variable.
+std::string as_shell_commands(const Environment& variables) {
+  std::string out;
+  for (const auto& [name, text] : variables)
+    out += text.empty() ? fmt::format("unset {}\n", name)
+                        : fmt::format("export {}={}\n", name, spilo::shell_word(text));
+  return out;
+}
+
 class Reader {
  public:
   Reader(const Environment& environment, const Server& server)
-      : environment_(environment), server_(server) {}
+      : environment_(environment), lookup_(environment), server_(server) {}
 
   BackupSettings read() {
     out_.backups.server = server_;
+    refuse_pgbackrest_variables();
     read_speed();
     read_own();
     read_clone();
+    warn_of_proxies();
+    out_.used = std::move(lookup_.used);
     return std::move(out_);
   }
 
  private:
   // ---- environment variables
 
-  const std::string* find(const std::string& name) const {
-    const auto found = environment_.find(name);
-    return found == environment_.end() || found->second.empty() ? nullptr : &found->second;
-  }
+  const std::string* find(std::string_view name) { return lookup_.find(name); }
 
   void error(std::string_view name, std::string_view sentence) {
     out_.errors.push_back(fmt::format("{}: {}", name, sentence));
@@ -53,6 +91,25 @@ class Reader {
     if (const auto out = number_of(*text)) return out;
     error(name, fmt::format("must be a number, but is \"{}\"", *text));
     return {};
+  }
+
+  // pgBackRest's own variables win over its configuration files. If they were passed on, they would
+  // change both this cluster's repository and the source of a clone.
+  void refuse_pgbackrest_variables() {
+    for (const auto& [name, text] : environment_)
+      if (starts_with_any(name, {"PGBACKREST_", "CLONE_PGBACKREST_"}) && !text.empty() &&
+          !is_service_link(name, text))
+        error(
+            name,
+            "is not passed on to pgBackRest; remove it. The variables in `spilo-appliance --help` "
+            "describe the repository, such as BACKUP_PASSPHRASE for its encryption");
+  }
+
+  void warn_of_proxies() {
+    if (!is_remote(out_.backups.own) && !is_remote(out_.backups.source)) return;
+    for (const char* name : {"http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"})
+      if (find(name) != nullptr)
+        warning(name, "has no effect on pgBackRest, which connects to the repository directly");
   }
 
   // Reads the compression method and the number of parallel processes. Both apply to all
@@ -130,7 +187,7 @@ class Reader {
   }
 
   void read_own() {
-    RepositoryReader reader(environment_, false, out_.errors);
+    RepositoryReader reader(lookup_, false, out_);
     const auto* place = reader.find_place();
     if (place == nullptr) {
       for (const auto& [name, text] : environment_) {
@@ -142,7 +199,7 @@ class Reader {
       return;
     }
     for (const auto& [name, text] : environment_)
-      if (!text.empty() && (name.starts_with("WALG_LIBSODIUM_") || name.starts_with("WALG_PGP_"))) {
+      if (!text.empty() && asks_walg_to_encrypt(name)) {
         error(name,
               "asks for encryption by wal-g, which makes no backups here; set "
               "BACKUP_PASSPHRASE instead");
@@ -158,10 +215,6 @@ class Reader {
     const auto* from_replica = find("WALG_BACKUP_FROM_REPLICA");
     out_.backups.from_replica = from_replica != nullptr && flag_of(*from_replica).value_or(false);
     own.conf = whole_conf(own.conf, more);
-
-    for (const char* name : {"http_proxy", "https_proxy"})
-      if (find(name) != nullptr && !own.address.starts_with('/'))
-        warning(name, "has no effect on backups: pgBackRest connects to the repository directly");
 
     const auto conf = own_conf(server_.run_dir);
     const auto add = [&](const char* key, json::Value setting) {
@@ -213,6 +266,7 @@ class Reader {
           return error(name, "describes the source of a clone, but CLONE_METHOD is not set");
       return;
     }
+    const auto* scope = find("CLONE_SCOPE");         // the Spilo image needs it for every method
     if (*method == "CLONE_WITH_BASEBACKUP") return;  // see new_cluster.cpp
     const bool walg = *method == "CLONE_WITH_WALE" || *method == "CLONE_WITH_WALG";
     if (!walg && *method != "CLONE_WITH_PGBACKREST")
@@ -220,16 +274,15 @@ class Reader {
                    fmt::format("must be CLONE_WITH_PGBACKREST, CLONE_WITH_WALG or "
                                "CLONE_WITH_BASEBACKUP, but is \"{}\"",
                                *method));
-    RepositoryReader reader(environment_, true, out_.errors);
+    RepositoryReader reader(lookup_, true, out_);
     const auto* place = reader.find_place();
     const bool has_own = place != nullptr;
-    if (!has_own) place = RepositoryReader(environment_, false, out_.errors).find_place();
+    if (!has_own) place = RepositoryReader(lookup_, false, out_).find_place();
     if (place == nullptr)
       return error("CLONE_METHOD",
                    "asks for a clone from backups, but no variable names their repository, such as "
                    "CLONE_BACKUP_DIRECTORY or CLONE_WAL_S3_BUCKET");
     const auto variable = fmt::format("{}{}", has_own ? "CLONE_" : "", place->variable);
-    const auto* scope = find("CLONE_SCOPE");
     if (scope == nullptr && !place->variable.ends_with("PREFIX"))
       return error("CLONE_SCOPE", "is not set; it is the name of the cluster to clone");
     auto& source = out_.backups.source;
@@ -241,10 +294,17 @@ class Reader {
                                "-2, on each of its nodes",
                                source.address));
     source.conf = whole_conf(source.conf);
+    auto variables = reader.tool_variables();
     if (walg)
-      out_.backups.source_variables = walg_environment(
-          *place, variable, reader.directory(scope == nullptr ? std::string() : *scope));
+      variables.merge(walg_variables(
+          *place, variable, reader.directory(scope == nullptr ? std::string() : *scope)));
+    out_.backups.source_variables = as_shell_commands(variables);
+    add_clone_rows(*place, walg);
+  }
 
+  // Sets the arguments of `spilo-appliance restore`.
+  void add_clone_rows(const Place& place, bool walg) {
+    const auto& source = out_.backups.source;
     const auto add = [&](const char* key, json::Value setting, const char* from) {
       out_.rows.push_back({key, std::move(setting), from});
     };
@@ -256,7 +316,7 @@ class Reader {
     if (server_.major != 0) add("bootstrap.clone.major", server_.major, "CLONE_METHOD");
     // After the loss of a cluster, its nodes get a new WAL_BUCKET_SCOPE_SUFFIX. So this cluster's
     // suffix does not tell which suffix the source had. An older source would lack changes.
-    if (find("WAL_BUCKET_SCOPE_SUFFIX") != nullptr && !place->variable.ends_with("PREFIX") &&
+    if (find("WAL_BUCKET_SCOPE_SUFFIX") != nullptr && !place.variable.ends_with("PREFIX") &&
         !environment_.contains("CLONE_WAL_BUCKET_SCOPE_SUFFIX"))
       add("bootstrap.clone.unclear", "yes", "CLONE_METHOD");
     if (out_.backups.own.variable.empty()) {
@@ -275,18 +335,18 @@ class Reader {
       add("bootstrap.clone.exclusive", "yes", "CLONE_TARGET_INCLUSIVE");
   }
 
-  // Returns shell commands that set the variables for wal-g. Variables that describe the clone's
-  // source have the prefix CLONE_ in our environment, which is removed because wal-g does not know
-  // it.
-  std::string walg_environment(const Place& place,
-                               const std::string& variable,
-                               const std::string& directory) const {
+  // Returns the variables for wal-g. A variable with the prefix CLONE_ replaces the one without it.
+  Environment walg_variables(const Place& place,
+                             const std::string& variable,
+                             const std::string& directory) {
     Environment out;
-    for (const auto& [name, text] : environment_)
-      for (const char* group : {"AWS_", "WALG_", "GOOGLE_", "AZURE_"}) {
-        if (name.starts_with(group)) out.emplace(name, text);
-        if (name.starts_with(std::string("CLONE_") + group)) out[name.substr(6)] = text;
-      }
+    for (const auto& [name, text] : environment_) {
+      const bool of_source = name.starts_with("CLONE_");
+      const auto plain = name.substr(of_source ? 6 : 0);
+      if (text.empty() || !is_for_walg(plain)) continue;
+      if (of_source || !out.contains(plain)) out[plain] = text;
+      if (of_source || out_.backups.own.variable.empty()) lookup_.used.insert(name);
+    }
     const auto kind = place.type == "s3" ? "S3" : place.type == "gcs" ? "GS" : "AZ";
     const auto scheme = place.type == "s3" ? "s3" : place.type == "gcs" ? "gs" : "azure";
     auto address = *find(variable);
@@ -297,13 +357,11 @@ class Reader {
         address = fmt::format("{}://{}/spilo/{}/wal/{}", scheme, address, directory, server_.major);
       out[fmt::format("WALG_{}_PREFIX", kind)] = address;
     }
-    std::string text;
-    for (const auto& [name, setting] : out)
-      if (!setting.empty()) text += fmt::format("export {}={}\n", name, spilo::shell_word(setting));
-    return text;
+    return out;
   }
 
   const Environment& environment_;
+  Lookup lookup_;
   const Server& server_;
   std::string compression_;
   std::int64_t uploads_ = 1, downloads_ = 1;

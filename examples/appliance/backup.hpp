@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,7 @@ struct BackupSettings {
   };
   std::vector<Row> rows;  // for the agent's configuration
   std::vector<std::string> errors, warnings;
+  std::set<std::string> used;  // the variables that were read
   Backups backups;
 };
 

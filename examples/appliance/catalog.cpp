@@ -73,8 +73,8 @@ std::string failure_in(const spilo::json::Value& about) {
     if (!code) return "pgBackRest does not tell its status";
     if (*code >= 0 && *code <= 3) continue;
     const auto reason = status->get_string("message");
-    const bool garbled = reason.find("CryptoError") != reason.npos ||
-                         reason.find("FormatError") != reason.npos;
+    const bool garbled =
+        reason.find("CryptoError") != reason.npos || reason.find("FormatError") != reason.npos;
     return fmt::format("{}status {} of pgBackRest: {}",
                        garbled ? "is the passphrase right (BACKUP_PASSPHRASE, or "
                                  "CLONE_BACKUP_PASSPHRASE for the source of a clone)? "

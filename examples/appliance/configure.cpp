@@ -20,17 +20,65 @@ using namespace spilo;
 namespace {
 
 void refuse_foreign(Draft& draft) {
-  // Reasons that were already reported. Several variables can have the same reason, which is
-  // reported only once.
+  // Several variables can have the same reason to stop the node, which is reported only once.
   std::set<std::string_view> said;
   for (const auto& [name, text] : draft.environment) {
-    const auto* entry =
-        text.empty() || find_variable(name) != nullptr ? nullptr : find_foreign(name);
-    if (entry == nullptr || flag_of(text) == false || !said.insert(entry->reason).second) continue;
-    if (entry->stops)
-      draft.error(name, entry->reason);
-    else
+    if (text.empty() || find_variable(name) != nullptr) continue;
+    const auto* entry = find_foreign(name);
+    // A kind of repository that can't hold backups can't be the source of a clone either.
+    if (name.starts_with("CLONE_WAL"))
+      if (const auto* plain = find_foreign(name.substr(6)); plain != nullptr && plain->stops)
+        entry = plain;
+    if (entry == nullptr || flag_of(text) == false) continue;
+    if (!entry->stops)
       draft.warning(name, entry->reason);
+    else if (said.insert(entry->reason).second)
+      draft.error(name, entry->reason);
+  }
+}
+
+// Returns true if the name begins like the settings of this image, of the Spilo image, of wal-g or
+// of other images of PostgreSQL. The agent checks its own variables and those of the stores.
+bool looks_like_setting(const Draft& draft, std::string_view name) {
+  // Scripts get the variables of AWS, so these are settings only if a repository is in S3.
+  if (name.starts_with("AWS_"))
+    return draft.out.backups.own.address.starts_with("s3:") ||
+           draft.out.backups.source.address.starts_with("s3:");
+  return starts_with_any(
+      name,
+      {"AZURE_",      "BACKUP_", "CLONE_",      "DCS_",        "EIP_",     "ENABLE_", "GCS_",
+       "GOOGLE_",     "INITDB_", "KUBERNETES_", "LOG_",        "PAM_",     "PG_",     "PGDATABASE_",
+       "PGPASSWORD_", "PGUSER_", "POSTGRES_",   "POSTGRESQL_", "RESTAPI_", "S3_",     "SSL_",
+       "SWIFT_",      "USE_",    "WAL_",        "WALE_",       "WALG_"});
+}
+
+// Returns true if a variable is served without a step that reads it: it asks for what happens
+// anyway, OpenSSL reads it, or it names the file of a secret.
+bool is_served(std::string_view name) {
+  if (name.starts_with("CLONE_") && !name.starts_with("CLONE_PASSWORD")) name.remove_prefix(6);
+  const auto* row =
+      name.ends_with("_FILE") ? find_variable(name.substr(0, name.size() - 5)) : nullptr;
+  return (row != nullptr && row->type == Type::secret) || name == "WALG_S3_SSE" ||
+         starts_with_any(name,
+                         {"USE_WAL",
+                          "WALG_DISABLE_S3_SSE",
+                          "SSL_CERT_FILE",
+                          "SSL_CERT_DIR",
+                          "AWS_STS_REGIONAL_ENDPOINTS"});
+}
+
+// Names each setting that no step has read, and that no other warning names.
+void warn_of_unused(Draft& draft) {
+  for (const auto& [name, text] : draft.environment) {
+    if (text.empty() || !looks_like_setting(draft, name) || is_service_link(name, text)) continue;
+    if (draft.lookup.used.contains(name) || is_served(name) || find_foreign(name) != nullptr)
+      continue;
+    const auto start = name + ":";
+    if (std::ranges::none_of(draft.out.warnings,
+                             [&](const auto& said) { return said.starts_with(start); }))
+      draft.warning(name,
+                    "has no effect: this image does not know it, or does not use it with the other "
+                    "variables; see `spilo-appliance --help`");
   }
 }
 
@@ -149,6 +197,7 @@ void set_backups(Draft& draft) {
     if (programs == server.bin_dir) server.major = major;
   auto made = make_backups(draft.environment, server);
   draft.out.backups = std::move(made.backups);
+  draft.lookup.used.merge(made.used);
   const auto& own = draft.out.backups.own.variable;
   for (const char* other : {"archive_command", "archive_library"})
     if (!own.empty() && draft.parameter(other) != nullptr)
@@ -290,6 +339,7 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   set_jobs(draft);
   require_what_is_needed(draft);
   if (draft.out.errors.empty()) check_with_agent(draft);
+  if (draft.out.errors.empty()) warn_of_unused(draft);  // an error ends a step early
   return std::move(draft.out);
 }
 

@@ -4,20 +4,17 @@
 
 #include <utility>
 
-#include "variables.hpp"
-
 namespace appliance {
 
 using namespace spilo;
 
 Draft::Draft(const config::Environment& given_environment, const Facts& given_facts)
-    : environment(given_environment), facts(given_facts) {
+    : environment(given_environment), lookup(given_environment), facts(given_facts) {
   out.document = json::Value::object();
 }
 
 const std::string* Draft::given(std::string_view name) const {
-  const auto found = environment.find(std::string(name));
-  return found == environment.end() || found->second.empty() ? nullptr : &found->second;
+  return lookup.find(name);
 }
 
 std::string Draft::value(std::string_view name) const {

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "configure.hpp"
+#include "variables.hpp"
 
 namespace appliance {
 
@@ -55,6 +56,7 @@ class Draft {
               const std::string& from);
 
   const spilo::config::Environment& environment;
+  mutable Lookup lookup;
   const Facts& facts;
   Configuration out;
   // True if a variable of the agent could not be read. This error is already reported. The

@@ -57,11 +57,11 @@ spilo::config::Environment read_environment() {
 // PGPORT …) do not make them connect to another server.
 void clear_environment(const spilo::config::Environment& environment) {
   for (const auto& [name, value] : environment) {
-    const bool kept = name == "PATH" || name == "HOME" || name == "TZ" || name == "LANG" ||
-                      name.starts_with("LC_") || name == "SPILO_GUARD_PATH" ||
-                      name == "LD_PRELOAD" || name == "LD_LIBRARY_PATH" ||
-                      name.starts_with("AWS_") || name == "CREDENTIALS_DIRECTORY" ||
-                      name.ends_with("_OPTIONS");
+    const bool kept =
+        name == "PATH" || name == "HOME" || name == "TZ" || name == "LANG" ||
+        name.starts_with("LC_") || name == "SPILO_GUARD_PATH" || name == "LD_PRELOAD" ||
+        name == "LD_LIBRARY_PATH" || name.starts_with("AWS_") || name == "SSL_CERT_FILE" ||
+        name == "SSL_CERT_DIR" || name == "CREDENTIALS_DIRECTORY" || name.ends_with("_OPTIONS");
     if (kept)
       ::setenv(name.c_str(), value.c_str(), 1);  // the clean value, see written.hpp
     else
@@ -149,7 +149,10 @@ bool write_backup_files(const Configuration& configuration) {
   for (const auto& [file, text] : {std::pair(own_conf(directory), &backups.own.conf),
                                    std::pair(source, &backups.source.conf),
                                    std::pair(variables_file(source), &backups.source_variables)})
-    if (!text->empty() && !write_private(file, *text)) return false;
+    if (text->empty())
+      ::unlink(file.c_str());  // RW_DIR can have the file of an earlier start
+    else if (!write_private(file, *text))
+      return false;
   return true;
 }
 

@@ -82,11 +82,8 @@ void set_store(Draft& draft) {
   std::map<std::string, std::string> original;
   for (const auto& [name, text] : draft.environment) {
     const auto prefix = name.substr(0, name.find('_'));
-    // If there is a service named etcd, Kubernetes sets variables such as
-    // ETCD_PORT=tcp://10.0.0.1:2379. They do not configure this program, so ignore them.
     if (std::ranges::count(store_sections(), lower_case(prefix)) == 0 || prefix == name ||
-        text.empty() || text.starts_with("tcp://") || text.starts_with("udp://") ||
-        name.find("_SERVICE_") != name.npos || name.find("_TCP") != name.npos)
+        text.empty() || is_service_link(name, text))
       continue;
     auto rest = name.substr(prefix.size() + 1);
     if (rest == "DISCOVERY_DOMAIN") rest = "SRV";

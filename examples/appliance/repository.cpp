@@ -6,8 +6,6 @@
 #include <regex>
 #include <utility>
 
-#include "variables.hpp"
-
 namespace appliance {
 namespace {
 
@@ -19,6 +17,7 @@ constexpr Place places[] = {{"BACKUP_DIRECTORY", "posix"},
                             {"WAL_S3_BUCKET", "s3"},
                             {"WALG_GS_PREFIX", "gcs"},
                             {"WALE_GS_PREFIX", "gcs"},
+                            {"WALE_GCS_PREFIX", "gcs"},
                             {"WAL_GS_BUCKET", "gcs"},
                             {"WAL_GCS_BUCKET", "gcs"},
                             {"WALG_AZ_PREFIX", "azure"}};
@@ -29,30 +28,23 @@ std::string without_slashes(std::string text) {
   return text;
 }
 
-// Returns the region that is part of the bucket's name, such as eu-west-1, or an empty text.
-std::string region_in(const std::string& bucket) {
+// Returns the region that is part of the name of a bucket or a host, such as eu-west-1, or an empty text.
+std::string region_in(const std::string& name) {
   static const std::regex region(
       "(us|eu|ap|sa|ca|me|af|il|mx|cn)(-gov)?-(north|south|east|west|central|(north|south)(east|"
       "west))"
       "-[0-9]");
   std::smatch found;
-  return std::regex_search(bucket, found, region) ? found.str() : std::string();
+  return std::regex_search(name, found, region) ? found.str() : std::string();
 }
 
 }  // namespace
 
-RepositoryReader::RepositoryReader(const spilo::config::Environment& environment,
-                                   bool clone,
-                                   std::vector<std::string>& errors)
-    : environment_(environment), clone_(clone), errors_(errors) {}
-
-const std::string* RepositoryReader::find(const std::string& name) const {
-  const auto found = environment_.find(name);
-  return found == environment_.end() || found->second.empty() ? nullptr : &found->second;
-}
+RepositoryReader::RepositoryReader(Lookup& lookup, bool clone, BackupSettings& messages)
+    : lookup_(lookup), clone_(clone), messages_(messages) {}
 
 void RepositoryReader::error(std::string_view name, std::string_view sentence) {
-  errors_.push_back(fmt::format("{}: {}", name, sentence));
+  messages_.errors.push_back(fmt::format("{}: {}", name, sentence));
 }
 
 std::string RepositoryReader::named(std::string_view name) const {
@@ -63,8 +55,8 @@ std::string RepositoryReader::named(std::string_view name) const {
 // the variable with the prefix CLONE_. If that one is not set, the variable without the prefix is
 // used.
 std::string RepositoryReader::value(std::string_view name) const {
-  const auto* given = find(named(name));
-  if (given == nullptr) given = find(std::string(name));
+  const auto* given = lookup_.find(named(name));
+  if (given == nullptr) given = lookup_.find(std::string(name));
   return given == nullptr ? std::string() : *given;
 }
 
@@ -82,12 +74,13 @@ void RepositoryReader::set(std::string_view option,
 // but empty, the name has no prefix.
 std::string RepositoryReader::directory(const std::string& scope) const {
   const auto exact = [&](const char* name) {
-    const auto found = environment_.find(named(name));
-    return found == environment_.end() ? std::optional<std::string>() : found->second;
+    lookup_.used.insert(named(name));
+    const auto found = lookup_.all.find(named(name));
+    return found == lookup_.all.end() ? std::optional<std::string>() : found->second;
   };
-  std::string prefix;
-  if (const auto* space = find("NAMESPACE"); space != nullptr && !without_slashes(*space).empty())
-    prefix = without_slashes(*space) + "-";
+  const auto* space = lookup_.find("NAMESPACE");
+  auto prefix = space == nullptr || *space == "default" ? std::string() : without_slashes(*space);
+  if (!prefix.empty()) prefix += '-';
   return exact("WAL_BUCKET_SCOPE_PREFIX").value_or(prefix) + scope +
          exact("WAL_BUCKET_SCOPE_SUFFIX").value_or("");
 }
@@ -96,7 +89,7 @@ const Place* RepositoryReader::find_place() {
   const Place* out = nullptr;
   for (const auto& place : places) {
     const auto name = named(place.variable);
-    if (find(name) == nullptr) continue;
+    if (lookup_.find(name) == nullptr) continue;
     if (out == nullptr) {
       out = &place;
     } else if (out->type != place.type) {
@@ -114,12 +107,23 @@ Repository RepositoryReader::read(const Place& place,
   Repository out;
   out.variable = variable;
   conf_.clear();
-  auto text = *find(variable);
+  tool_variables_.clear();
+  if (const auto* space = lookup_.find("NAMESPACE");
+      space != nullptr && *space == "default" && !place.variable.ends_with("PREFIX") &&
+      !lookup_.all.contains(named("WAL_BUCKET_SCOPE_PREFIX")))
+    messages_.warnings.push_back(fmt::format(
+        "{0}: is not set, so the backups are in the directory {1}, as with the Spilo image. "
+        "Version 0.1 of this image used default-{1}. Set it to \"default-\" for that directory, or "
+        "to an empty text to end this warning",
+        named("WAL_BUCKET_SCOPE_PREFIX"),
+        directory(scope)));
+  auto text = *lookup_.find(variable);
   const auto scheme = text.find("://");
   if (scheme != text.npos) text.erase(0, scheme + 3);
   if (place.type == "posix") {
     if (!text.starts_with('/') || scheme != text.npos)
-      error(variable, fmt::format("must be an absolute path, but is \"{}\"", *find(variable)));
+      error(variable,
+            fmt::format("must be an absolute path, but is \"{}\"", *lookup_.find(variable)));
     out.address = fmt::format("/{}/{}", without_slashes(text), directory(scope));
     set("path", out.address, place.variable);
   } else {
@@ -154,15 +158,17 @@ Repository RepositoryReader::read(const Place& place,
 }
 
 void RepositoryReader::add_s3(const std::string& bucket) {
-  auto region = value("AWS_REGION");
-  auto endpoint = value("AWS_ENDPOINT");
-  std::string_view variable = "AWS_ENDPOINT";
-  if (endpoint.empty()) {
-    endpoint = value("WALE_S3_ENDPOINT");  // such as https+path://host:port
-    variable = "WALE_S3_ENDPOINT";
+  auto endpoint = value("WALE_S3_ENDPOINT");  // such as https+path://host:port
+  std::string_view variable = "WALE_S3_ENDPOINT";
+  if (auto address = value("AWS_ENDPOINT"); !address.empty()) {
+    endpoint = std::move(address);
+    variable = "AWS_ENDPOINT";
   }
   const bool other = !endpoint.empty();
-  if (region.empty() && !other) region = region_in(bucket);
+  auto region = value("AWS_REGION");
+  if (region.empty() && endpoint.find(".amazonaws.com") != endpoint.npos)
+    region = region_in(endpoint);
+  if (region.empty()) region = region_in(bucket);
   if (region.empty() && !other)
     error(named("AWS_REGION"), "is not set; it is the region of the bucket, such as eu-central-1");
   if (endpoint.starts_with("http://") || endpoint.starts_with("http+"))
@@ -170,6 +176,7 @@ void RepositoryReader::add_s3(const std::string& bucket) {
   if (const auto scheme = endpoint.find("://"); scheme != endpoint.npos)
     endpoint.erase(0, scheme + 3);
   while (endpoint.ends_with('/')) endpoint.pop_back();
+  if (other) tool_variables_["AWS_ENDPOINT"] = "https://" + endpoint;
   if (const auto colon = endpoint.rfind(':');
       colon != endpoint.npos && endpoint.find(']', colon) == endpoint.npos) {
     set("storage-port", endpoint.substr(colon + 1), variable);
@@ -177,19 +184,37 @@ void RepositoryReader::add_s3(const std::string& bucket) {
   }
   if (region.empty()) region = "us-east-1";
   set("s3-region", region, "AWS_REGION");
-  set("s3-endpoint", other ? endpoint : fmt::format("s3.{}.amazonaws.com", region), variable);
+  if (!other)
+    endpoint = fmt::format("s3.{}.amazonaws.com{}", region, region.starts_with("cn-") ? ".cn" : "");
+  set("s3-endpoint", endpoint, variable);
   const bool path = flag_of(value("AWS_S3_FORCE_PATH_STYLE")).value_or(other);
   set("s3-uri-style", path ? "path" : "host", "AWS_S3_FORCE_PATH_STYLE");
-  const auto key = value("AWS_ACCESS_KEY_ID"), secret = value("AWS_SECRET_ACCESS_KEY");
+  set("s3-kms-key-id", value("WALG_S3_SSE_KMS_ID"), "WALG_S3_SSE_KMS_ID");
+  tool_variables_["AWS_REGION"] = region;
+  tool_variables_["AWS_S3_FORCE_PATH_STYLE"] = path ? "true" : "false";
+  add_s3_credentials();
+}
+
+// pgBackRest has no options for the role and its token file. It reads both from its environment.
+void RepositoryReader::add_s3_credentials() {
+  // A key wins over a role. So if the source of a clone has a key or a role of its own, the key of
+  // this cluster must not be used for the source.
+  const bool separate = clone_ && (lookup_.find("CLONE_AWS_ACCESS_KEY_ID") != nullptr ||
+                                   lookup_.find("CLONE_AWS_ROLE_ARN") != nullptr);
+  for (const char* name : {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"})
+    tool_variables_[name] = separate && lookup_.find(named(name)) == nullptr ? "" : value(name);
+  const auto key = tool_variables_["AWS_ACCESS_KEY_ID"];
+  const auto secret = tool_variables_["AWS_SECRET_ACCESS_KEY"];
   if (key.empty() != secret.empty())
     error(named(key.empty() ? "AWS_ACCESS_KEY_ID" : "AWS_SECRET_ACCESS_KEY"),
           "is not set; a key needs both its id and its secret");
   set("s3-key", key, "AWS_ACCESS_KEY_ID");
   set("s3-key-secret", secret, "AWS_SECRET_ACCESS_KEY");
-  set("s3-token", value("AWS_SESSION_TOKEN"), "AWS_SESSION_TOKEN");
-  if (key.empty() && secret.empty())
-    set("s3-key-type", value("AWS_ROLE_ARN").empty() ? "auto" : "web-id", "AWS_ROLE_ARN");
-  set("s3-kms-key-id", value("WALG_S3_SSE_KMS_ID"), "WALG_S3_SSE_KMS_ID");
+  set("s3-token", tool_variables_["AWS_SESSION_TOKEN"], "AWS_SESSION_TOKEN");
+  if (!key.empty()) return;
+  for (const char* name : {"AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE"})
+    tool_variables_[name] = value(name);
+  set("s3-key-type", value("AWS_ROLE_ARN").empty() ? "auto" : "web-id", "AWS_ROLE_ARN");
 }
 
 void RepositoryReader::add_gcs() {

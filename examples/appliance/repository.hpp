@@ -3,9 +3,9 @@
 
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "backup.hpp"
+#include "variables.hpp"
 
 namespace appliance {
 
@@ -19,9 +19,7 @@ struct Place {
 class RepositoryReader {
  public:
   // `clone`: read the variables that describe the source of a clone. They have the prefix CLONE_.
-  RepositoryReader(const spilo::config::Environment& environment,
-                   bool clone,
-                   std::vector<std::string>& errors);
+  RepositoryReader(Lookup& lookup, bool clone, BackupSettings& messages);
 
   // Returns the variable that tells where the repository is, or null if none is set.
   const Place* find_place();
@@ -31,21 +29,25 @@ class RepositoryReader {
   // Returns the name of the cluster's directory in the repository. The Spilo image uses the same
   // name.
   std::string directory(const std::string& scope) const;
+  // Returns the variables that the tools need for the repository of the last read(). An empty value
+  // hides the container's variable of that name.
+  const spilo::config::Environment& tool_variables() const { return tool_variables_; }
 
  private:
-  const std::string* find(const std::string& name) const;
   std::string named(std::string_view name) const;
   std::string value(std::string_view name) const;
   void error(std::string_view name, std::string_view sentence);
   void set(std::string_view option, std::string_view text, std::string_view variable);
   void add_s3(const std::string& bucket);
+  void add_s3_credentials();
   void add_gcs();
   void add_azure();
 
-  const spilo::config::Environment& environment_;
+  Lookup& lookup_;
   const bool clone_;
-  std::vector<std::string>& errors_;
+  BackupSettings& messages_;
   std::string conf_;
+  spilo::config::Environment tool_variables_;
 };
 
 }  // namespace appliance

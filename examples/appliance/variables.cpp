@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 
 #include "spilo/model/spelling.hpp"
 
@@ -149,7 +150,7 @@ constexpr Variable table[] = {
      "(`azure://container/path`) mean the other stores."},
     {"AWS_REGION",
      Type::text,
-     "the region in the bucket's name",
+     "the region in the name of AWS's endpoint or of the bucket",
      "",
      "Region of the bucket, such as `eu-central-1`."},
     {"AWS_ENDPOINT",
@@ -189,7 +190,8 @@ constexpr Variable table[] = {
      Type::text,
      "NAMESPACE-",
      "",
-     "Text before SCOPE in the repository's path. It may be empty."},
+     "Text before SCOPE in the repository's path. It may be empty. `NAMESPACE=default` adds no "
+     "text."},
     {"WAL_BUCKET_SCOPE_SUFFIX",
      Type::text,
      "",
@@ -313,6 +315,7 @@ constexpr Foreign foreign[] = {
      "asks for Kubernetes as the store, which this image can't use; set ETCD3_HOSTS"},
     {"WAL_SWIFT_BUCKET", true, backups},
     {"WALE_SWIFT_PREFIX", true, backups},
+    {"WALG_SWIFT_PREFIX", true, backups},
     {"WALG_SSH_PREFIX", true, backups},
     {"SSL_RESTAPI_*", true, api_tls},
     {"EXHIBITOR_*", true, "asks for Exhibitor, which this image can't use; set ZOOKEEPER_HOSTS"},
@@ -391,6 +394,22 @@ std::optional<std::int64_t> number_of(std::string_view text) {
   if (text.empty() || text.size() > 9 || text.find_first_not_of("0123456789") != text.npos)
     return {};
   return std::stoll(std::string(text));
+}
+
+bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings) {
+  return std::ranges::any_of(beginnings,
+                             [&](auto beginning) { return name.starts_with(beginning); });
+}
+
+bool is_service_link(std::string_view name, std::string_view text) {
+  return text.starts_with("tcp://") || text.starts_with("udp://") ||
+         std::ranges::any_of(std::array{"_SERVICE_", "_TCP", "_UDP"},
+                             [&](const char* part) { return name.find(part) != name.npos; });
+}
+
+const std::string* Lookup::find(std::string_view name) {
+  const auto found = all.find(*used.emplace(name).first);
+  return found == all.end() || found->second.empty() ? nullptr : &found->second;
 }
 
 const Foreign* find_foreign(std::string_view name) noexcept {

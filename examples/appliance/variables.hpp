@@ -3,7 +3,10 @@
 #pragma once
 
 #include <cstdint>
+#include <initializer_list>
+#include <map>
 #include <optional>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -34,6 +37,24 @@ const Variable* find_variable(std::string_view name) noexcept;
 // flag_of() reads a value of the type flag, and number_of() reads a value of the type integer.
 std::optional<bool> flag_of(std::string_view text);
 std::optional<std::int64_t> number_of(std::string_view text);
+
+bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings);
+
+// Returns true for a variable that Kubernetes sets for a service, such as
+// ETCD_PORT=tcp://10.0.0.1:2379 for the service etcd. It does not configure this program.
+bool is_service_link(std::string_view name, std::string_view text);
+
+// Reads variables, and records their names. So the log can name the variables that have no effect.
+class Lookup {
+ public:
+  explicit Lookup(const std::map<std::string, std::string>& environment) : all(environment) {}
+
+  // Returns the value of a variable, or null if it is not set or empty.
+  const std::string* find(std::string_view name);
+
+  const std::map<std::string, std::string>& all;
+  std::set<std::string> used;
+};
 
 // A variable of the Spilo image that is not supported here. If the name ends in '*', it stands for
 // all variables that begin with the text before the '*'.

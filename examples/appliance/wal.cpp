@@ -25,9 +25,9 @@ namespace fs = std::filesystem;
 using namespace std::chrono_literals;
 using Clock = std::chrono::steady_clock;
 
-constexpr int missing = 1;  // for PostgreSQL, and from pgBackRest
+constexpr int missing = 1;            // for PostgreSQL, and from pgBackRest
 constexpr int missing_for_walg = 74;  // since version 2.0; wal-g exits with 1 for errors
-constexpr int ends_recovery = 200;  // PostgreSQL ends the recovery with an error above 125
+constexpr int ends_recovery = 200;    // PostgreSQL ends the recovery with an error above 125
 
 bool is_there(const fs::path& path) {
   std::error_code failure;
@@ -101,7 +101,10 @@ bool runs(const fs::path& wal) {
 }
 
 // Repeats `command` until it gets the file `name`, or exits with `absent`: no such file.
-int get_for_new_cluster(const Words& command, int absent, const std::string& name, const WalLimits& limits) {
+int get_for_new_cluster(const Words& command,
+                        int absent,
+                        const std::string& name,
+                        const WalLimits& limits) {
   const auto deadline = Clock::now() + limits.attempts;
   for (;;) {
     const pid_t child = start_tool(command);
@@ -120,7 +123,8 @@ int get_for_new_cluster(const Words& command, int absent, const std::string& nam
 }  // namespace
 
 int get_wal(const WalRequest& request, const WalLimits& limits) {
-  if (request.promotion.empty()) return get_for_new_cluster(archive_get(request), missing, request.name, limits);
+  if (request.promotion.empty())
+    return get_for_new_cluster(archive_get(request), missing, request.name, limits);
   const auto own = fs::path(request.target).parent_path();
   const std::string no_answer = "-";
   const bool dispensable = can_do_without(own, request.name);

@@ -64,6 +64,14 @@ TEST_CASE("appliance: a repository, and lines of pgBackRest's configuration") {
       {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "/prod/"}}, {"repo1-path=/b/prod-demo"}},
       {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "prod"}, {"WAL_BUCKET_SCOPE_PREFIX", ""}},
        {"repo1-path=/b/demo"}},
+      {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "default"}}, {"repo1-path=/b/demo"}},
+      {with(s3, {{"AWS_REGION", "cn-north-1"}}),
+       {"repo1-s3-endpoint=s3.cn-north-1.amazonaws.com.cn"}},
+      {with(s3,
+            {{"AWS_REGION", ""}, {"AWS_ENDPOINT", "https://h"}, {"WAL_S3_BUCKET", "eu-west-2-b"}}),
+       {"repo1-s3-region=eu-west-2", "repo1-s3-endpoint=h"}},
+      {with(s3, {{"AWS_REGION", ""}, {"AWS_ENDPOINT", "https://s3.eu-west-3.amazonaws.com"}}),
+       {"repo1-s3-region=eu-west-3"}},
       {{{"BACKUP_DIRECTORY", "/b"}, {"WAL_BUCKET_SCOPE_SUFFIX", "/uid"}},
        {"repo1-path=/b/demo/uid"}},
       {{{"BACKUP_DIRECTORY", "/b"}, {"BACKUP_PASSPHRASE", "p w"}},
@@ -143,6 +151,10 @@ TEST_CASE("appliance: mistakes about backups and clones stop the start") {
       {with(own, {{"BACKUP_NUM_TO_RETAIN", "3"}, {"BACKUP_DAYS_TO_RETAIN", "3"}}),
        "BACKUP_DAYS_TO_RETAIN"},
       {with(own, {{"WALG_LIBSODIUM_KEY", "k"}}), "WALG_LIBSODIUM_KEY"},
+      {with(own, {{"WALG_GPG_KEY_ID", "k"}}), "WALG_GPG_KEY_ID"},
+      {with(own, {{"PGBACKREST_REPO1_CIPHER_PASS", "k"}}), "PGBACKREST_REPO1_CIPHER_PASS"},
+      {{{"PGBACKREST_REPO1_BUNDLE", "n"}}, "PGBACKREST_REPO1_BUNDLE"},
+      {with(clone, {{"CLONE_PGBACKREST_REPO1_PATH", "/c"}}), "CLONE_PGBACKREST_REPO1_PATH"},
       {with(clone, {{"CLONE_METHOD", ""}}), "CLONE_SCOPE"},
       {with(clone, {{"CLONE_METHOD", "COPY"}}), "CLONE_METHOD"},
       {with(clone, {{"BACKUP_DIRECTORY", ""}}), "CLONE_METHOD"},
@@ -195,6 +207,37 @@ TEST_CASE("appliance: the source of a clone is described like the cluster's own 
   const auto& walg = other.backups.source_variables;
   CHECK(walg.find("export AWS_SECRET_ACCESS_KEY='it'\\''s'\n") != std::string::npos);
   CHECK(walg.find("export WALG_S3_PREFIX='s3://c/spilo/old/wal/15'\n") != std::string::npos);
+}
+
+TEST_CASE("appliance: the tools get the variables of the source, not those of this cluster") {
+  const auto clone = with(s3, {{"CLONE_METHOD", "CLONE_WITH_WALG"}, {"CLONE_SCOPE", "old"}});
+  const auto has = [](const std::string& text, const char* part) {
+    return text.find(part) != text.npos;
+  };
+  const auto role = make_backups(with(clone,
+                                      {{"CLONE_METHOD", "CLONE_WITH_PGBACKREST"},
+                                       {"CLONE_AWS_ROLE_ARN", "r"},
+                                       {"AWS_WEB_IDENTITY_TOKEN_FILE", "/t"}}),
+                                 server())
+                        .backups;
+  CHECK(has(role.source.conf, "repo1-s3-key-type=web-id\n"));
+  CHECK(has(role.own.conf, "repo1-s3-key=id\n"));
+  for (const char* line : {"AWS_ROLE_ARN='r'", "TOKEN_FILE='/t'", "unset AWS_ACCESS_KEY_ID"})
+    CHECK(has(role.source_variables, line));
+
+  const auto walg = make_backups(with(clone,
+                                      {{"WALG_S3_PREFIX", "s3://own"},
+                                       {"CLONE_WAL_GS_BUCKET", "g"},
+                                       {"CLONE_GCS_ENCRYPTION_KEY", "k"},
+                                       {"https_proxy", "p"}}),
+                                 server())
+                        .backups.source_variables;
+  CHECK_FALSE(has(walg, "s3://own"));
+  for (const char* line : {"export GCS_ENCRYPTION_KEY='k'", "export https_proxy='p'"})
+    CHECK(has(walg, line));
+  CHECK(has(make_backups(with(clone, {{"CLONE_WALE_S3_ENDPOINT", "https+path://h:1"}}), server())
+                .backups.source_variables,
+            "export AWS_ENDPOINT='https://h:1'"));
 }
 
 TEST_CASE("appliance: which backup is due follows from the repository alone") {

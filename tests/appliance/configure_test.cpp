@@ -236,6 +236,11 @@ TEST_CASE("appliance: what stops the start, in one sentence that begins with the
       {{{"STANDBY_HOST", "h:5433"}}, "STANDBY_HOST"},
       {{{"STANDBY_PORT", "1"}}, "STANDBY_PORT"},
       {{{"STANDBY_WALE_S3_PREFIX", "x"}}, "STANDBY_WALE_S3_PREFIX"},
+      {{{"BACKUP_DIRECTORY", "/b"},
+        {"CLONE_METHOD", "CLONE_WITH_WALG"},
+        {"CLONE_SCOPE", "old"},
+        {"CLONE_WALG_SSH_PREFIX", "ssh://h/p"}},
+       "CLONE_WALG_SSH_PREFIX"},
       {{{"CRONTAB", "[\"0 3 * *\"]"}}, "CRONTAB"},
       {{{"CRONTAB", "0 3 * * * true"}}, "CRONTAB"},
       {{{"PGUSER_APP", "x"}}, "PGUSER_APP"},
@@ -255,9 +260,16 @@ TEST_CASE("appliance: what stops the start, in one sentence that begins with the
 }
 
 TEST_CASE("appliance: a usual environment gives no warning") {
-  const auto result = configure(
-      with({{"SPILO_PROVIDER", "local"}, {"PGVERSION", "17"}, {"SSL_CERT_DIR", "/etc/ssl/certs"}}),
-      machine());
+  const auto result = configure(with({{"SPILO_PROVIDER", "local"},
+                                      {"PGVERSION", "17"},
+                                      {"SSL_CERT_DIR", "/etc/ssl/certs"},
+                                      {"PGPASSWORD_STANDBY_FILE", "/p"},
+                                      {"AWS_PROFILE", "for scripts"},
+                                      {"MY_OWN", "x"},
+                                      {"KUBERNETES_PORT", "tcp://10.0.0.1:443"},
+                                      {"PGBACKREST_SERVICE_HOST", "10.0.0.2"},
+                                      {"PGBACKREST_PORT_8432_TCP_PROTO", "tcp"}}),
+                                machine());
   CHECK(joined(result.warnings) == "");
   CHECK(joined(result.errors) == "");
 }
@@ -283,6 +295,44 @@ TEST_CASE("appliance: a variable without the effect that its user expects gives 
     CHECK(joined(result.errors) == "");
     CHECK(joined(result.warnings) == row.second);
   }
+}
+
+TEST_CASE("appliance: a setting that no step reads is named") {
+  const Environment s3 = {{"WAL_S3_BUCKET", "b"},
+                          {"AWS_REGION", "r"},
+                          {"CLONE_METHOD", "CLONE_WITH_PGBACKREST"},
+                          {"CLONE_SCOPE", "old"}};
+  CHECK(joined(configure(with(s3), machine()).warnings) == "");
+  for (const std::string name : {"WALG_S3_STORAGE_CLASS",
+                                 "WALE_TMPDIR",
+                                 "BACKUP_PASSWORD",
+                                 "AWS_ENDPOINT_URL",
+                                 "AZURE_CLIENT_ID",
+                                 "AZURE_STORAGE_ACCOUNT",
+                                 "CLONE_TARGET_LSN",
+                                 "CLONE_HOST",
+                                 "CLONE_WALG_PGP_KEY",
+                                 "POSTGRES_PASSWORD",
+                                 "PGPASSWORD_REPLICATION",
+                                 "KUBERNETES_LABELS",
+                                 "ENABLE_PG_MON",
+                                 "HTTPS_PROXY"}) {
+    auto given = with(s3);
+    given[name] = "x";
+    const auto result = configure(given, machine());
+    CAPTURE(name);
+    REQUIRE(result.warnings.size() == 1);
+    CHECK(result.warnings[0].starts_with(name + ": has no effect"));
+  }
+}
+
+TEST_CASE("appliance: the warning about NAMESPACE=default names the directory of version 0.1") {
+  auto given = with({{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "default"}});
+  CHECK(joined(configure(given, machine()).warnings).find("default-demo") != std::string::npos);
+  given["WAL_BUCKET_SCOPE_PREFIX"] = "default-";
+  const auto kept = configure(given, machine());
+  CHECK(kept.backups.own.address == "/b/default-demo");
+  CHECK(joined(kept.warnings) == "");
 }
 
 TEST_CASE("appliance: a small /dev/shm is named before PostgreSQL fails") {

@@ -180,8 +180,8 @@ TEST_CASE("appliance: a repository that the real pgBackRest can't read does not 
   const auto encrypted = "repo1-path=" + here + "/r\nrepo1-cipher-type=aes-256-cbc\n";
   const auto right = conf("/right", encrypted + "repo1-cipher-pass=right\n");
   const auto clone = [&](const std::string& source) {
-    return restore_with(
-        scripts, {"--config=" + source, "--datadir=d", "--walg=" + variables_file(source)});
+    return restore_with(scripts,
+                        {"--config=" + source, "--datadir=d", "--walg=" + variables_file(source)});
   };
   CHECK(restore_with(scripts, {"--role=new", "--own=" + right}).status == 0);
   CHECK(clone(right).log.find("has no backup; are CLONE_SCOPE") != std::string::npos);
@@ -216,6 +216,19 @@ TEST_CASE("appliance: a repository that the real pgBackRest can't read does not 
   ::close(closed);
 }
 
+TEST_CASE("appliance: pgBackRest gets the role of a clone's source only for the source") {
+  const Scripts scripts;
+  scripts.add(
+      "pgbackrest",
+      R"(echo "${1##*/} $AWS_ROLE_ARN" >>$here/done; case $1 in *own) echo '[{"status":{"code":1}}]' ;; *) echo ')" +
+          catalog + "' ;; esac");
+  const auto source = scripts.directory + "/source";
+  REQUIRE(write_private(variables_file(source), "export AWS_ROLE_ARN=reader\n"));
+  CHECK(restore_with(scripts, {"--config=" + source, "--own=/own", "--datadir=d"}).status == 0);
+  CHECK_FALSE(scripts.text("done").starts_with("own reader"));
+  CHECK(scripts.text("done").ends_with("\nsource reader\nsource reader\n"));
+}
+
 TEST_CASE("appliance: the leader reports a repository that it can't read") {
   const Scripts scripts;
   scripts.add("psql", "echo 'f|7|16777216|000000010000000000000001||0'");
@@ -229,9 +242,8 @@ TEST_CASE("appliance: the leader reports a repository that it can't read") {
     keep_backups(plan, false);
     return ::pause();
   });
-  CHECK(becomes_true([&] {
-    return read_text(status_file(server.run_dir)).find("outage") != std::string::npos;
-  }));
+  CHECK(becomes_true(
+      [&] { return read_text(status_file(server.run_dir)).find("outage") != std::string::npos; }));
 }
 
 TEST_CASE("appliance: a node that gets data of another version ends, and its restart uses them") {

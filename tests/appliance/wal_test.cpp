@@ -165,8 +165,8 @@ TEST_CASE("appliance: the recovery of a new cluster does not end early") {
 TEST_CASE("appliance: an error of wal-g is not the end of the archive") {
   FakeRepository repository;
   repository.touch("variables");
-  repository.answers("[ $(wc -l <" + repository.directory + "/asked) -ge 3 ] && [ \"$*\" = 'wal-fetch " +
-                         segment + " target' ]",
+  repository.answers("[ $(wc -l <" + repository.directory +
+                         "/asked) -ge 3 ] && [ \"$*\" = 'wal-fetch " + segment + " target' ]",
                      "wal-g");
   CHECK(repository.get_with_walg() == 0);
   CHECK(repository.questions() == 3);
