@@ -210,9 +210,11 @@ void set_backups(Draft& draft) {
 }
 
 // Returns the environment of the jobs in CRONTAB, in which `psql` and `spiloctl` reach this node
-// without arguments.
+// without arguments. PostgreSQL's programs have the version of this node's server.
 std::map<std::string, std::string> client_environment(const Draft& draft) {
-  return {{"PGHOST", socket_directory(draft)},
+  const auto* path = draft.given("PATH");
+  return {{"PATH", draft.text("postgresql.bin_dir") + ":" + (path != nullptr ? *path : "/usr/bin")},
+          {"PGHOST", socket_directory(draft)},
           {"PGPORT", server_port(draft)},
           {"PGUSER", draft.text("postgresql.authentication.superuser.username")},
           {"PGDATABASE", "postgres"},

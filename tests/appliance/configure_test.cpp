@@ -453,6 +453,7 @@ TEST_CASE("appliance: scheduled jobs reach their node without arguments") {
   REQUIRE(result.jobs.size() == 1);
   CHECK(result.jobs[0].environment.at("PGHOST") == "/dev/shm/spilo");
   CHECK(result.jobs[0].environment.at("PGDATABASE") == "app");
+  CHECK(result.jobs[0].environment.at("PATH") == "/usr/lib/postgresql/17/bin:/usr/bin");
 }
 
 TEST_CASE("appliance: --print-config shows sources and no secrets") {
