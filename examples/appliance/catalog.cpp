@@ -46,9 +46,19 @@ std::uint64_t number_of_segment(std::string_view name, std::uint64_t size) {
   return part(8) * (0x1'0000'0000U / size) + part(16);
 }
 
+// pgBackRest quotes the raw bytes of a file that it can't decrypt, and its output is no JSON then.
+std::string printable(std::string_view text) {
+  std::string out(text);
+  std::ranges::replace_if(
+      out,
+      [](unsigned char letter) { return letter != '\n' && (letter < ' ' || letter > '~'); },
+      '?');
+  return out;
+}
+
 // Returns the line of a tool's output that is a list in JSON.
 std::optional<spilo::json::Array> list_in(std::string_view text) {
-  std::istringstream lines{std::string(text)};
+  std::istringstream lines{printable(text)};
   for (std::string line; std::getline(lines, line);)
     if (auto parsed = spilo::json::parse(line); parsed.has_value() && parsed->as_array() != nullptr)
       return std::move(*parsed->as_array());
@@ -56,7 +66,8 @@ std::optional<spilo::json::Array> list_in(std::string_view text) {
 }
 
 spilo::Error no_list(std::string_view text) {
-  return {spilo::errc::protocol, fmt::format("this is no list of backups: \"{}\"", one_line(text))};
+  return {spilo::errc::protocol,
+          fmt::format("this is no list of backups: \"{}\"", one_line(printable(text)))};
 }
 
 // Returns the reason why pgBackRest could not read the repository, or an empty text. `info` exits

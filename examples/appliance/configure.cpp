@@ -320,6 +320,7 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   check_switches(draft);
   check_hosts(draft);
   check_placeholders(draft);
+  draft.lookup.used.clear();  // a check of its value gives a variable no effect
   set_identity(draft);
   set_engine_defaults(draft);
   set_store(draft);
