@@ -83,15 +83,17 @@ std::string failure_in(const spilo::json::Value& about) {
     const auto code = status == nullptr ? std::nullopt : status->get_int("code");
     if (!code) return "pgBackRest does not tell its status";
     if (*code >= 0 && *code <= 3) continue;
-    const auto reason = status->get_string("message");
+    // The agent shows only the end of a long message. Two lines have the cause; hints follow them.
+    const auto whole = status->get_string("message");
+    const auto reason = one_line(whole.substr(0, whole.find('\n', whole.find('\n') + 1)));
     const bool garbled =
         reason.find("CryptoError") != reason.npos || reason.find("FormatError") != reason.npos;
-    return fmt::format("{}status {} of pgBackRest: {}",
-                       garbled ? "is the passphrase right (BACKUP_PASSPHRASE, or "
-                                 "CLONE_BACKUP_PASSPHRASE for the source of a clone)? "
-                               : "",
+    return fmt::format("status {} of pgBackRest: {}{}",
                        *code,
-                       one_line(reason));
+                       reason,
+                       garbled ? "; check BACKUP_PASSPHRASE, or CLONE_BACKUP_PASSPHRASE for a "
+                                 "clone's source"
+                               : "");
   }
   return {};
 }
