@@ -298,11 +298,11 @@ TEST_CASE("appliance: a variable without the effect that its user expects gives 
 }
 
 TEST_CASE("appliance: a setting that no step reads is named") {
-  const Environment s3 = {{"WAL_S3_BUCKET", "b"},
-                          {"AWS_REGION", "r"},
-                          {"CLONE_METHOD", "CLONE_WITH_PGBACKREST"},
-                          {"CLONE_SCOPE", "old"}};
-  CHECK(joined(configure(with(s3), machine()).warnings) == "");
+  const Environment base = {{"WAL_S3_BUCKET", "b"},
+                            {"AWS_REGION", "r"},
+                            {"CLONE_METHOD", "CLONE_WITH_PGBACKREST"},
+                            {"CLONE_SCOPE", "old"}};
+  CHECK(joined(configure(with(base), machine()).warnings) == "");
   for (const std::string name : {"WALG_S3_STORAGE_CLASS",
                                  "WALE_TMPDIR",
                                  "BACKUP_PASSWORD",
@@ -317,7 +317,7 @@ TEST_CASE("appliance: a setting that no step reads is named") {
                                  "KUBERNETES_LABELS",
                                  "ENABLE_PG_MON",
                                  "HTTPS_PROXY"}) {
-    auto given = with(s3);
+    auto given = with(base);
     given[name] = "x";
     const auto result = configure(given, machine());
     CAPTURE(name);
