@@ -187,7 +187,7 @@ class Reader {
   }
 
   void read_own() {
-    RepositoryReader reader(lookup_, false, out_);
+    RepositoryReader reader(lookup_, false, out_.errors);
     const auto* place = reader.find_place();
     if (place == nullptr) {
       for (const auto& [name, text] : environment_) {
@@ -274,10 +274,10 @@ class Reader {
                    fmt::format("must be CLONE_WITH_PGBACKREST, CLONE_WITH_WALG or "
                                "CLONE_WITH_BASEBACKUP, but is \"{}\"",
                                *method));
-    RepositoryReader reader(lookup_, true, out_);
+    RepositoryReader reader(lookup_, true, out_.errors);
     const auto* place = reader.find_place();
     const bool has_own = place != nullptr;
-    if (!has_own) place = RepositoryReader(lookup_, false, out_).find_place();
+    if (!has_own) place = RepositoryReader(lookup_, false, out_.errors).find_place();
     if (place == nullptr)
       return error("CLONE_METHOD",
                    "asks for a clone from backups, but no variable names their repository, such as "
@@ -297,7 +297,7 @@ class Reader {
     auto variables = reader.tool_variables();
     if (walg)
       variables.merge(walg_variables(
-          *place, variable, reader.directory(scope == nullptr ? std::string() : *scope)));
+          *place, variable, reader.walg_directory(scope == nullptr ? std::string() : *scope)));
     out_.backups.source_variables = as_shell_commands(variables);
     add_clone_rows(*place, walg);
   }

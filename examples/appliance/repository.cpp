@@ -17,9 +17,9 @@ constexpr Place places[] = {{"BACKUP_DIRECTORY", "posix"},
                             {"WAL_S3_BUCKET", "s3"},
                             {"WALG_GS_PREFIX", "gcs"},
                             {"WALE_GS_PREFIX", "gcs"},
-                            {"WALE_GCS_PREFIX", "gcs"},
                             {"WAL_GS_BUCKET", "gcs"},
                             {"WAL_GCS_BUCKET", "gcs"},
+                            {"WALE_GCS_PREFIX", "gcs"},
                             {"WALG_AZ_PREFIX", "azure"}};
 
 std::string without_slashes(std::string text) {
@@ -28,7 +28,7 @@ std::string without_slashes(std::string text) {
   return text;
 }
 
-// Returns the region that is part of the name of a bucket or a host, such as eu-west-1, or an empty text.
+// Returns the region in the name of a bucket or a host, such as eu-west-1, or an empty text.
 std::string region_in(const std::string& name) {
   static const std::regex region(
       "(us|eu|ap|sa|ca|me|af|il|mx|cn)(-gov)?-(north|south|east|west|central|(north|south)(east|"
@@ -40,11 +40,11 @@ std::string region_in(const std::string& name) {
 
 }  // namespace
 
-RepositoryReader::RepositoryReader(Lookup& lookup, bool clone, BackupSettings& messages)
-    : lookup_(lookup), clone_(clone), messages_(messages) {}
+RepositoryReader::RepositoryReader(Lookup& lookup, bool clone, std::vector<std::string>& errors)
+    : lookup_(lookup), clone_(clone), errors_(errors) {}
 
 void RepositoryReader::error(std::string_view name, std::string_view sentence) {
-  messages_.errors.push_back(fmt::format("{}: {}", name, sentence));
+  errors_.push_back(fmt::format("{}: {}", name, sentence));
 }
 
 std::string RepositoryReader::named(std::string_view name) const {
@@ -70,17 +70,25 @@ void RepositoryReader::set(std::string_view option,
   conf_ += fmt::format("repo1-{}={}\n", option, text);
 }
 
-// Returns the name of the cluster's directory in the repository. If WAL_BUCKET_SCOPE_PREFIX is set
-// but empty, the name has no prefix.
 std::string RepositoryReader::directory(const std::string& scope) const {
+  const auto* space = lookup_.find("NAMESPACE");
+  const auto name = space == nullptr ? std::string() : without_slashes(*space);
+  return with_affixes(name.empty() ? name : name + "-", scope);
+}
+
+std::string RepositoryReader::walg_directory(const std::string& scope) const {
+  const auto* space = lookup_.find("NAMESPACE");
+  return space != nullptr && *space == "default" ? with_affixes("", scope) : directory(scope);
+}
+
+// WAL_BUCKET_SCOPE_PREFIX replaces `prefix`, even if the variable is empty.
+std::string RepositoryReader::with_affixes(const std::string& prefix,
+                                           const std::string& scope) const {
   const auto exact = [&](const char* name) {
     lookup_.used.insert(named(name));
     const auto found = lookup_.all.find(named(name));
     return found == lookup_.all.end() ? std::optional<std::string>() : found->second;
   };
-  const auto* space = lookup_.find("NAMESPACE");
-  auto prefix = space == nullptr || *space == "default" ? std::string() : without_slashes(*space);
-  if (!prefix.empty()) prefix += '-';
   return exact("WAL_BUCKET_SCOPE_PREFIX").value_or(prefix) + scope +
          exact("WAL_BUCKET_SCOPE_SUFFIX").value_or("");
 }
@@ -108,15 +116,6 @@ Repository RepositoryReader::read(const Place& place,
   out.variable = variable;
   conf_.clear();
   tool_variables_.clear();
-  if (const auto* space = lookup_.find("NAMESPACE");
-      space != nullptr && *space == "default" && !place.variable.ends_with("PREFIX") &&
-      !lookup_.all.contains(named("WAL_BUCKET_SCOPE_PREFIX")))
-    messages_.warnings.push_back(fmt::format(
-        "{0}: is not set, so the backups are in the directory {1}, as with the Spilo image. "
-        "Version 0.1 of this image used default-{1}. Set it to \"default-\" for that directory, or "
-        "to an empty text to end this warning",
-        named("WAL_BUCKET_SCOPE_PREFIX"),
-        directory(scope)));
   auto text = *lookup_.find(variable);
   const auto scheme = text.find("://");
   if (scheme != text.npos) text.erase(0, scheme + 3);

@@ -190,8 +190,7 @@ constexpr Variable table[] = {
      Type::text,
      "NAMESPACE-",
      "",
-     "Text before SCOPE in the repository's path. It may be empty. `NAMESPACE=default` adds no "
-     "text."},
+     "Text before SCOPE in the repository's path. It may be empty."},
     {"WAL_BUCKET_SCOPE_SUFFIX",
      Type::text,
      "",

@@ -64,7 +64,6 @@ TEST_CASE("appliance: a repository, and lines of pgBackRest's configuration") {
       {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "/prod/"}}, {"repo1-path=/b/prod-demo"}},
       {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "prod"}, {"WAL_BUCKET_SCOPE_PREFIX", ""}},
        {"repo1-path=/b/demo"}},
-      {{{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "default"}}, {"repo1-path=/b/demo"}},
       {with(s3, {{"AWS_REGION", "cn-north-1"}}),
        {"repo1-s3-endpoint=s3.cn-north-1.amazonaws.com.cn"}},
       {with(s3,
@@ -207,6 +206,19 @@ TEST_CASE("appliance: the source of a clone is described like the cluster's own 
   const auto& walg = other.backups.source_variables;
   CHECK(walg.find("export AWS_SECRET_ACCESS_KEY='it'\\''s'\n") != std::string::npos);
   CHECK(walg.find("export WALG_S3_PREFIX='s3://c/spilo/old/wal/15'\n") != std::string::npos);
+}
+
+TEST_CASE("appliance: with NAMESPACE=default, each tool finds the backups that it has made") {
+  const auto backups = make_backups({{"BACKUP_DIRECTORY", "/b"},
+                                     {"NAMESPACE", "default"},
+                                     {"CLONE_METHOD", "CLONE_WITH_WALG"},
+                                     {"CLONE_SCOPE", "old"},
+                                     {"CLONE_WAL_GS_BUCKET", "g"}},
+                                    server())
+                           .backups;
+  CHECK(backups.own.address == "/b/default-demo");
+  CHECK(backups.source.address == "gcs://g/spilo/default-old/pgbackrest");
+  CHECK(backups.source_variables.find("'gs://g/spilo/old/wal/15'") != std::string::npos);
 }
 
 TEST_CASE("appliance: the tools get the variables of the source, not those of this cluster") {

@@ -326,15 +326,6 @@ TEST_CASE("appliance: a setting that no step reads is named") {
   }
 }
 
-TEST_CASE("appliance: the warning about NAMESPACE=default names the directory of version 0.1") {
-  auto given = with({{"BACKUP_DIRECTORY", "/b"}, {"NAMESPACE", "default"}});
-  CHECK(joined(configure(given, machine()).warnings).find("default-demo") != std::string::npos);
-  given["WAL_BUCKET_SCOPE_PREFIX"] = "default-";
-  const auto kept = configure(given, machine());
-  CHECK(kept.backups.own.address == "/b/default-demo");
-  CHECK(joined(kept.warnings) == "");
-}
-
 TEST_CASE("appliance: a small /dev/shm is named before PostgreSQL fails") {
   auto facts = machine();
   facts.shared_memory_mib = 256;
