@@ -121,7 +121,10 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
       out.archive = archive.get_string("id");
     }
   const auto* backups = about.find("backup");
-  if (backups == nullptr || backups->as_array() == nullptr) return out;
+  if (backups == nullptr || backups->as_array() == nullptr || backups->as_array()->empty()) {
+    if (about.find("status")->get_int("code") == 0) return no_list(text);  // 0 means: has backups
+    return out;
+  }
   for (const auto& entry : *backups->as_array()) {
     Backup backup;
     backup.label = entry.get_string("label");

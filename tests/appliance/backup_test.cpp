@@ -375,7 +375,8 @@ TEST_CASE("appliance: a repository is empty only if its tool says so") {
     CHECK(parse_catalog(text).has_error());
     CHECK(parse_walg_catalog(text).has_error());
   }
-  CHECK(parse_catalog("[]").has_error());
+  for (const char* text : {"[]", R"([{"backup":[],"status":{"code":0}}])"})
+    CHECK(parse_catalog(text).has_error());
   for (const char* text : {"[]", "INFO: 2026/05/06 07:08:09.1 No backups found\n"})
     CHECK(parse_walg_catalog(text).value().backups.empty());
   const auto walg = parse_walg_catalog(
