@@ -186,7 +186,7 @@ int start(const Configuration& configuration,
   if (empty) {
     problem = image_problem(configuration);
     if (problem.empty())
-      problem = repository_problem(configuration.backups, standby_variable(configuration));
+      problem = repository_problem(configuration.backups, standby_variable(configuration), json);
   }
   if (!problem.empty()) return refuse(problem);
   if (refresh(configuration.tls, std::time(nullptr), problem) == Refreshed::failed)

@@ -10,6 +10,7 @@
 #include <system_error>
 
 #include "configure.hpp"
+#include "log.hpp"
 #include "tools.hpp"
 
 namespace appliance {
@@ -27,26 +28,17 @@ bool is_in_image(const std::string& directory) {
          (place.stx_mask & STATX_MNT_ID) != 0 && place.stx_mnt_id == root.stx_mnt_id;
 }
 
-// Returns an error message if the backups in the repository belong to another cluster than this
-// standby cluster. If the store has a configuration of the cluster, the cluster is not new, and the
-// backups are its own.
-std::string standby_problem(const Backups& plan, const std::string& variable) {
-  const auto asked =
-      run({"spiloctl", "-c", configuration_file(plan.server.run_dir), "show-config"}, 20s);
-  if (asked.ok()) return {};
-  if (asked.output.find("has no configuration") == std::string::npos)
-    return "the store does not tell whether this cluster exists: " + asked.words();
-  return fmt::format(
-      "{}: asks for a standby cluster, but {} already holds the backups of a cluster, and both "
-      "would archive into it after `spiloctl promote-cluster`. Set another SCOPE, or "
-      "WAL_BUCKET_SCOPE_SUFFIX=-2, on each node of the standby cluster",
-      variable,
-      plan.own.address);
+// Writes to the repository, and then lists its backups. Errors are those of read_catalog().
+spilo::Result<Catalog> write_and_list(const std::string& conf) {
+  const auto written = run(pgbackrest(conf, {"--io-timeout=10", "repo-put", "check"}), 60s, "ok\n");
+  if (!written.ok())
+    return spilo::Error(spilo::errc::command_failed, "does not answer: " + written.words());
+  return read_catalog(conf);
 }
 
 }  // namespace
 
-std::string repository_problem(const Backups& plan, const std::string& standby) {
+std::string repository_problem(const Backups& plan, const std::string& standby, bool json) {
   const auto& own = plan.own;
   if (own.variable.empty()) return {};
   if (own.address.starts_with('/')) {
@@ -65,15 +57,26 @@ std::string repository_problem(const Backups& plan, const std::string& standby) 
           own.variable,
           own.address);
   }
-  const auto conf = own_conf(plan.server.run_dir);
-  const auto unusable = [&](const std::string& reason) {
-    return fmt::format("{}: the repository {} {}", own.variable, own.address, reason);
-  };
-  const auto written = run(pgbackrest(conf, {"--io-timeout=10", "repo-put", "check"}), 60s, "ok\n");
-  if (!written.ok()) return unusable("does not answer: " + written.words());
-  const auto catalog = read_catalog(conf);
-  if (!catalog) return unusable(catalog.error().detail());
-  return standby.empty() || catalog->system_id.empty() ? "" : standby_problem(plan, standby);
+  const auto& run_dir = plan.server.run_dir;
+  const auto catalog = write_and_list(own_conf(run_dir));
+  if (catalog && (standby.empty() || catalog->system_id.empty())) return {};
+  // The cluster exists if the store has its configuration.
+  const auto asked = run({"spiloctl", "-c", configuration_file(run_dir), "show-config"}, 20s);
+  if (!catalog) {
+    const auto problem = fmt::format(
+        "{}: the repository {} {}", own.variable, own.address, catalog.error().detail());
+    if (!asked.ok()) return problem;
+    write_log(json, "warning: " + problem + ". The cluster exists, so this node starts anyway");
+  }
+  if (asked.ok()) return {};
+  if (asked.output.find("has no configuration") == std::string::npos)
+    return "the store does not tell whether this cluster exists: " + asked.words();
+  return fmt::format(
+      "{}: asks for a standby cluster, but {} already holds the backups of a cluster, and both "
+      "would archive into it after `spiloctl promote-cluster`. Set another SCOPE, or "
+      "WAL_BUCKET_SCOPE_SUFFIX=-2, on each node of the standby cluster",
+      standby,
+      own.address);
 }
 
 }  // namespace appliance

@@ -49,12 +49,18 @@ until_true 90 at_least slow 1 'full '
 kill_container slow
 
 say "a repository that can't be read does not count as empty"
-start_node bad3 10.77.0.22 BACKUP_PASSPHRASE=wrong
+start_node bad3 10.77.0.22 NAMESPACE=new WAL_BUCKET_SCOPE_PREFIX= BACKUP_PASSPHRASE=wrong
 start_node bad4 10.77.0.23 SCOPE=bad4 CLONE_METHOD=CLONE_WITH_WALG CLONE_SCOPE=demo CLONE_BACKUP_PASSPHRASE=wrong
 until_true 30 ended bad3
 logged bad3 '^error: BACKUP_DIRECTORY: .* can.t be read: .*BACKUP_PASSPHRASE' || die "no sentence about BACKUP_PASSPHRASE"
 until_true 30 logged bad4 '/backups/demo can.t be read: .*CLONE_BACKUP_PASSPHRASE'
 kill_container bad4 || true # it may have given up already
+
+say "a replica copies the leader although it can't read the repository"
+start_node n3 10.77.0.24 BACKUP_PASSPHRASE=wrong
+until_true 60 row n1 n3 'Replica.*streaming'
+logged n3 '^warning: BACKUP_DIRECTORY: .* can.t be read' || die "no warning about the repository"
+stop_container n3
 
 say "a leader is lost before it has archived its WAL" # its successor makes a new backup after some minutes, which is checked last
 start_node w1 10.77.0.31 SCOPE=wal

@@ -28,10 +28,10 @@ make_bucket() { /usr/bin/python3 -c 'from urllib.request import *; urlopen(Reque
 until_true 60 make_bucket
 
 say "a bucket that does not exist stops the container"
-start_node bad 10.77.0.20 WAL_S3_BUCKET=missing
+start_node bad 10.77.0.20 SCOPE=bad WAL_S3_BUCKET=missing
 start_node n1 10.77.0.11
 until_true 60 ended bad
-logged bad '^error: WAL_S3_BUCKET: the repository s3://missing/spilo/demo/pgbackrest does not answer' || die "no sentence about WAL_S3_BUCKET"
+logged bad '^error: WAL_S3_BUCKET: the repository s3://missing/spilo/bad/pgbackrest does not answer' || die "no sentence about WAL_S3_BUCKET"
 
 say "the first backup"
 until_true 90 at_least n1 1 'full '
