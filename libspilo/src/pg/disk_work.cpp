@@ -31,7 +31,7 @@ DiskWork start_disk_work(const asio::any_io_executor& executor, std::function<vo
 Async<void> wait_for(DiskWork work) {
   const auto waited = co_await work->async_wait(asio::posix::stream_descriptor::wait_read,
                                                 asio::as_tuple(asio::use_awaitable));
-  if (std::get<0>(waited)) co_return Error(errc::cancelled);
+  if (std::get<0>(waited)) co_return Error(errc::cancelled, "wait for the disk");
   co_return Result<void>{};
 }
 

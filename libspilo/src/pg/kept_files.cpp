@@ -6,12 +6,10 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <charconv>
-#include <fstream>
-#include <map>
 
 #include "files.hpp"
-#include "spilo/pg/command.hpp"
+#include "kept_copies.hpp"
+#include "long_disk_work.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
@@ -21,7 +19,6 @@ namespace {
 
 constexpr Duration keep_limit = std::chrono::hours(6);
 constexpr const char* complete = "/complete";  // the mark in kept_dir
-constexpr const char* control_file = "global/pg_control";
 
 // Returns the files that pg_rewind would change. Its dry run prints "pg_rewind: base/5/1259
 // (NONE)", even for a file in which only some blocks change. Some versions print "debug: " before
@@ -46,31 +43,15 @@ std::vector<std::string> changed_files(std::string_view output) {
   return out;
 }
 
-// Reads a list of files, with a size and a path in each line.
-std::map<std::string, std::uint64_t> read_sizes(const std::string& path) {
-  std::map<std::string, std::uint64_t> out;
-  std::ifstream file(path);
-  for (std::string line; std::getline(file, line);) {
-    const auto space = line.find(' ');
-    std::uint64_t size = 0;
-    std::from_chars(line.data(), line.data() + std::min(space, line.size()), size);
-    if (space != std::string::npos) out[line.substr(space + 1)] = size;
-  }
-  return out;
+Async<void> run_copies(Clock& clock,
+                       const Places& places,
+                       Result<void> (KeptCopies::*step)() const) {
+  LongDiskWork work = [data_dir = places.data_dir(), kept_dir = places.kept_dir(), step](
+                          const std::atomic<bool>& called_off) {
+    return (KeptCopies(data_dir, kept_dir, called_off).*step)();
+  };
+  return run_disk_work(clock, std::move(work), clock.now() + keep_limit);
 }
-
-Async<void> run_shell(Clock& clock, std::string script, std::string data_dir, std::string kept) {
-  Command command("/bin/sh");
-  command.arg("-c").arg(std::move(script)).arg("sh").arg(data_dir).arg(kept);
-  command.env("LC_ALL", "C").env(writes_to, data_dir);
-  const auto outcome = co_await run_program(clock, command, clock.now() + keep_limit);
-  if (outcome.has_error()) co_return outcome.error();
-  if (!outcome->ok()) co_return Error(errc::command_failed, outcome->last_words());
-  co_return Result<void>{};
-}
-
-constexpr const char* list_sizes =
-    "cd \"$1\" && find -L . -path ./spilo -prune -o -type f -printf '%s %P\\n' >\"$2/";
 
 }  // namespace
 
@@ -146,68 +127,20 @@ Async<bool> KeptFiles::keep(std::string listed) {
   if (kept.has_value()) kept = write_file(places_.kept_dir() + "/link-list", links, 0600);
   if (kept.has_value()) {
     say_(fmt::format("keeping {} MB that pg_rewind changes", bytes >> 20));
-    kept = co_await run_shell(
-        clock_,
-        fmt::format("{}sizes\" && cp -a --parents -t \"$2/files\" -- {} && xargs -0r -a "
-                    "\"$2/list\" cp -a --parents --reflink=auto -t \"$2/files\" -- && xargs -0r -a "
-                    "\"$2/link-list\" cp -a --parents -t \"$2/links\" -- && sync -f \"$2\"",
-                    list_sizes,
-                    control_file),
-        places_.data_dir(),
-        places_.kept_dir());
+    kept = co_await run_copies(clock_, places_, &KeptCopies::make);
   }
   if (kept.has_value())
     kept = write_file(places_.kept_dir() + complete, identity_of(places_.data_dir()), 0600);
   if (kept.has_value()) co_return true;
   co_await remove();
+  if (kept.error().is(errc::cancelled)) co_return kept.error();
   co_return refuse(kept.error().text());
 }
 
-// Undoes what pg_rewind has changed. If this call is interrupted, the next one starts from the
-// beginning. Hard links need no room on a full disk, but can't lead to the disk of a tablespace.
-// The control file is overwritten in place, because it identifies the data (see home_of()). With
-// another control file, this node would not count as a synchronous standby that has its commits.
 Async<void> KeptFiles::put_back() {
   say_("taking back what an interrupted pg_rewind has changed");
   end_writers_of(places_.data_dir());
-  auto done = co_await run_shell(
-      clock_,
-      // An earlier version of the agent did not keep symbolic links, so this list might not exist.
-      fmt::format(
-          "if [ -e \"$2/link-list\" ]; then cd \"$2/links\" && xargs -0r -a \"$2/link-list\" "
-          "cp -a --parents --remove-destination -t \"$1\" -- || exit; fi; "
-          "cd \"$1\" && xargs -0r -a \"$2/directories\" mkdir -p -- && cd \"$2/files\" && "
-          "for how in --link --reflink=auto; do xargs -0r -a \"$2/list\" cp -a --parents "
-          "--remove-destination $how -t \"$1\" -- && break; done && "
-          "dd if={0} of=\"$1/{0}\" conv=notrunc status=none && {1}now\"",
-          control_file,
-          list_sizes),
-      places_.data_dir(),
-      places_.kept_dir());
-  if (done.has_error()) co_return done.error().in("undo pg_rewind");
-  // If the source server changed after the dry run, pg_rewind has also changed files that were not
-  // kept. Their sizes show this. A file that has grown can be truncated, but one that has shrunk
-  // can't be restored.
-  const auto before = read_sizes(places_.kept_dir() + "/sizes");
-  const auto now = read_sizes(places_.kept_dir() + "/now");
-  for (const auto& [name, size] : before) {
-    const auto found = now.find(name);
-    if (found == now.end() || found->second < size)
-      co_return Error(
-          errc::command_failed,
-          fmt::format("undo pg_rewind: {} was changed, but no copy of it was kept", name));
-    const auto path = places_.data_dir() + "/" + name;
-    if (found->second > size && ::truncate(path.c_str(), static_cast<off_t>(size)) != 0)
-      co_return Error(errc::command_failed, "undo pg_rewind: truncate " + path);
-  }
-  for (const auto& [name, size] : now)
-    if (!before.contains(name)) ::unlink((places_.data_dir() + "/" + name).c_str());
-  // The WAL and the tablespaces can be on other volumes.
-  done = co_await run_shell(clock_,
-                            R"(for place in "$1" "$1"/pg_wal "$1"/pg_tblspc/*; do )"
-                            R"(test ! -e "$place" || sync -f -- "$place" || exit; done)",
-                            places_.data_dir(),
-                            places_.kept_dir());
+  const auto done = co_await run_copies(clock_, places_, &KeptCopies::put_back);
   if (done.has_error()) co_return done.error().in("undo pg_rewind");
   auto marked = data_.mark_rewinding(false);
   if (marked.has_error()) co_return marked.error();
