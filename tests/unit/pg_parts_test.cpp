@@ -183,8 +183,8 @@ TEST_CASE("a standby that can't replay what it has received counts only what it 
   const auto stalled = look(Lsn{5}, false, t0 + 2s);
   CHECK(replay.stalled());
   CHECK(stalled.received == Lsn{5});
-  CHECK(!replay.refuses_log(stalled, false, t0 + 2s));
-  CHECK(replay.refuses_log(stalled, false, t0 + 62s));
+  CHECK(!replay.refuses_log(stalled, t0 + 2s));
+  CHECK(replay.refuses_log(stalled, t0 + 62s));
   CHECK(replay.lacks_wal(stalled, true, false, t0));
   CHECK(!replay.lacks_wal(stalled, true, true, t0));  // the archive may have the missing WAL
   look(Lsn{6}, false, t0 + 63s);
@@ -385,4 +385,39 @@ TEST_CASE("the end of a timeline is sent from the file of the next timeline") {
   CHECK(sent_file(Lsn{0x300000}, size, twice) == "000000020000000000000003");
   CHECK(sent_file(Lsn{0x300100}, size, twice) == "0000000000000003");
   CHECK(sent_file(Lsn{0x300200}, size, twice) == "0000000000000003");
+}
+
+TEST_CASE("a standby's next record is complete, invalid, or only begun") {
+  const test::Directory directory;
+  std::filesystem::create_directory(directory.path() + "/pg_wal");
+  constexpr std::uint64_t page = 8192;
+  constexpr std::uint64_t size = 1 << 20;
+  ControlData control;
+  control.timeline = TimelineId{1};
+  control.wal_block_size = page;
+  control.wal_segment_size = size;
+  std::string wal(3 * page, '\0');
+  const auto set = [&](std::uint64_t offset, auto value) {
+    std::memcpy(wal.data() + offset, &value, sizeof value);
+  };
+  const auto has_next = [&](std::uint64_t received) {
+    directory.write("pg_wal/000000010000000000000001", wal);
+    return has_next_record(directory.path(), control, Lsn{size + 8000}, Lsn{size + received});
+  };
+  // A record of 20,000 bytes begins at 8000.
+  for (std::uint64_t begin = 0; begin < wal.size(); begin += page) {
+    set(begin, std::uint32_t{0x0001D110});
+    set(begin + 8, size + begin);
+  }
+  set(8000, std::uint32_t{20'000});
+  set(8008, size + 7000);
+  set(page + 16, std::uint32_t{20'000 - 192});
+  set(2 * page + 16, std::uint32_t{20'000 - 192 - (page - 24)});
+  for (const auto received : {std::uint64_t{8000}, page, 2 * page, 3 * page})
+    CHECK_FALSE(has_next(received));
+  CHECK(has_next(4 * page));
+  set(2 * page + 16, std::uint32_t{7});  // the page continues another record
+  CHECK(has_next(3 * page));
+  set(8008, std::uint64_t{0x4141414141414141});  // no record begins here
+  CHECK(has_next(page));
 }

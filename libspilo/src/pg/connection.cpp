@@ -16,6 +16,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 #include <cctype>
+#include <clocale>
 #include <cstdlib>
 #include <set>
 
@@ -48,6 +49,17 @@ std::string one_line(const char* message) {
   return out;
 }
 
+// Makes a call of libpq with English messages, even if the program has chosen another locale. libpq's
+// own errors have no SQLSTATE, so only their text tells them apart.
+template <class Call>
+auto untranslated(Call call) {
+  static const locale_t plain = ::newlocale(LC_ALL_MASK, "C", nullptr);
+  const locale_t chosen = ::uselocale(plain);
+  const auto result = call();
+  ::uselocale(chosen);
+  return result;
+}
+
 void ignore_notice(void*, const char*) {}
 
 // Waits until libpq's socket is ready. Waits on a duplicate of the socket, because libpq might
@@ -71,13 +83,14 @@ asio::awaitable<bool> wait_socket(Clock& clock,
 
 std::string_view refused_login_cure(std::string_view message) {
   const auto has = [&](std::string_view part) { return message.find(part) != message.npos; };
-  if (has("password authentication failed"))
+  // The output of PostgreSQL's programs has no SQLSTATE.
+  if (sqlstate_in(message) == "28P01" || has("password authentication failed"))
     return "; the password under postgresql.authentication is not the one that this server has: "
            "correct it there, or with ALTER ROLE on the primary";
   if (has("no password supplied"))
     return "; this account has no password under postgresql.authentication: set one there on every "
            "node, and with ALTER ROLE on the primary";
-  if (has("no pg_hba.conf entry"))
+  if (has("pg_hba.conf"))  // each translation has the name of the file
     return "; that server lets it in with a line in its postgresql.pg_hba";
   if (has("certificate verify failed"))
     return "; the certificate of that server has expired, or the file sslrootcert does not have "
@@ -230,14 +243,41 @@ struct Connection::Impl {
     co_return Error(cancelled ? errc::cancelled : errc::ambiguous, text);
   }
 
+  static bool is_cancelled(const asio::cancellation_state& state) {
+    return state.cancelled() != asio::cancellation_type::none;
+  }
+
+  // Waits for more of the answer. A failure closes the connection.
+  Async<Rows> receive(TimePoint deadline) {
+    const bool ready =
+        co_await wait_socket(clock, PQsocket(pg.get()), Descriptor::wait_read, deadline);
+    const auto state = co_await asio::this_coro::cancellation_state;
+    if (!ready) co_return co_await lost("no answer by the deadline", is_cancelled(state));
+    if (PQconsumeInput(pg.get()) == 0)
+      co_return co_await lost(one_line(PQerrorMessage(pg.get())), false);
+    co_return Rows();
+  }
+
+  // Waits for the first message after START_REPLICATION, because the server opens the WAL only after
+  // it has accepted that command. If the message is an error, it is the next result. If it is WAL,
+  // closes the connection, and returns no rows.
+  Async<Rows> try_stream(TimePoint deadline) {
+    for (;;) {
+      char* message = nullptr;
+      const int length = PQgetCopyData(pg.get(), &message, 1);
+      PQfreemem(message);
+      if (length > 0) drop();
+      if (length != 0) co_return Rows();
+      auto received = co_await receive(deadline);
+      if (received.has_error()) co_return received;
+    }
+  }
+
   // Sends the query, and reads all results. If there are several errors, returns the first one.
   Async<Rows> finish(TimePoint deadline) {
     co_await asio::this_coro::throw_if_cancelled(false);
     Rows rows;
     std::string failure;
-    const auto is_cancelled = [](const asio::cancellation_state& state) {
-      return state.cancelled() != asio::cancellation_type::none;
-    };
     for (int left = 1; left == 1;) {
       left = PQflush(pg.get());
       if (left < 0) co_return co_await lost(one_line(PQerrorMessage(pg.get())), false);
@@ -248,18 +288,19 @@ struct Connection::Impl {
       if (!ready) co_return co_await lost("could not send by the deadline", is_cancelled(state));
     }
     sqlstate.clear();
-    for (;;) {
+    for (bool streams = false;;) {
       while (PQisBusy(pg.get()) != 0) {
-        const bool ready =
-            co_await wait_socket(clock, PQsocket(pg.get()), Descriptor::wait_read, deadline);
-        const auto state = co_await asio::this_coro::cancellation_state;
-        if (!ready) co_return co_await lost("no answer by the deadline", is_cancelled(state));
-        if (PQconsumeInput(pg.get()) == 0)
-          co_return co_await lost(one_line(PQerrorMessage(pg.get())), false);
+        auto received = co_await receive(deadline);
+        if (received.has_error()) co_return received;
       }
       const ResultPtr result(PQgetResult(pg.get()));
       if (!result) break;
       const auto status = PQresultStatus(result.get());
+      if (status == PGRES_COPY_BOTH && !std::exchange(streams, true)) {
+        auto tried = co_await try_stream(deadline);
+        if (tried.has_error() || !pg) co_return tried;
+        continue;
+      }
       // Close this connection: before the data of COPY are transferred, the server answers no other
       // query.
       if (status == PGRES_COPY_OUT || status == PGRES_COPY_IN || status == PGRES_COPY_BOTH)
@@ -332,7 +373,8 @@ Async<std::unique_ptr<Connection>> Connection::open(Clock& clock,
   keywords.push_back(nullptr);
   values.push_back(nullptr);
   auto impl = std::make_unique<Impl>(clock, where);
-  impl->pg.reset(PQconnectStartParams(keywords.data(), values.data(), 0));
+  impl->pg.reset(
+      untranslated([&] { return PQconnectStartParams(keywords.data(), values.data(), 0); }));
   PGconn* pg = impl->pg.get();
   if (pg == nullptr) throw std::bad_alloc();
   // In the verbose form, an error message contains the SQLSTATE. It distinguishes a server that is
@@ -350,7 +392,7 @@ Async<std::unique_ptr<Connection>> Connection::open(Clock& clock,
     if (!ready)
       co_return Error(errc::timed_out,
                       fmt::format("connect to PostgreSQL at {}: no answer in time", where));
-    polled = PQconnectPoll(pg);
+    polled = untranslated([pg] { return PQconnectPoll(pg); });
   }
   if (polled == PGRES_POLLING_FAILED) {
     const auto message = one_line(PQerrorMessage(pg));

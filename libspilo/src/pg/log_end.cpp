@@ -226,6 +226,48 @@ Lsn end_without_gap(const std::string& data_dir,
   return std::min(end, Lsn{next});
 }
 
+bool has_next_record(const std::string& data_dir,
+                     const ControlData& control,
+                     Lsn replayed,
+                     Lsn received) {
+  const std::uint64_t size = control.wal_segment_size;
+  const std::uint64_t page = control.wal_block_size;
+  if (size == 0 || page == 0 || received <= replayed) return false;
+  const auto segments = segments_of(data_dir + "/pg_wal", control, true);
+  const auto read = [&](std::uint64_t position, std::size_t length) {
+    const Segment* newest = nullptr;
+    for (const auto& segment : segments)
+      if (segment.begin == position / size * size && segment.has_page(position % size / page) &&
+          (newest == nullptr || segment.timeline > newest->timeline))
+        newest = &segment;
+    return newest != nullptr ? read_at(newest->path, position % size, length) : std::string();
+  };
+  const auto after_header = [&](std::uint64_t position) {
+    if (position % page != 0) return position;
+    return position + (position % size == 0 ? long_header : short_header);
+  };
+  auto next = after_header(to_int(replayed));
+  const auto header = read(next, std::min<std::size_t>(record_header, page - next % page));
+  if (header.empty() || next >= to_int(received)) return false;
+  std::uint64_t rest = at<std::uint32_t>(header, 0);
+  // A record has at most 1 GB, and its header has the position of the record before it.
+  constexpr std::uint64_t distance_max = std::uint64_t{2} << 30;
+  const bool linked = header.size() < 16 || next - at<std::uint64_t>(header, 8) < distance_max;
+  if (rest < record_header || !linked) return true;
+  // Follow the record to its end, or to the last page that was received.
+  for (;;) {
+    const auto room = page - next % page;
+    if (rest <= room) return next + rest <= to_int(received);
+    if (next + room >= to_int(received)) break;
+    rest -= room;
+    next = after_header(next + room);
+  }
+  if (next / page == to_int(replayed) / page) return false;
+  const auto last = read(next / page * page, short_header);
+  return !last.empty() && ((at<std::uint16_t>(last, 2) & begins_with_rest) == 0 ||
+                           at<std::uint32_t>(last, 16) != rest);
+}
+
 bool log_goes_past(const std::string& data_dir,
                    const ControlData& control,
                    const std::vector<TimelineEnd>& history) {

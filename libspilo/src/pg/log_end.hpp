@@ -22,6 +22,12 @@ bool log_goes_on(const std::string& data_dir, const ControlData& control, Lsn po
 // For a standby: returns the beginning of the first segment between `replayed` and `end` that pg_wal
 // lacks. Without such a segment, returns `end`. The replay has opened its present segment already.
 Lsn end_without_gap(const std::string& data_dir, const ControlData& control, Lsn replayed, Lsn end);
+// For a standby: whether the WAL between `replayed` and `received` is enough to read the next record,
+// or to see that this record is invalid. False: that WAL is only the beginning of a record, or can't be read.
+bool has_next_record(const std::string& data_dir,
+                     const ControlData& control,
+                     Lsn replayed,
+                     Lsn received);
 // For a standby that is down: whether pg_wal has WAL of a timeline after the end of that timeline in
 // the upstream's `history`. Timelines before the standby's own one do not count. Like log_end(), this
 // also finds incomplete records.

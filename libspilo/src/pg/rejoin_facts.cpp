@@ -205,32 +205,32 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   co_return facts;
 }
 
-bool PgController::Impl::wal_is_gone() const {
-  return server_log.last_words_of_receiver().find("has already been removed") != std::string::npos;
-}
-
 // Sets `wal_gone`, `needs_archive` and `cannot_replay` for a standby that has just reported `live`.
 boost::asio::awaitable<void> PgController::Impl::find_stream_problem(ha::Upstream upstream,
                                                                      const NodeView* live) {
   bool refused = false;
   if (!live->streaming && follows(upstream)) {
+    const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
+    const bool gone = removed.has_value() && *removed;
+    needs_archive = configuration.restores() && gone;
     // While the server replays the WAL that it already has, it does not ask for more. So it does not
     // matter yet whether the upstream has removed WAL.
-    const bool needs_position = !replay.busy();
-    const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
-    needs_archive = configuration.restores() && removed.has_value() && *removed;
-    refused = removed.has_value() && needs_position ? *removed : wal_is_gone();
     // The upstream also removes WAL that it has sent. The server may have connected since its report.
-    refused = refused && !has_streaming_receiver(postmaster.pid());
+    refused = gone && !live->replays && !has_streaming_receiver(postmaster.pid());
   }
   wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
-  // If the WAL receiver can't connect, or still waits for its connection, the WAL is not the reason.
-  const auto words = live->streaming ? std::string() : server_log.last_words_of_receiver();
-  const auto says = [&words](std::string_view text) { return words.find(text) != words.npos; };
-  if (says("could not connect") || says("could not start WAL streaming") ||
-      start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s)
-    co_return;
-  cannot_replay = replay.refuses_log(*live, says("terminating walreceiver process"), clock.now());
+  if (live->streaming || live->replays || live->replay_paused) co_return;
+  // PostgreSQL soon ends a WAL receiver whose WAL it can't replay.
+  if (start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s) co_return;
+  // `live` does not count the WAL of a stalled replay as received.
+  const auto answer = co_await session.ask("SELECT pg_last_wal_receive_lsn()", answer_due());
+  const auto control = read_control_file(options.data_dir);
+  if (answer.has_error() || control.has_error()) co_return;
+  const auto received = parse_lsn(answer->text(0, 0)).value_or(Lsn{});
+  if (!has_next_record(options.data_dir, *control, live->replayed, received)) co_return;
+  // The startup process may only sleep for wal_retrieve_retry_interval.
+  wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  cannot_replay = replay.refuses_log(*live, clock.now());
 }
 
 // Whether this standby can't finish its start, because its upstream has removed WAL that it lacks.
@@ -258,9 +258,7 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
   if (postmaster.live() && has_streaming_receiver(postmaster.pid())) co_return false;
   NodeView position;
   position.replayed = *gap;
-  // The upstream may refuse the account for pg_rewind. Then the log of the running server tells the
-  // upstream's last answer.
-  const bool refused = removed.has_value() ? *removed : (postmaster.live() && wal_is_gone());
+  const bool refused = removed.has_value() && *removed;
   co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
 }
 

@@ -50,11 +50,11 @@ TimelineId ReplayWatch::waits_at_end_of(const NodeView* live,
   return line != history.end() ? line->timeline : TimelineId{};
 }
 
-bool ReplayWatch::refuses_log(const NodeView& live, bool ended, TimePoint now) {
+bool ReplayWatch::refuses_log(const NodeView& live, TimePoint now) {
   // While the replay is paused, is delayed or waits for a query, the standby asks for no WAL and
   // does not restart its WAL receiver. That is no sign of a problem.
   const bool asks = !live.replay_paused && !busy_;
-  return refused_log_.lasts(asks && (stalled_ || ended), live.replayed, now) >= 1min;
+  return refused_log_.lasts(asks, live.replayed, now) >= 1min;
 }
 
 bool ReplayWatch::lacks_wal(const NodeView& live, bool refused, bool restores, TimePoint now) {

@@ -18,17 +18,15 @@ class ReplayWatch {
   // Notes that the WAL up to `received` is intact only up to `intact`. Until the standby gets
   // more WAL, look() counts the rest only once it is replayed.
   void note_damage(Lsn intact, Lsn received) noexcept { damage_ = {intact, received}; }
-  bool busy() const noexcept { return busy_; }
   // True if the standby has received much more WAL than it has replayed, but does not replay now.
   bool idles() const noexcept { return idles_; }
   // True if the standby has received WAL that it can't replay.
   bool stalled() const noexcept { return stalled_; }
 
   // True if PostgreSQL has been unable to replay the received WAL for a minute. PostgreSQL then
-  // ends the WAL receiver and starts it again, without end. Call this only after the upstream has
-  // answered, so that an unreachable upstream does not count. `ended`: PostgreSQL has ended the WAL
-  // receiver.
-  bool refuses_log(const NodeView& live, bool ended, TimePoint now);
+  // ends the WAL receiver and starts it again, without end. Call this only if the standby needs no
+  // more WAL for its next record: see has_next_record().
+  bool refuses_log(const NodeView& live, TimePoint now);
   // True if the standby needs WAL that it can't get any more. `refused`: the upstream has removed
   // this WAL. `restores`: the archive might still have it, so the standby gets 10 minutes to find it
   // there. False while the replay is paused, because an operator might need the data as they are.

@@ -12,7 +12,9 @@
 #include <filesystem>
 #include <fstream>
 #include <iterator>
+#include <set>
 #include <string_view>
+#include <vector>
 
 #include "files.hpp"
 #include "spilo/pg/command.hpp"
@@ -22,21 +24,44 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// Returns the lines that give the reason for a failure: about 800 characters.
+// The first message of a start has the version of PostgreSQL. No translation changes this part of it.
+constexpr std::string_view start_mark = ", compiled by ";
+// PostgreSQL writes this between the severity and the text of a message, in all languages.
+constexpr std::string_view after_severity = ":  ";
+
+bool has(std::string_view text, std::string_view mark) {
+  return text.find(mark) != text.npos;
+}
+
+// Whether a line of an English log can give the reason for a failure. Not the refusals of clients, and
+// not the hint that only names the logging collector's file.
+bool is_telling(std::string_view line) {
+  return !has(line, "FATAL:  the database system is ") &&
+         (has(line, "FATAL") || has(line, "PANIC") || has(line, "ERROR") ||
+          has(line, "could not") || (has(line, "HINT") && !has(line, "log output")));
+}
+
+// Returns the lines that give the reason for a failure: about 800 characters. Of a log in another
+// language than English, these are the last lines. A repeated message counts once, because a long
+// start refuses many clients.
 std::string telling_lines(std::string_view text) {
+  const bool english = has(text, "starting PostgreSQL") || has(text, "system is shut down");
+  std::vector<std::string_view> lines;
+  std::set<std::string_view> messages;
+  while (!text.empty()) {
+    const auto line = text.substr(0, text.find('\n'));
+    text.remove_prefix(std::min(line.size() + 1, text.size()));
+    const auto message = line.substr(has(line, after_severity) ? line.find(after_severity) : 0);
+    if (!line.empty() && (!english || is_telling(line)) && messages.insert(message).second)
+      lines.push_back(line);
+  }
+  if (!english) std::ranges::reverse(lines);
   std::string chosen;
-  while (!text.empty() && chosen.size() < 800) {
-    const auto end = text.find('\n');
-    const auto line = text.substr(0, end);
-    const auto has = [line](std::string_view mark) { return line.find(mark) != line.npos; };
-    // Leave out the refusals of clients: during a long start there are so many that the reason would
-    // not be among the first lines. Also leave out the hint that only names the logging collector's
-    // file.
-    const bool refusal = has("FATAL:  the database system is ");
-    if (!refusal && (has("FATAL") || has("PANIC") || has("ERROR") || has("could not") ||
-                     (has("HINT") && !has("log output"))))
-      chosen += (chosen.empty() ? "" : " | ") + std::string(line);
-    text.remove_prefix(end == text.npos ? text.size() : end + 1);
+  for (const auto line : lines) {
+    if (chosen.size() >= 800) break;
+    const auto separator = chosen.empty() ? "" : " | ";
+    chosen = english ? fmt::format("{}{}{}", chosen, separator, line)
+                     : fmt::format("{}{}{}", line, separator, chosen);
   }
   return chosen;
 }
@@ -83,7 +108,7 @@ std::string ServerLog::words() const {
   const auto text = read_file(path());
   const bool silent = text.has_error() || text->size() <= begin_;
   const auto own = silent ? std::string() : telling_lines(std::string_view(*text).substr(begin_));
-  if (own.find("FATAL") == own.npos && own.find("PANIC") == own.npos)
+  if (!has(own, "FATAL") && !has(own, "PANIC"))
     if (const auto collected = collected_words(); !collected.empty()) return collected;
   if (silent) return "nothing in " + path();
   if (!own.empty()) return own;
@@ -110,8 +135,9 @@ std::string ServerLog::collected_words() const {
   file.seekg(std::max<off_t>(0, info.st_size - of_one_start));
   const std::string tail(std::istreambuf_iterator<char>(file), {});
   // The file can have messages of several starts. Only those of the latest start matter.
-  const auto begin = tail.rfind("starting PostgreSQL");
-  return telling_lines(begin == tail.npos ? tail : std::string_view(tail).substr(begin));
+  const auto start = tail.rfind(start_mark);
+  const auto begin = start == tail.npos ? 0 : tail.rfind('\n', start) + 1;
+  return telling_lines(std::string_view(tail).substr(begin));
 }
 
 std::string ServerLog::last_words_of_receiver() const {
@@ -122,14 +148,24 @@ std::string ServerLog::last_words_of_receiver() const {
   constexpr std::streamoff enough = 4 << 20;
   text_end.seekg(std::max<std::streamoff>(0, text_end.tellg() - enough));
   std::string words;
+  // In any language, the WAL receiver quotes an error of its upstream with that error's severity. The
+  // receiver repeats its attempt every few seconds, so only one of the last lines counts.
+  std::string quoted;
+  int lines_left = 0;
   for (std::string line; std::getline(text_end, line);) {
-    const auto has = [&line](std::string_view mark) { return line.find(mark) != line.npos; };
     // An error from before the last start proves nothing: the data may have been replaced since.
-    if (has("started streaming WAL") || has("starting PostgreSQL")) words.clear();
-    if (has("FATAL") && (has("walreceiver") || has("WAL stream") || has("primary")))
+    if (has(line, "started streaming WAL") || has(line, start_mark)) words = quoted = "";
+    if (has(line, "FATAL") &&
+        (has(line, "walreceiver") || has(line, "WAL stream") || has(line, "primary")))
       words = line.substr(line.find("FATAL"));
+    if (const auto first = line.find(after_severity); first != line.rfind(after_severity)) {
+      quoted = line.substr(first + after_severity.size());
+      lines_left = 20;
+    } else if (lines_left > 0 && --lines_left == 0) {
+      quoted.clear();
+    }
   }
-  return words;
+  return words.empty() ? quoted : words;
 }
 
 // The server only appends to the file, so the agent can empty it while the server runs. The last 64

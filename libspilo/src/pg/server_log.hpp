@@ -21,7 +21,7 @@ class ServerLog {
   // The messages that say why the last postmaster failed.
   std::string words() const;
   // The last error of the WAL receiver. Empty if the agent can't read the log, or if the WAL
-  // receiver has connected again since.
+  // receiver has connected again since. The text depends on lc_messages, so it is only for people.
   std::string last_words_of_receiver() const;
   // Limits the size of the log. It is on the same disk as the database, and no other program limits
   // it.

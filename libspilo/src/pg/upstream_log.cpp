@@ -185,10 +185,6 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
   // Use the upstream's position from before the list of files. A primary creates a segment only when it
   // writes to that segment, and it may do so at any moment.
   if (to_int(state->flush) <= to_int(position) / size * size) co_return false;
-  const auto params = others_.params_for(upstream, others_.rewind_account());
-  auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
-  if (opened.has_error()) co_return opened.error();
-  const auto connection = std::move(*opened);
   // The file is missing although the upstream has a later one, or is a primary. A person may have
   // deleted even the newest files.
   const auto statement = fmt::format(
@@ -197,9 +193,34 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
       "FROM pg_ls_dir('pg_wal', true, false) AS f WHERE f ~ '^[0-9A-F]{{24}}$'",
       sent_file(position, size, state->history),
       segment_with(position, size));
-  const auto answer = co_await connection->query(statement, answer_due(clock_, options_, 5s));
-  if (answer.has_error()) co_return answer.error();
-  co_return answer->is_true(0, 0);
+  const auto params = others_.params_for(upstream, others_.rewind_account());
+  auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
+  if (opened.has_value()) {
+    const auto answer = co_await (*opened)->query(statement, answer_due(clock_, options_, 5s));
+    if (answer.has_value()) co_return answer->is_true(0, 0);
+  }
+  if (co_await cancelled()) co_return Error(errc::cancelled, "ask " + upstream.name.str());
+  // The upstream may refuse this account, or the account may lack the right to list files.
+  const auto line = std::ranges::find_if(
+      state->history, [position](const TimelineEnd& one) { return position < one.end; });
+  const LogPosition segment{line != state->history.end() ? line->timeline : state->timeline,
+                            Lsn{to_int(position) / size * size}};
+  co_return co_await cannot_send(std::move(upstream), segment);
+}
+
+// Asks for a segment as a WAL receiver does. The upstream logs an error if it lacks the segment.
+Async<bool> UpstreamLog::cannot_send(ha::Upstream upstream, LogPosition segment) {
+  auto params = others_.params_for(upstream, options_.replication);
+  params.set("replication", "true");
+  auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
+  if (opened.has_error()) co_return opened.error();
+  const auto connection = std::move(*opened);
+  const auto request = fmt::format(
+      "START_REPLICATION {} TIMELINE {}", to_text(segment.lsn), to_int(segment.timeline));
+  const auto answer = co_await connection->query(request, answer_due(clock_, options_, 5s));
+  const bool missing = connection->sqlstate() == "58P01";  // undefined_file
+  if (answer.has_error() && !missing) co_return answer.error();
+  co_return missing;
 }
 
 // pg_rewind requires WAL up to the position of the source's next record. If the last record ends with

@@ -43,6 +43,7 @@ class UpstreamLog {
   Async<void> fetch_since(ha::Upstream upstream, Lsn begin);
 
  private:
+  Async<bool> cannot_send(ha::Upstream upstream, LogPosition segment);
   Async<void> commit_until_flushed(ha::Upstream upstream);
   Async<std::string> read_there(ha::Upstream upstream,
                                 std::string file,
