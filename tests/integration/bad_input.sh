@@ -104,6 +104,19 @@ directories() {
   check "is named" has "error: sqlite.path: the directory W/nodir can't be written by this user"
 }
 
+programs() {
+  fresh bad
+  printf '#!/bin/sh\necho "postgres (PostgreSQL) 99.1"\n' >"$WORK/postgres99"
+  chmod 755 "$WORK/postgres99"
+  edit bad "s#^  bin_dir: .*#&\n  bin_name: {postgres: $WORK/postgres99}\n  colour: blue#"
+  check "a PostgreSQL that is too new is found by --validate-config" validates 1 bad
+  check "with the cure" has "error: postgresql.bin_dir: PostgreSQL 99 is too new: this version of libspilo supports 13 to 18. Set "
+  check "spilod refuses to start" said 1 "$BIN/spilod" "$WORK/bad.yml"
+  check "and says why" has "CRITICAL: PostgreSQL 99 is too new"
+  check "the log has the severity of a problem once" eval 'has "postgresql.colour: unknown key" && [[ $OUT != *"warning: "* ]]'
+  check "nothing was created" test ! -e "$WORK/bad/data"
+}
+
 # Runs another program that listens on the port $1.
 hold_port() {
   local script='use IO::Socket::INET; my $s = IO::Socket::INET->new(LocalAddr => "127.0.0.1", LocalPort => $ARGV[0], Listen => 1, ReuseAddr => 1) or die; sleep 300'
@@ -260,7 +273,7 @@ commands() {
 }
 
 cluster_create
-for SCENARIO in all_at_once as_root directories ports passwords stores rest commands; do
+for SCENARIO in all_at_once as_root directories programs ports passwords stores rest commands; do
   say "== $SCENARIO (${SECONDS}s)"
   "$SCENARIO"
 done

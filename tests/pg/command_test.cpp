@@ -174,3 +174,24 @@ TEST_CASE("split_command_line") {
   CHECK(split("").empty());
   CHECK_FALSE(pg::split_command_line("a 'b").has_value());
 }
+
+TEST_CASE("a script that can't run is explained") {
+  Bench bench;
+  const auto script = bench.directory / "script";
+  for (const auto& [text, problem] : {std::pair("#!/bin/sh\r\ntrue\r\n", "Windows line ends"),
+                                      {"#!/usr/bin/env sh\r\ntrue\r\n", "Windows line ends"},
+                                      {"\xEF\xBB\xBF#!/bin/sh\nfalse\n", "byte order mark"},
+                                      {"#!/nowhere/sh\n", "the interpreter /nowhere/sh"}}) {
+    std::ofstream(script) << text;
+    REQUIRE(::chmod(script.c_str(), 0700) == 0);
+    pg::Command shell("/bin/sh");
+    shell.arg("-c").arg(script + " argument");
+    for (const auto& command : {pg::Command(script), shell}) {
+      const auto ran =
+          run(bench.io, pg::run_program(bench.clock, command, bench.clock.now() + 60s));
+      const auto said = ran.has_error() ? ran.error().text() : ran->last_words();
+      INFO(said);
+      CHECK(said.find(problem) != std::string::npos);
+    }
+  }
+}

@@ -482,3 +482,49 @@ TEST_CASE("validate: the data directory, the programs and the ports") {
   config.restapi.listen.host = "192.0.2.1";
   CHECK(check().find("192.0.2.1 is no address of this machine") != std::string::npos);
 }
+
+TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools") {
+  const Directory directory;
+  auto config = loaded(least);
+  config.postgresql.bin_dir = directory.path();
+  ValidateOptions options;
+  options.ignore_listen_ports = true;
+  const auto says = [&](const std::string& text) {
+    return shown(validate(config, options)).find(text) != std::string::npos;
+  };
+  const auto install = [&](const std::string& version) {
+    directory.write("postgres", "#!/bin/sh\necho 'postgres (PostgreSQL) " + version + "'\n", 0700);
+  };
+  install("19beta1");
+  CHECK(says("error: postgresql.bin_dir: PostgreSQL 19 is too new"));
+  install("9.6.24");
+  CHECK(says("error: postgresql.bin_dir: PostgreSQL 9 is too old"));
+  install("18.1");
+  CHECK_FALSE(says(" is too "));
+
+  const auto script = directory.path() + "/my script";
+  config.postgresql.callbacks["on_start"] = config.postgresql.pre_promote = "'" + script + "' now";
+  config.postgresql.parameters = json::Value::object();
+  config.postgresql.parameters.set("archive_command", "'" + script + "' %p");
+  for (const auto& [text, problem] :
+       {std::pair("#!/bin/sh\r\ntrue\r\n", "Windows line ends"),
+        {"#!/usr/bin/env sh\r\n", "Windows line ends"},
+        {"\xEF\xBB\xBF#!/bin/sh\n", "byte order mark"},
+        {"#!/nowhere/sh\n", "interpreter /nowhere/sh of"},
+        {"#!/usr/bin/env no-such-sh\n", "interpreter no-such-sh of"}}) {
+    directory.write("my script", text, 0700);
+    CHECK(says(problem));
+    for (const std::string key :
+         {"callbacks.on_start", "pre_promote", "parameters.archive_command"})
+      CHECK(says("error: postgresql." + key + ": "));
+  }
+  directory.write("my script", "true\n", 0700);
+  CHECK(says("names no interpreter"));
+  CHECK_FALSE(says("archive_command"));
+  directory.write("my script", "#! /usr/bin/env sh\necho '\r'\n", 0700);
+  CHECK_FALSE(says("my script"));
+
+  CHECK_FALSE(says("not found in PATH"));
+  options.search_path = directory.path();
+  CHECK(says("cat, cmp, grep, head, tail, tr: not found in PATH"));
+}

@@ -5,6 +5,8 @@
 #include <charconv>
 #include <filesystem>
 
+#include "../runtime/host_programs.hpp"
+
 namespace spilo::config {
 
 std::string newest_installed_postgres() {
@@ -18,6 +20,7 @@ std::string newest_installed_postgres() {
     int major = 0;
     const auto* end = name.data() + name.size();
     if (std::from_chars(name.data(), end, major).ptr != end || major <= newest) continue;
+    if (!postgres_version_problem(major).empty()) continue;
     auto found = (entry.path() / "bin").string();
     if (::access((found + "/postgres").c_str(), X_OK) != 0) continue;
     newest = major;

@@ -23,7 +23,9 @@
 #include <optional>
 
 #include "../core/comma_list.hpp"
+#include "../runtime/host_programs.hpp"
 #include "address.hpp"
+#include "program_problems.hpp"
 #include "reporter.hpp"
 #include "spilo/config/installed_postgres.hpp"
 #include "store_settings.hpp"
@@ -47,6 +49,8 @@ class Machine {
           "this runs as root, and PostgreSQL refuses to run as root: start it as the user "
           "that owns the data directory, for example postgres");
     check_programs();
+    for (auto& problem : program_problems(config_.postgresql, options_.search_path))
+      report_.add_located(std::move(problem));
     check_data_dir();
     check_files();
     if (!options_.ignore_listen_ports) check_ports();
@@ -87,6 +91,9 @@ class Machine {
                   ? "install PostgreSQL, or set bin_dir to the directory of its programs"
                   : "set bin_dir to the directory of PostgreSQL's programs, here " + installed));
     }
+    if (const auto major = server_major())
+      if (auto problem = postgres_version_problem(std::atoi(major->c_str())); !problem.empty())
+        report_.error("postgresql.bin_dir", std::move(problem));
     if (config_.identity.use_pg_rewind && missing.empty() && !find_program("pg_rewind"))
       report_.warning("postgresql.use_pg_rewind",
                       "pg_rewind is not installed: a diverged node is copied anew instead");

@@ -46,6 +46,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
 
   // ---- the wait for the data directory, the store and our name (start_checks.cpp) ---------------
   boost::asio::awaitable<bool> lock_data_dir();
+  boost::asio::awaitable<bool> check_programs(std::optional<DynamicConfig> dynamic);
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_store();
   boost::asio::awaitable<std::optional<ClusterView>> wait_for_name();
   boost::asio::awaitable<void> end_second_primary(ClusterView view);

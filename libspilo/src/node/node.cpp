@@ -145,6 +145,8 @@ awaitable<int> Node::Impl::work() {
   // more. By now the lease of that server has expired. End that server during a pause, too, as a
   // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
   postgres->end_moved_server();
+  const bool supported = co_await check_programs(view->config);
+  if (!supported) co_return 1;
   // The supervisor can't end a second primary while open_rest() blocks.
   if (rest_may_block() && view->leader && view->leader->holder != config.identity.node)
     co_await end_second_primary(*view);

@@ -3,6 +3,10 @@
 
 #include <boost/asio/ip/address.hpp>
 
+#include "../config/program_problems.hpp"
+#include "../pg/programs.hpp"
+#include "../pg/settings.hpp"
+#include "../runtime/host_programs.hpp"
 #include "impl.hpp"
 #include "living_leader.hpp"
 #include "parts.hpp"
@@ -40,6 +44,24 @@ awaitable<bool> Node::Impl::lock_data_dir() {
     co_await wait_or_stop(clock.now() + 20ms);
   }
   co_return true;
+}
+
+// Logs the problems of scripts and tools. False if the node can't start, because the version of PostgreSQL
+// is not supported. `dynamic`: the cluster's configuration in the store, which can set bin_dir.
+awaitable<bool> Node::Impl::check_programs(std::optional<DynamicConfig> dynamic) {
+  if (!dynamic) dynamic = saved_config();
+  if (!dynamic)
+    if (const auto first = parse_dynamic_config(config.identity.bootstrap_dcs)) dynamic = *first;
+  const auto options = dynamic ? pg::with_dynamic(config.postgresql, *dynamic) : config.postgresql;
+  for (const auto& problem : config::program_problems(options, own_search_path()))
+    logger.error("{}{}{}", problem.path, problem.path.empty() ? "" : ": ", problem.message);
+  // A running server needs its agent. The observations report an unsupported version then.
+  if (guard::server_processes_exist(options.data_dir.c_str())) co_return true;
+  const pg::Programs programs(options, clock);
+  const auto major = co_await programs.ask_major();
+  const auto problem = major.has_value() ? postgres_version_problem(*major) : std::string();
+  if (!problem.empty()) logger.write(LogLevel::critical, problem);
+  co_return problem.empty();
 }
 
 // The configuration in the data directory, without a pause whose end this agent could not save.

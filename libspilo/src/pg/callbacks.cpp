@@ -3,6 +3,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "script_hint.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
@@ -33,15 +34,20 @@ void Callbacks::run(const std::string& command_line,
   }
   program->pid = *started;
   program->watch.watch(
-      executor_, *started, [weak = std::weak_ptr(program), log = log_, action](pid_t pid) {
+      executor_, *started, [weak = std::weak_ptr(program), log = log_, action, command](pid_t pid) {
         const auto ended = weak.lock();
         int status = 0;
         ::waitpid(pid, &status, WNOHANG);
         if (!ended || ended->pid != pid) return;
         ended->pid = 0;
         ended->watch.stop();
-        if (status != 0)
-          log.warning("callback {} ended with {}", action, Outcome(status, {}).how());
+        if (status == 0) return;
+        const auto hint = script_hint(command);
+        log.warning("callback {} ended with {}{}{}",
+                    action,
+                    Outcome(status, {}).how(),
+                    hint.empty() ? "" : ": ",
+                    hint);
       });
 }
 

@@ -22,7 +22,9 @@
 #include <set>
 
 #include "../core/file_descriptor.hpp"
+#include "../runtime/host_programs.hpp"
 #include "files.hpp"
+#include "script_hint.hpp"
 #include "server_lock.hpp"
 
 namespace spilo::pg {
@@ -250,10 +252,20 @@ Result<pid_t> start_program(const Command& command, int output, int lock) {
   const int problem = ::posix_spawnp(&pid, argv[0], &actions, &attributes, argv.data(), env.data());
   ::posix_spawn_file_actions_destroy(&actions);
   ::posix_spawnattr_destroy(&attributes);
-  if (problem != 0)
-    return Error(errc::command_failed,
-                 fmt::format("start {}: {}", command.argv.at(0), std::strerror(problem)));
-  return pid;
+  if (problem == 0) return pid;
+  const auto hint = script_hint(command);
+  return Error(errc::command_failed,
+               fmt::format("start {}: {}",
+                           command.argv.at(0),
+                           hint.empty() ? std::string(std::strerror(problem)) : hint));
+}
+
+std::string script_hint(const Command& command) {
+  const auto& argv = command.argv;
+  const bool by_shell = argv.size() > 2 && argv[0] == "/bin/sh" && argv[1] == "-c";
+  const auto words = by_shell ? command_words(argv[2]) : argv;
+  if (!words || words->empty()) return {};
+  return script_problem(find_executable(words->front(), own_search_path()), by_shell);
 }
 
 int open_pidfd(pid_t pid) noexcept {
@@ -400,6 +412,8 @@ Async<Outcome> run_program(Clock& clock,
   kill_session(pid);
   drain();
   const int status = reap(pid);
+  if (WIFEXITED(status) && status != 0)
+    if (const auto hint = script_hint(command); !hint.empty()) kept.add(hint + "\n");
   co_return Outcome(status, kept.take());
 }
 
@@ -435,46 +449,7 @@ TimePoint Patience::more_time(pid_t leader) {
 }
 
 std::optional<std::vector<std::string>> split_command_line(std::string_view text) {
-  std::vector<std::string> words;
-  std::string word;
-  bool in_word = false;
-  char quote = 0;
-  for (std::size_t i = 0; i < text.size(); ++i) {
-    const char c = text[i];
-    if (quote == '\'') {
-      if (c == '\'') {
-        quote = 0;
-      } else {
-        word += c;
-      }
-    } else if (c == '\\') {
-      if (i + 1 >= text.size()) return std::nullopt;
-      const char next = text[++i];
-      // Inside double quotes a backslash escapes only a double quote or a backslash.
-      if (quote == '"' && next != '"' && next != '\\') word += '\\';
-      word += next;
-      in_word = true;
-    } else if (quote == '"') {
-      if (c == '"') {
-        quote = 0;
-      } else {
-        word += c;
-      }
-    } else if (c == '\'' || c == '"') {
-      quote = c;
-      in_word = true;
-    } else if (c == ' ' || c == '\t' || c == '\n') {
-      if (in_word) words.push_back(std::move(word));
-      word.clear();
-      in_word = false;
-    } else {
-      word += c;
-      in_word = true;
-    }
-  }
-  if (quote != 0) return std::nullopt;
-  if (in_word) words.push_back(std::move(word));
-  return words;
+  return command_words(text);
 }
 
 }  // namespace spilo::pg

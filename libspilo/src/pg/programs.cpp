@@ -1,16 +1,15 @@
 #include "programs.hpp"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <charconv>
 #include <chrono>
 #include <cstdlib>
 #include <filesystem>
 #include <fstream>
-#include <sstream>
 #include <string_view>
 
+#include "../runtime/host_programs.hpp"
 #include "answer_due.hpp"
 #include "files.hpp"
 #include "spilo/pg/command.hpp"
@@ -46,18 +45,11 @@ std::string Programs::path(const std::string& name) const {
 std::string Programs::full_path(const std::string& name) const {
   auto file = path(name);
   if (file.find('/') != std::string::npos) return from_root(file);
-  const char* variable = std::getenv("PATH");
-  std::istringstream directories(variable != nullptr ? variable : "");
-  for (std::string directory; std::getline(directories, directory, ':');) {
-    const auto found = std::filesystem::path(directory) / file;
-    std::error_code error;
-    if (std::filesystem::is_regular_file(found, error) && ::access(found.c_str(), X_OK) == 0)
-      return from_root(found.string());
-  }
-  return file;
+  const auto found = find_executable(file, own_search_path());
+  return found.empty() ? file : from_root(found);
 }
 
-Async<void> Programs::look() {
+Async<int> Programs::ask_major() const {
   Command command(path("postgres"));
   command.arg("--version");
   const auto outcome = co_await run_program(clock_, command, answer_due(clock_, options_, 5s));
@@ -71,9 +63,14 @@ Async<void> Programs::look() {
   if (!outcome->ok() || version == 0)
     co_return Error(errc::unsupported,
                     fmt::format("{} --version: {}", command.argv[0], outcome->last_words()));
-  if (version < 13)
-    co_return Error(errc::unsupported,
-                    fmt::format("PostgreSQL {} is too old: 13 is the first one", version));
+  co_return version;
+}
+
+Async<void> Programs::look() {
+  const auto version = co_await ask_major();
+  if (version.has_error()) co_return version.error();
+  if (auto problem = postgres_version_problem(*version); !problem.empty())
+    co_return Error(errc::unsupported, std::move(problem));
   if (has_unknown_name(path("postgres")))
     co_return Error(errc::unsupported,
                     fmt::format("the guard can't end a server that runs as {}. Create a link named "
@@ -86,7 +83,7 @@ Async<void> Programs::look() {
   // If pg_rewind does not answer in time, it is installed, and only its disk is slow. The agent
   // does not check this again later, so do not record pg_rewind as missing.
   has_pg_rewind_ = rewinds.has_value() ? rewinds->ok() : rewinds.error().is(errc::timed_out);
-  major_ = version;
+  major_ = *version;
   co_return Result<void>{};
 }
 

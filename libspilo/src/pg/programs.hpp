@@ -17,6 +17,8 @@ class Programs {
   // Like path(), but valid in any working directory, even if PATH has relative entries.
   std::string full_path(const std::string& name) const;
 
+  // Asks the program `postgres` for its major version, which may be an unsupported one.
+  Async<int> ask_major() const;
   // Finds out the version of PostgreSQL, and whether pg_rewind is installed.
   Async<void> look();
   int major() const noexcept { return major_; }  // 0: not known yet
