@@ -77,11 +77,15 @@ bool has_errors(const std::vector<config::Problem>& problems) {
 // Writes problems of the configuration to the node's own log, where the node's operator looks for
 // them.
 void log_problems(const Logger& log, const std::vector<config::Problem>& problems) {
-  for (const auto& problem : problems)
-    if (problem.severity == config::Problem::Severity::error)
-      log.error("{}", to_text(problem));
-    else
-      log.warning("{}", to_text(problem));
+  for (const auto& problem : problems) {
+    // The log has its own column for the severity.
+    auto text = problem.file;
+    if (problem.line > 0) text += ":" + std::to_string(problem.line);
+    if (!text.empty()) text += ": ";
+    if (!problem.path.empty()) text += problem.path + ": ";
+    const bool is_error = problem.severity == config::Problem::Severity::error;
+    log.write(is_error ? LogLevel::error : LogLevel::warning, text + problem.message);
+  }
 }
 
 // Returns the configuration files of each cluster. Each file or directory on the command line

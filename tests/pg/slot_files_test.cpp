@@ -300,10 +300,14 @@ TEST_CASE("slot files: a failed advance drops the copy of a slot, but not during
       (lacks_wal ? "58P01" : "55000") + "'; END $$ LANGUAGE plpgsql"));
   SlotPlan plan;
   plan.logical = {{.name = "reader", .database = "postgres", .confirmed = Lsn{1ULL << 40}},
-                  {.name = "last", .database = "unknown"}};
+                  {.name = "next", .database = "unknown1"},
+                  {.name = "but_one", .database = "unknown2"},
+                  {.name = "last", .database = "unknown3"}};
   REQUIRE_OK(run(bench.io, a.controller->sync_slots(plan, bench.clock.now() + 60s)));
-  REQUIRE(a.observe_until(
-      [&](const NodeView&) { return a.logged.find("in database unknown") != std::string::npos; }));
+  // Equal failures share one warning.
+  REQUIRE(a.observe_until([&](const NodeView&) {
+    return a.logged.find("in database unknown2, unknown3: the same kind") != std::string::npos;
+  }));
   CHECK(a.value("SELECT count(*) FROM pg_replication_slots") ==
         (promoted || lacks_wal ? "1" : "0"));
 }

@@ -7,16 +7,19 @@
 #include <boost/asio/io_context.hpp>
 #include <cstdlib>
 #include <fstream>
+#include <thread>
 
 #include "../../libspilo/src/pg/disk_check.hpp"
 #include "../../libspilo/src/pg/disk_writer.hpp"
 #include "../../libspilo/src/pg/files.hpp"
 #include "../../libspilo/src/pg/kept_files.hpp"
+#include "../../libspilo/src/pg/long_disk_work.hpp"
 #include "../../libspilo/src/pg/new_copy.hpp"
 #include "../../libspilo/src/pg/probe.hpp"
 #include "../../libspilo/src/pg/server_log.hpp"
 #include "../../libspilo/src/pg/timeline_marks.hpp"
 #include "../../libspilo/src/pg/wal_files.hpp"
+#include "../../libspilo/src/pg/warn_of.hpp"
 #include "config_texts.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/run.hpp"
@@ -217,20 +220,27 @@ TEST_CASE("files that pg_rewind changes are kept, and put back") {
   parts.write("base/1", "one");
   parts.write("base/2", "two");
   parts.write("base/3", "three");
-  // Each program that the agent starts has the variable SPILO_WRITES_TO. If the agent dies, the
-  // next agent finds the programs by this variable, and ends them.
+  // A tablespace that pg_rewind's source lacks.
+  const auto volume = parts.directory.path() + "/volume";
+  fs::create_directories(volume + "/PG_15/empty");
+  fs::create_directory(parts.path + "/pg_tblspc");
+  fs::create_directory_symlink(volume, parts.path + "/pg_tblspc/7");
+  const std::string table(300'000, 't');
+  parts.write("pg_tblspc/7/PG_15/it's a table", table);
+  // The agent needs no other program to keep the files or to put them back.
   const auto bin = parts.directory.path() + "/bin";
   fs::create_directories(bin);
-  std::ofstream(bin + "/cp") << "#!/bin/sh\necho \"$SPILO_WRITES_TO\" >>" << bin
-                             << "/seen\nexec /bin/cp \"$@\"\n";
-  fs::permissions(bin + "/cp", fs::perms::owner_all);
+  fs::create_symlink("/bin/rm", bin + "/rm");
   const std::string search_path = std::getenv("PATH");
-  ::setenv("PATH", (bin + ":" + search_path).c_str(), 1);
+  ::setenv("PATH", bin.c_str(), 1);
   CHECK(!kept.can_undo());
   // The files are also kept if pg_rewind will fill the disk: only they can undo it then.
   const auto done =
       run(parts.io,
           kept.keep("pg_rewind: base/1 (NONE)\npg_rewind: base/2 (REMOVE)\n"
+                    "pg_rewind: pg_tblspc/7/PG_15/it's a table (REMOVE)\n"
+                    "pg_rewind: pg_tblspc/7/PG_15/empty (REMOVE)\n"
+                    "pg_rewind: pg_tblspc/7/PG_15 (REMOVE)\npg_rewind: pg_tblspc/7 (REMOVE)\n"
                     "pg_rewind: need to copy 999999999999 MB (total source directory size is …"));
   REQUIRE(done.has_value());
   CHECK(*done);
@@ -241,6 +251,11 @@ TEST_CASE("files that pg_rewind changes are kept, and put back") {
   fs::remove(parts.path + "/base/2");
   parts.write("base/3", "three, and more");
   parts.write("base/4", "new");
+  parts.write("global/pg_control", "CONTROL");
+  const auto control = parts.directory.path() + "/same control file";
+  fs::create_hard_link(parts.path + "/global/pg_control", control);
+  fs::remove_all(volume + "/PG_15");
+  fs::remove(parts.path + "/pg_tblspc/7");
   struct stat copy {};
   REQUIRE(::stat((parts.places.kept_dir() + "/files/base/1").c_str(), &copy) == 0);
   REQUIRE(run(parts.io, kept.put_back()).has_value());
@@ -254,9 +269,33 @@ TEST_CASE("files that pg_rewind changes are kept, and put back") {
   CHECK(!kept.can_undo());
   CHECK(said.size() == 2);
   ::setenv("PATH", search_path.c_str(), 1);
-  std::string three_programs;
-  for (int i = 0; i < 3; ++i) three_programs += parts.path + "\n";
-  CHECK(read_file(bin + "/seen").value() == three_programs);
+  CHECK(read_file(control).value() == "control");
+  CHECK(fs::read_symlink(parts.path + "/pg_tblspc/7") == volume);
+  CHECK(read_file(volume + "/PG_15/it's a table").value() == table);
+  CHECK(fs::is_directory(volume + "/PG_15/empty"));
+}
+
+TEST_CASE("long work on a disk is called off at its deadline") {
+  DirectoryParts parts;
+  const auto ended = std::make_shared<std::atomic<bool>>();
+  const pg::LongDiskWork work = [ended](const std::atomic<bool>& called_off) {
+    while (!called_off) std::this_thread::yield();
+    *ended = true;
+    return Result<void>{};
+  };
+  const auto late = run(parts.io, pg::run_disk_work(parts.clock, work, parts.clock.now() + 1ms));
+  REQUIRE(late.has_error());
+  CHECK(late.error().is(errc::timed_out));
+  CHECK(run_until(
+      parts.io, [&] { return ended->load(); }, 60s));
+}
+
+TEST_CASE("cancelled work gives no warning") {
+  DirectoryParts parts;
+  pg::warn_of(parts.log, Result<void>(Error(errc::cancelled)));
+  CHECK(parts.lines.empty());
+  pg::warn_of(parts.log, Result<void>(Error(errc::command_failed, "write a file")));
+  CHECK(parts.lines.size() == 1);
 }
 
 TEST_CASE("a disk that does not answer is reported when it answers again") {
@@ -310,8 +349,13 @@ TEST_CASE("the server's log: the errors of the last start, wherever they are") {
     ::close(fd);
   };
   say("FATAL:  of the first start\n");
-  say("LOG:  starting\nFATAL:  no room\n");
+  say("LOG:  starting PostgreSQL\nFATAL:  no room\n");
   CHECK(log.words() == "FATAL:  no room");
+  // In another language, the refusals of clients must not hide the reason either.
+  std::string german;
+  for (int i = 0; i < 100; ++i) german += std::to_string(i) + " FATAL:  das System startet\n";
+  say(german + "LOG:  kein Platz\n" + german);
+  CHECK(log.words() == "0 FATAL:  das System startet | LOG:  kein Platz");
   fs::remove(parts.places.log_file());
   fs::create_directories(parts.places.log_file());
   say("FATAL:  elsewhere\n");
@@ -340,8 +384,10 @@ TEST_CASE("the server's log: the last error of the WAL receiver") {
   std::ofstream(collected, std::ios::app) << "LOG:  started streaming WAL from primary\n";
   CHECK(log.last_words_of_receiver().empty());
   // The server was copied anew and started since.
-  std::ofstream(collected) << text << "LOG:  starting PostgreSQL 17.2 on x86_64-pc-linux-gnu\n";
+  std::ofstream(collected) << text << "LOG:  starting PostgreSQL 17.2, compiled by gcc\n";
   CHECK(log.last_words_of_receiver().empty());
+  std::ofstream(collected) << "FATALE:  streaming fallito: ERRORE:  lo slot non esiste\n";
+  CHECK(log.last_words_of_receiver() == "streaming fallito: ERRORE:  lo slot non esiste");
 }
 
 TEST_CASE("the server's log: a start while the log is shortened") {

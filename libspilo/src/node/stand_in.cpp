@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
+#include "../pg/warn_of.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/pause.hpp"
 
@@ -82,7 +83,7 @@ boost::asio::awaitable<void> StandIn::start_replica() {
     task.unchanged = true;
     task.timeout = 10s;  // a server that takes longer goes on starting
     const auto started = co_await postgres_.perform(std::move(task));
-    if (started.has_error() && !ended_) logger_.warning("{}", started.error().text());
+    if (!ended_) pg::warn_of(logger_, started);
     start_not_before_ = clock_.now() + identity_.timing.loop_wait;
     break;
   }

@@ -3,6 +3,7 @@
 
 #include "impl.hpp"
 #include "wal_files.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -70,7 +71,7 @@ Async<void> PgController::Impl::recover_single_user(bool archive_mode) {
   if (again.has_value()) again = co_await run_recovery(command_before);
   configuration.put_back_files();
   const auto restored = co_await configuration.write_beside(none, TimePoint::max());
-  if (restored.has_error()) log.warning("{}", restored.error().text());
+  warn_of(log, restored);
   // If this attempt fails, too, the first one shows what PostgreSQL refuses now.
   if (again.has_error()) co_return recovered;
   co_return again;

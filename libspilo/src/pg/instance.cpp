@@ -14,6 +14,7 @@
 #include "impl.hpp"
 #include "reset_wal.hpp"
 #include "spilo/guard/end_server.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -158,11 +159,11 @@ Async<void> PgController::Impl::start_as_before(Launch launch, Error refusal) {
   const bool runs = postmaster.live().has_value();
   if (runs && ready.has_value()) {
     const auto judged = co_await configuration.judge(false);
-    if (judged.has_error()) log.warning("{}", judged.error().text());
+    warn_of(log, judged);
   }
   configuration.put_back_files();
   const auto restored = co_await configuration.write_beside(launch.following, TimePoint::max());
-  if (restored.has_error()) log.warning("{}", restored.error().text());
+  warn_of(log, restored);
   if (!runs) co_return refusal;
   started_as_before = true;
   configuration.refuse("its changed configuration",
@@ -272,7 +273,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     auto done = co_await checkpoints.run(clock.now() + limit);
     // If the checkpoint has failed, stop the server all the same. The shutdown also writes a
     // checkpoint, and only takes longer.
-    if (done.has_error()) log.warning("{}", done.error().text());
+    warn_of(log, done);
   }
   if (fast) co_await leave_silent_readers(writes, starts_again);
   if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
@@ -407,7 +408,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true);
   if (stopped.has_error()) co_return stopped.error();
   const auto written = co_await slot_files.install(task.upstream, slots);
-  if (written.has_error()) log.warning("{}", written.error().text());
+  warn_of(log, written);
   if (co_await cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
   Result<void> started;
   if (standby)

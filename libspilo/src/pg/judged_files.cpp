@@ -19,6 +19,7 @@
 #include "files.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -129,7 +130,7 @@ Async<void> Configuration::save_judged(NewFile file) {
     return Result<std::vector<NewFile>>(std::move(out));
   };
   const auto saved = co_await writer_.write(std::move(files), TimePoint::max());
-  if (saved.has_error()) log_.warning("{}", saved.error().text());
+  warn_of(log_, saved);
   if (!runs) co_return Error(errc::unavailable, "PostgreSQL is not running");
   co_return saved;
 }
@@ -378,7 +379,7 @@ Async<void> Configuration::set_files_aside() {
     if (has_rules) rules.push_back({path, *hba, 0600});
   }
   const auto written = co_await writer_.write(std::move(rules), TimePoint::max());
-  if (written.has_error()) log_.warning("{}", written.error().text());
+  warn_of(log_, written);
   co_return Result<void>{};
 }
 

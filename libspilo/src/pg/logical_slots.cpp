@@ -2,6 +2,7 @@
 // slots from its files when it starts. So a replica gets the file of each slot from the primary,
 // and then advances its own copy of the slot.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/stat.h>
 
 #include <algorithm>
@@ -10,7 +11,9 @@
 #include <cstring>
 #include <filesystem>
 #include <iterator>
+#include <map>
 #include <set>
+#include <tuple>
 
 #include "answer_due.hpp"
 #include "files.hpp"
@@ -20,6 +23,34 @@ namespace spilo::pg {
 using namespace std::chrono_literals;
 
 namespace {
+
+// One cause, such as a server that stops, often makes the slots of all databases fail. This class logs
+// the first failure of each kind, and then one line with the others.
+class SameWarnings {
+ public:
+  explicit SameWarnings(const Logger& log) : log_(log) {}
+  void add(std::string_view what,
+           const std::string& name,
+           const Error& error,
+           const std::string& sqlstate) {
+    if (error.is(errc::cancelled)) return;
+    auto& names = by_kind_[{what, error.code().value(), sqlstate}];
+    if (names.empty()) log_.warning("{} {}: {}", what, name, error.text());
+    names.push_back(name);
+  }
+  void finish() const {
+    for (const auto& [kind, names] : by_kind_)
+      if (names.size() > 1)
+        log_.warning("{} {}: the same kind of error as for {}",
+                     std::get<0>(kind),
+                     fmt::join(names.begin() + 1, names.end(), ", "),
+                     names[0]);
+  }
+
+ private:
+  const Logger& log_;
+  std::map<std::tuple<std::string_view, int, std::string>, std::vector<std::string>> by_kind_;
+};
 
 // Returns the statement that creates a slot. It must run in the slot's own database. An existing
 // slot stays as it is.
@@ -134,6 +165,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
   const auto deadline = clock_.now() + 10min;
   const auto configured = dynamic_.logical_slots;
   const auto signal = places_.data_dir() + "/standby.signal";
+  SameWarnings warnings(log_);
   std::set<std::string> databases;
   for (const auto& slot : plan.logical) databases.insert(slot.database);
   for (const auto& database : databases) {
@@ -143,7 +175,8 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
     params.set("dbname", database);
     auto opened = co_await Connection::open(clock_, params, answer_due(clock_, options_, 5s));
     if (opened.has_error()) {
-      log_.warning("logical slots in database {}: {}", database, opened.error().text());
+      const auto& error = opened.error();
+      warnings.add("logical slots in database", database, error, sqlstate_in(error.detail()));
       continue;
     }
     const auto connection = std::move(*opened);
@@ -152,11 +185,12 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
       if (!standby && plan.drop_retired && !has_other_values(configured, slot)) {
         const auto renamed = co_await database_was_renamed(*connection, slot, deadline);
         if (renamed.has_error())
-          log_.warning("logical slot {}: {}", slot.name, renamed.error().text());
+          warnings.add("logical slot", slot.name, renamed.error(), connection->sqlstate());
         if (renamed.has_error() || *renamed) continue;
         const auto tried = co_await connection->query(try_replacement(slot), deadline);
         if (tried.has_error()) {
-          log_.warning("logical slot {}: not replaced: {}", slot.name, tried.error().text());
+          warnings.add(
+              "logical slot", slot.name, tried.error().in("not replaced"), connection->sqlstate());
           continue;
         }
         // The check can wait for minutes. An operator may have restored the old values meanwhile.
@@ -176,7 +210,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
       // A promotion removes standby.signal, and then renames the last WAL segment. An advance can fail
       // because of that, although the slot is intact.
       if (standby && !exists(signal)) break;
-      log_.warning("logical slot {}: {}", slot.name, done.error().text());
+      warnings.add("logical slot", slot.name, done.error(), connection->sqlstate());
       // Drop a copy that is invalid or lacks its WAL, because a new copy might work. But a standby that
       // does not stream may only be replacing a segment by the archive's, and may be promoted next.
       const bool lacks_wal = connection->sqlstate() == "58P01";
@@ -189,6 +223,7 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
         log_.warning("dropped the unusable copy of logical slot {}", slot.name);
     }
   }
+  warnings.finish();
   moving_ = false;
   co_return Result<void>{};
 }

@@ -6,6 +6,7 @@
 #include "impl.hpp"
 #include "log_end.hpp"
 #include "restore_calls.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -445,7 +446,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
       std::vector<NewFile> files;
       files.push_back(upstream_history_file(facts->upstream_history));
       const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
-      if (written.has_error()) log.warning("{}", written.error().text());
+      warn_of(log, written);
     }
     if (decision.step != RejoinStep::recover_first)
       co_return co_await repair(task, decision, !silent);

@@ -14,6 +14,7 @@
 #include "copier.hpp"
 #include "files.hpp"
 #include "wal_files.hpp"
+#include "warn_of.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
@@ -148,7 +149,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
     co_return unmarked;
   }
   const auto removed = co_await kept_files_.remove();
-  if (removed.has_error()) log_.warning("{}", removed.error().text());
+  warn_of(log_, removed);
   co_return unmarked;
 }
 

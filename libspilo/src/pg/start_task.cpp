@@ -11,6 +11,7 @@
 #include "reset_wal.hpp"
 #include "restore_calls.hpp"
 #include "wal_files.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -111,7 +112,7 @@ Async<void> PgController::Impl::recover_for_standby() {
     needed = co_await own_log.ends_with_split_record(*control, clock.now() + 30s);
   }
   if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
-  if (needed.has_error()) log.warning("{}", needed.error().text());
+  warn_of(log, needed);
   if (needed.has_error() || !*needed) co_return Result<void>{};
   log.info("recovering PostgreSQL first: {}", reason);
   // With archive_mode, the shutdown begins a new WAL segment. A snapshot that is younger than the last
@@ -258,7 +259,7 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   // Keep the history of a member that does not answer: PostgreSQL may connect to that member at any time.
   if (!silent || task.upstream.remote) files.push_back(upstream_history_file(history));
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
-  if (written.has_error()) log.warning("{}", written.error().text());
+  warn_of(log, written);
 }
 
 // Returns the lowest number from `first` on that a new timeline can have. PostgreSQL also skips the
