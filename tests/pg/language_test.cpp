@@ -30,7 +30,7 @@ class RussianLocale {
   RussianLocale& operator=(const RussianLocale&) = delete;
 };
 
-bool mentions(const std::string& text, std::string_view part) {
+bool has_words(const std::string& text, std::string_view part) {
   return text.find(part) != std::string::npos;
 }
 
@@ -45,9 +45,9 @@ void check_login_advice(Bench& bench, const Node& server) {
     CHECK(opened.error().is(errc::denied));
     return opened.error().text();
   };
-  CHECK(mentions(refusal("super", "wrong"), "is not the one that this server has"));
-  CHECK(mentions(refusal("super", ""), "this account has no password"));
-  CHECK(mentions(refusal("rewinder", "rewind-secret"), "a line in its postgresql.pg_hba"));
+  CHECK(has_words(refusal("super", "wrong"), "is not the one that this server has"));
+  CHECK(has_words(refusal("super", ""), "this account has no password"));
+  CHECK(has_words(refusal("rewinder", "rewind-secret"), "a line in its postgresql.pg_hba"));
 }
 
 void check_removed_wal(Node& a, Node& b) {
@@ -63,7 +63,7 @@ void check_removed_wal(Node& a, Node& b) {
   REQUIRE_OK(b.perform(ha::TaskKind::start, a));
   REQUIRE(b.observe_until(
       [&](const NodeView&) { return b.perform(ha::TaskKind::rejoin, a).has_value(); }));
-  CHECK(mentions(b.logged, "the upstream has removed the WAL"));
+  CHECK(has_words(b.logged, "the upstream has removed the WAL"));
   REQUIRE(b.observe_until(Node::streams));
 }
 
@@ -84,7 +84,7 @@ void check_invalid_wal(Bench& bench, Node& a, Node& b) {
     if (view.received <= view.replayed) return false;
     bench.clock.ahead += 10s;
     std::ignore = b.perform(ha::TaskKind::rejoin, a);
-    return mentions(b.logged, "can't replay the WAL that it receives");
+    return has_words(b.logged, "can't replay the WAL that it receives");
   }));
   CHECK(b.observe_until(Node::streams));
 }
@@ -105,7 +105,7 @@ TEST_CASE("advice and repairs do not depend on the language of the messages") {
     node->agent();
   }
   REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
-  if (mentions(a.value("SELECT 1 / 0"), "division by zero"))
+  if (has_words(a.value("SELECT 1 / 0"), "division by zero"))
     MESSAGE("this PostgreSQL has no translations");
   check_login_advice(bench, a);
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
@@ -118,7 +118,7 @@ TEST_CASE("advice and repairs do not depend on the language of the messages") {
   CHECK(b.observe_until([&](const NodeView& view) {
     if (view.streaming) return false;
     const auto done = b.perform(ha::TaskKind::rejoin, a);
-    return done.has_error() && mentions(done.error().text(), "no_such_slot");
+    return done.has_error() && has_words(done.error().text(), "no_such_slot");
   }));
   CHECK(b.observe().postmaster_pid == server);
   REQUIRE_OK(b.sql("ALTER SYSTEM RESET primary_slot_name"));

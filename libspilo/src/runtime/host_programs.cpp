@@ -82,8 +82,8 @@ std::string script_problem(const std::string& file, bool by_shell) {
   if (!words || words->empty()) return {};
   auto interpreter = words->front();
   if (::access(interpreter.c_str(), X_OK) == 0) {
-    const bool searches = interpreter.ends_with("/env") && words->size() == 2 &&
-                          (*words)[1].find_first_of("-=") == std::string::npos;
+    const bool searches =
+        interpreter.ends_with("/env") && words->size() == 2 && !(*words)[1].starts_with('-');
     if (!searches || !find_executable((*words)[1], own_search_path()).empty()) return {};
     interpreter = (*words)[1];
   }
