@@ -70,11 +70,9 @@ TEST_CASE(
     CHECK(place != before);
     CHECK(fs::read_symlink(b.options.data_dir + "/pg_wal") != wal_before);
     CHECK_FALSE(fs::exists(before));
-    // Each copy removes the WAL directory of the previous copy, unless it is the configured one.
-    // That one is left as it is, and the log says so.
-    CHECK(fs::exists(wal_before) == (wal_before == wal));
+    // Each copy removes the WAL of the previous copy. The configured directory itself stays.
+    CHECK((wal_before == wal ? fs::is_empty(wal) : !fs::exists(wal_before)));
   }
-  CHECK(b.logged.find("but its files in " + wal + " are kept") != std::string::npos);
   CHECK(a.value("SELECT i FROM t") == "1");
 }
 
@@ -386,7 +384,7 @@ TEST_CASE("a tablespace is copied although its parent directory is not writable"
   CHECK(b.value("SELECT i FROM t") == "1");
 }
 
-TEST_CASE("the agent does not advise to empty a directory that contains the new tablespace") {
+TEST_CASE("an old tablespace is removed from a directory that contains the new one") {
   Bench bench;
   Node a(bench, "n1");
   Node b(bench, "n2");
@@ -401,12 +399,17 @@ TEST_CASE("the agent does not advise to empty a directory that contains the new 
   CHECK(b.observe_until(Node::streams));
   CHECK(a.stop().has_value());
   CHECK(b.perform(ha::TaskKind::promote).has_value());
+  // This program needs the tablespace's directory empty, so pg_basebackup must follow.
+  a.options.replica_methods = {DirectoryMethod{.name = "restore", .command = "rmdir " + space}};
+  a.options.replica_methods[0].no_params = true;
+  a.agent();
   CHECK(a.perform(reinit_from(b)).has_value());
   fs::permissions(disk, fs::perms::owner_all);
-  CHECK(a.observe_until([&](const NodeView&) {
-    return a.logged.find("this server uses " + space + "/copy.spilo-") != std::string::npos;
-  }));
-  CHECK(a.logged.find("empty it") == std::string::npos);
+  CHECK(
+      a.observe_until([&](const NodeView&) { return !has_sibling(a.options.data_dir, ".old-"); }));
+  CHECK_FALSE(has_sibling(space + "/PG", "_"));
+  CHECK(a.value("SELECT i FROM t") == "1");
+  CHECK(b.value("SELECT i FROM t") == "1");
 }
 
 TEST_CASE("a tablespace inside of the data directory is copied to a place of its own") {

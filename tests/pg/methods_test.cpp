@@ -139,17 +139,19 @@ TEST_CASE("the old data are not started after a failed method has changed their 
   };
   CHECK_FALSE(is_marked_after("exit 1"));
   CHECK_FALSE(is_marked_after("exit 0"));
-  CHECK(is_marked_after("truncate -s 0 " + place + "/*/*/*; exit 1"));
+  CHECK_FALSE(is_marked_after("rm -rf " + place + "/*; exit 1"));
+  CHECK(is_marked_after("truncate -s 0 " + b.options.data_dir +
+                        ".old-spilo-*/pg_tblspc/*/*/*/*; exit 1"));
   CHECK(is_marked_after("exit 1"));
 }
 
 TEST_CASE("the old data are not started after a failed method has changed their tables or WAL") {
   std::string files;
-  SUBCASE("the method ignores --datadir") {
-    files = "/base/1/1259";
+  SUBCASE("the method finds the old tables") {
+    files = ".old-spilo-*/base/1/1259";
   }
-  SUBCASE("the method writes to the target of pg_wal") {
-    files = ".wal/0*";
+  SUBCASE("the method finds the old WAL") {
+    files = ".old-spilo-*/pg_wal/0*";
   }
   Bench bench;
   Source source(bench);
@@ -168,9 +170,6 @@ TEST_CASE("the old data are not started after a failed method has changed their 
   };
   CHECK_FALSE(is_marked_after("exit 1"));
   CHECK_FALSE(is_marked_after("chmod u+w " + data + files + "; exit 1"));
-  // Without the program's environment, the server counts as started by hand.
-  CHECK_FALSE(is_marked_after("env -i " + programs_directory() + "/pg_ctl start -w -D " + data +
-                              " -l /dev/null >/dev/null 2>&1; exit 1"));
   CHECK(is_marked_after("truncate -s 0 " + data + files + "; exit 1"));
 }
 
@@ -211,7 +210,7 @@ TEST_CASE(
   CHECK(view.problem.empty());
 }
 
-TEST_CASE("a method that ignores --datadir can succeed after it has damaged the old data") {
+TEST_CASE("a method that ignores --datadir gets an empty data directory") {
   Bench bench;
   Source source(bench);
   Node b(bench, "n2");
@@ -222,7 +221,9 @@ TEST_CASE("a method that ignores --datadir can succeed after it has damaged the 
     b.agent();
     return b.perform(ha::TaskKind::clone, source.a);
   };
-  REQUIRE(restore("rm base/1/1259; exit 1").has_error());
+  REQUIRE(restore("rm -rf ./*; touch part; exit 1").has_error());
+  CHECK(std::filesystem::exists(b.options.data_dir + "/base/1/1259"));
+  CHECK_FALSE(std::filesystem::exists(b.options.data_dir + ".rewinding"));
   REQUIRE_OK(restore("pg_basebackup -D . -d \"$connstring\" -c fast"));
   CHECK(b.observe_until(Node::streams));
 }

@@ -145,6 +145,10 @@ Result<Command> Copier::basebackup_command(const ha::Upstream& upstream,
     if (name == "waldir") made_for_it.push_back(given);
     command.arg(given.empty() ? "--" + name : fmt::format("--{}={}", name, given));
   }
+  if (const auto wal = made_for_it.empty() ? copy_.place_for_wal() : ""; !wal.empty()) {
+    made_for_it.push_back(wal);
+    command.arg("--waldir=" + wal);
+  }
   if (!checkpoint_given) command.arg("--checkpoint=fast");
   for (const auto& mapping : tablespaces) {
     made_for_it.push_back(mapping.second);

@@ -112,6 +112,9 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   const bool was_empty = has_no_data();
   if (task.expects_empty && !was_empty)
     co_return Error(errc::conflict, "data_dir is no longer empty, so no copy is made");
+  const auto old = co_await observe_now(answer_due(5s));
+  if (old.has_error()) co_return old.error();
+  before_copy = *old;
   auto copied = co_await copier.copy(task.upstream, std::move(methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;

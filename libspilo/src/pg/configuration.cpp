@@ -15,6 +15,7 @@
 #include "answer_due.hpp"
 #include "conf_lines.hpp"
 #include "files.hpp"
+#include "method_files.hpp"
 #include "restore_calls.hpp"
 #include "spilo/model/spelling.hpp"
 #include "spilo/pg/command.hpp"
@@ -54,6 +55,23 @@ bool includes_sync_names(const ConfLines& file) {
   return std::ranges::any_of(file.lines, [](const ConfLines::Line& line) {
     return line.included && line.name == sync_parameter;
   });
+}
+
+// Admits the agent's accounts. The method md5 also accepts SCRAM passwords.
+std::string first_hba(const PgOptions& options) {
+  std::string out;
+  for (const auto& line : options.bootstrap_pg_hba) out += line + "\n";
+  const auto add = [&out](std::string_view database, const Credentials& account) {
+    const auto user = account.username.empty() ? "all" : sql_identifier(account.username);
+    out += fmt::format("local {0} {1} {2}\nhost {0} {1} samenet md5\n",
+                       database,
+                       user,
+                       account.password.empty() ? "peer" : "md5");
+  };
+  add("all", options.superuser);
+  if (!options.rewind.username.empty()) add("all", options.rewind);
+  add("replication", options.replication);
+  return out;
 }
 
 }  // namespace
@@ -123,6 +141,14 @@ std::string Configuration::path() const {
   return fmt::format("{}/{}.conf", config_dir_, options_.config_base_name);
 }
 
+std::string Configuration::base_path() const {
+  return fmt::format("{}/{}.base.conf", config_dir_, options_.config_base_name);
+}
+
+bool Configuration::is_outside() const {
+  return !(without_links(config_dir_) + "/").starts_with(places_.data_dir() + "/");
+}
+
 ServerPlace Configuration::place() const {
   return {places_.data_dir(), path(), config_dir_ + "/pg_hba.conf", config_dir_ + "/pg_ident.conf"};
 }
@@ -146,6 +172,56 @@ Async<void> Configuration::write_beside(std::optional<Following> following,
   co_return written;
 }
 
+Result<void> Configuration::add_base_file(std::vector<NewFile>& out, mode_t mode) const {
+  const auto base = base_path();
+  if (exists(base)) {
+    // An older version has left the name of its temporary directory there. Patroni would use it.
+    const auto text = read_file(base);
+    if (text.has_value() && with_final_name(*text, places_) != *text)
+      out.push_back({base, with_final_name(*text, places_), mode});
+    return {};
+  }
+  // Rename the postgresql.conf that initdb or an administrator has written. Our own
+  // postgresql.conf then includes it. Never rename our own file in this way: it would include
+  // itself, and PostgreSQL would not start.
+  const auto present = read_file(path());
+  const auto include = fmt::format("include '{}.base.conf'", options_.config_base_name);
+  const bool includes_base = present.has_value() && present->find(include) != present->npos;
+  if (includes_base)
+    log_.warning(
+        "{} is missing, so PostgreSQL uses its defaults in place of the settings in this file",
+        base);
+  if (!exists(path()) || includes_base) {
+    out.push_back({base, "", mode});
+    return {};
+  }
+  // The file keeps its old name, too, until the new one replaces it. Some file systems have no
+  // hard links.
+  if (::link(path().c_str(), base.c_str()) != 0 && ::rename(path().c_str(), base.c_str()) != 0)
+    return file_error("rename to", base);
+  return {};
+}
+
+// A copy has no pg_hba.conf if its source keeps that file outside of the data directory.
+Result<void> Configuration::add_missing_hba(std::vector<NewFile>& out, mode_t mode) const {
+  const auto hba = place().hba_file;
+  const bool is_new_copy = exists(places_.data_dir() + "/backup_label");
+  auto came = places_.data_dir() + "/pg_hba.conf";
+  if (!exists(came) && is_new_copy) came = accepted_.path("pg_hba");
+  if (exists(came)) {
+    const auto copied = read_file(came);
+    if (copied.has_error()) return copied.error();
+    out.push_back({hba, *copied, mode});
+  } else if (is_new_copy) {
+    log_.warning(
+        "the copy has no pg_hba.conf, so {} gets the lines of bootstrap.pg_hba, and admits the "
+        "agent's accounts from this machine's networks. For other clients, set postgresql.pg_hba",
+        hba);
+    out.push_back({hba, first_hba(options_), mode});
+  }
+  return {};
+}
+
 // Returns all configuration files with their new contents.
 Result<std::vector<NewFile>> Configuration::files_for(
     const std::optional<Following>& following) const {
@@ -157,32 +233,19 @@ Result<std::vector<NewFile>> Configuration::files_for(
   const bool shared =
       ::stat(places_.data_dir().c_str(), &info) == 0 && (info.st_mode & S_IRGRP) != 0;
   const mode_t mode = shared ? 0640 : 0600;
-  const auto base_name = options_.config_base_name + ".base.conf";
-  const auto base = fmt::format("{}/{}", config_dir_, base_name);
-  if (options_.custom_conf.empty() && !exists(base)) {
-    // Rename the postgresql.conf that initdb or an administrator has written. Our own
-    // postgresql.conf then includes it. Never rename our own file in this way: it would include
-    // itself, and PostgreSQL would not start.
-    const auto present = read_file(path());
-    const bool includes_base =
-        present.has_value() &&
-        present->find(fmt::format("include '{}'", base_name)) != present->npos;
-    if (includes_base)
-      log_.warning(
-          "{} is missing, so PostgreSQL uses its defaults in place of the settings in this file",
-          base);
-    if (exists(path()) && !includes_base) {
-      // The file keeps its old name, too, until the new one replaces it. Some file systems have no
-      // hard links.
-      if (::link(path().c_str(), base.c_str()) != 0 && ::rename(path().c_str(), base.c_str()) != 0)
-        return file_error("rename to", base);
-    } else {
-      out.push_back({base, "", mode});
-    }
-  }
+  // A node that gets its data from pg_basebackup may have no config_dir yet.
+  if (std::error_code error; is_outside() && !exists(config_dir_) &&
+                             !std::filesystem::create_directories(config_dir_, error) && error)
+    return Error(errc::command_failed,
+                 fmt::format("create config_dir {}: {}; create it, and give it to this user",
+                             config_dir_,
+                             error.message()));
+  if (options_.custom_conf.empty())
+    if (const auto added = add_base_file(out, mode); added.has_error()) return added.error();
   const auto hba = place().hba_file;
   const auto ident = place().ident_file;
-  const auto included = options_.custom_conf.empty() ? base_name : options_.custom_conf;
+  const auto included = options_.custom_conf.empty() ? options_.config_base_name + ".base.conf"
+                                                     : options_.custom_conf;
   auto used = settings_;
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery) {
@@ -225,13 +288,10 @@ Result<std::vector<NewFile>> Configuration::files_for(
           out.push_back({accepted_.path(what), *last, 0600});
         out.push_back({path, next, mode});
       };
-  const auto came = places_.data_dir() + "/pg_hba.conf";
   if (!settings_.own_hba_file && !settings_.pg_hba.empty()) {
     replace("pg_hba", hba, settings_.pg_hba);
-  } else if (!settings_.own_hba_file && !exists(hba) && exists(came)) {
-    const auto copied = read_file(came);
-    if (copied.has_error()) return copied.error();
-    out.push_back({hba, *copied, mode});
+  } else if (!settings_.own_hba_file && !exists(hba)) {
+    if (const auto added = add_missing_hba(out, mode); added.has_error()) return added.error();
   }
   if (!settings_.own_ident_file) {
     // PostgreSQL reports an error if pg_ident.conf is missing, but not if it is empty. So create at
@@ -268,12 +328,12 @@ Result<std::vector<NewFile>> Configuration::files_for(
 // The file with the last known configuration of the cluster. The agent uses it while the store is
 // empty or unreachable. It has Patroni's name, because some tools look for that.
 std::string Configuration::dynamic_config_path() const {
-  return places_.data_dir() + "/patroni.dynamic.json";
+  return places_.data_dir() + dynamic_config_file;
 }
 
 Result<void> Configuration::save_dynamic_config_in(const std::string& copy) const {
   if (dynamic_.document.is_null() || planned_) return {};
-  return write_file(copy + "/patroni.dynamic.json", json::dump(dynamic_.document), 0600);
+  return write_file(copy + dynamic_config_file, json::dump(dynamic_.document), 0600);
 }
 
 Async<void> Configuration::validate(std::optional<Following> following) {

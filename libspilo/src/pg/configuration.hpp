@@ -19,6 +19,7 @@
 namespace spilo::pg {
 
 constexpr const char* sync_parameter = "synchronous_standby_names";
+constexpr const char* dynamic_config_file = "/patroni.dynamic.json";  // in a data directory
 
 class Configuration {
  public:
@@ -77,7 +78,10 @@ class Configuration {
   Result<void> save_dynamic_config_in(const std::string& copy) const;
 
   const std::string& directory() const noexcept { return config_dir_; }
+  // True if the configuration files are not a part of the data directory, as on Debian.
+  bool is_outside() const;
   std::string path() const;
+  std::string base_path() const;  // of the file that path() includes, unless custom_conf is set
   ServerPlace place() const;
   std::string dynamic_config_path() const;
   // The upstream server in the configuration files that were written last. Empty: no file was
@@ -134,6 +138,8 @@ class Configuration {
   Async<void> leave_out_refused(TimePoint deadline);
   void tell_refused(const std::string& lines);
   Result<std::vector<NewFile>> files_for(const std::optional<Following>& following) const;
+  Result<void> add_base_file(std::vector<NewFile>& out, mode_t mode) const;
+  Result<void> add_missing_hba(std::vector<NewFile>& out, mode_t mode) const;
   Async<void> save_judged(NewFile file);
   // Returns the file that is to be written now: the accepted lines, at one place or the other.
   std::optional<NewFile> judge_rules(const std::string& what,

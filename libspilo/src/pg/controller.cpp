@@ -324,13 +324,14 @@ void PgController::configure_first_start(const DynamicConfig& planned) {
   impl_->configuration.note_planned(true);
 }
 std::optional<DynamicConfig> PgController::last_config() const {
-  const auto text = read_file(impl_->configuration.dynamic_config_path());
+  const auto directory = impl_->copier.data_location();
+  const auto text = read_file(directory + dynamic_config_file);
   if (text.has_error()) return {};
   auto document = json::parse(*text);
   if (document.has_error() || document->is_null()) return {};
   // The backup of a standby cluster names its external server. A cluster that is restored from this
   // backup must not follow that server.
-  if (document->is_object() && exists(impl_->options.data_dir + "/recovery.signal"))
+  if (document->is_object() && exists(directory + "/recovery.signal"))
     document->erase("standby_cluster");
   return parse_dynamic_config(*document);
 }
@@ -349,7 +350,7 @@ std::string PgController::last_upstream() const {
   return host_and_port(impl_->configuration.last_conninfo());
 }
 std::string PgController::home() const {
-  return home_of(impl_->options.data_dir);
+  return home_of(impl_->copier.data_location());
 }
 void PgController::reconfigure(PgOptions options) {
   options.data_dir = impl_->local.data_dir;
@@ -359,7 +360,13 @@ void PgController::reconfigure(PgOptions options) {
   impl_->use_options();
 }
 void PgController::remember(const ClusterMemory& memory) {
-  impl_->memory_file = cluster_memory_file(impl_->options, memory);
+  if (impl_->copier.keeps_data_aside()) {
+    auto aside = impl_->options;
+    aside.data_dir = impl_->copier.data_location();
+    impl_->memory_file = cluster_memory_file(aside, memory);
+  } else {
+    impl_->memory_file = cluster_memory_file(impl_->options, memory);
+  }
   // While the disk is busy, wait for the next observation, which leads to another call, or for
   // remembered().
   if (std::exchange(impl_->remembering, true)) return;

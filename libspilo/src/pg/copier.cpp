@@ -15,6 +15,7 @@
 #include "cluster_memory.hpp"
 #include "disk_work.hpp"
 #include "files.hpp"
+#include "method_files.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
@@ -130,6 +131,10 @@ Async<void> Copier::run(DirectoryMethod method,
     co_return Error(
         errc::command_failed,
         fmt::format("{} ended with {}: {}", method.name, outcome->how(), outcome->last_words()));
+  written = write_final_name(directory, places_);
+  if (written.has_value() && configuration_.is_outside())
+    written = write_final_name(configuration_.directory(), places_);
+  if (written.has_error()) co_return written.error();
   // Write the files to the disk before the copy counts as complete. tar, cp and rsync do not do this.
   // After a power failure PostgreSQL would start with incomplete tables, and report no error.
   say_("writing the files of " + method.name + " to the disk");
@@ -176,9 +181,16 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
   const bool had_data = has_data();
   // A program that has written into the data directory will do so again, whatever --datadir says.
   const auto last_writer = places_.inside().empty() ? copy_.last_writer() : "";
+  const auto is_program = [](const DirectoryMethod& one) { return !one.command.empty(); };
+  if (!alone && std::ranges::all_of(methods, is_program) && shelter_.occupies_tablespace()) {
+    log_.info(
+        "the old data occupy the directory of a tablespace, so basebackup follows if the "
+        "configured methods fail");
+    methods.push_back(DirectoryMethod{.name = "basebackup"});
+  }
   for (const auto& method : methods) {
     if (alone && !method.no_leader) continue;
-    const bool in_place =
+    bool in_place =
         (works_in_place(method) || method.name == last_writer) && !method.command.empty();
     if (!method.command.empty()) {
       // An interrupted copy may have filled the disk, so remove that copy before any file is written.
@@ -186,15 +198,21 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
       if (removed.has_error()) co_return removed.error();
     }
     if (!method.command.empty() && !method.keep_data) {
+      const auto prepared = shelter_.prepare(in_place ? places_.data_dir() : places_.new_dir());
+      if (prepared.has_error()) co_return prepared.error();
       const auto recorded = co_await old_data_.record(method.name);
       if (recorded.has_error()) co_return recorded.error();
     }
     if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
     usable_data_ = has_data() ? places_.data_dir() : "";
+    const bool moves_aside =
+        in_place || (places_.inside().empty() && exists(places_.data_dir() + "/global"));
     Async<void> work = method.command.empty() ? basebackup(upstream)
-                       : in_place             ? copy_in_place(method, upstream)
+                       : moves_aside          ? copy_with_data_aside(method, upstream, in_place)
                                               : copy_beside(method, upstream);
     auto copied = co_await std::move(work);
+    usable_data_.clear();
+    in_place = in_place || !exists(places_.new_dir());  // the program may ignore --datadir
     if (copied.has_error()) problem = copied.error();
     // The data directory has complete data if a program that ignores --datadir has succeeded, or if a
     // volume with other data was mounted.
@@ -202,8 +220,9 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
                           exists(places_.data_dir() + "/backup_label");
     const bool replaced = (restored || problem.is(errc::conflict)) && !risks_tablespaces();
     if (copied.has_value() ? in_place : replaced) old_data_.forget();
-    const auto checked = co_await old_data_.check(clock_.now() + 1h);
+    auto checked = co_await old_data_.check(clock_.now() + 1h);
     if (copied.has_value() && checked.has_value()) co_return in_place;
+    if (checked.has_value()) checked = shelter_.settle();
     // The incomplete copy fills the disk, and there might be no other copy for a long time. A
     // cancellation also ends this removal. Then finish_removal() completes it.
     auto cleaned = co_await copy_.clean_leftovers();
@@ -217,6 +236,12 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     if (&method != &methods.back()) log_.warning("{}; trying the next method", problem.text());
   }
   co_return problem;
+}
+
+Async<void> Copier::check_old_data(TimePoint deadline) {
+  const auto checked = co_await old_data_.check(deadline);
+  if (checked.has_error()) co_return checked.error();
+  co_return shelter_.settle();
 }
 
 CommandOptions Copier::arguments(const DirectoryMethod& method,
@@ -261,14 +286,40 @@ Async<void> Copier::run_for_copy(DirectoryMethod method,
                                 true);  // pg_basebackup waits for it without output
   }
   auto arguments = this->arguments(method, upstream, directory);
-  co_return co_await run(std::move(method), std::move(arguments), std::move(directory), first);
+  const bool keeps = method.keep_data;
+  auto made = co_await run(std::move(method), std::move(arguments), directory, first);
+  if (made.has_error() || keeps) co_return made;
+  if (!exists(directory)) directory = places_.data_dir();
+  co_return co_await move_wal_to_volume(std::move(directory));
 }
 
-// For a program that writes to the data directory itself. Moves the old files away first, and moves
-// them back if the program fails. Until the program has succeeded, a marker file says that the new
-// files are not a complete data directory.
-Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream) {
-  const auto possible = data_.may_work_in_place(method.name);
+// Gives the copy in `directory` the place of the old WAL, unless the program has made a link itself.
+Async<void> Copier::move_wal_to_volume(std::string directory) {
+  const LinkedPlace place{std::string(wal_link), shelter_.wal_place(), shelter_.wal_place()};
+  const auto wal = directory + "/pg_wal";
+  if (place.path.empty() || !exists(wal) || !link_text(wal).empty()) co_return Result<void>{};
+  // pg_createcluster can leave the WAL of its own initdb there.
+  for (const auto& name : server_files_in(place, directory)) {
+    const auto removed = co_await data_.remove_tree(place.path + "/" + name);
+    if (removed.has_error()) co_return removed.error();
+  }
+  Command move("/bin/sh");
+  move.arg("-c").arg(R"(cp -R -- "$1/." "$2" && sync -f -- "$2" && rm -r -- "$1")");
+  move.arg("sh").arg(wal).arg(place.path).env(writes_to, directory);
+  const auto moved = co_await run_program(clock_, move, clock_.now() + 6h);
+  const auto what = "move the WAL of the copy to " + place.path;
+  if (moved.has_error()) co_return moved.error().in(what);
+  if (!moved->ok()) co_return Error(errc::command_failed, what + ": " + moved->last_words());
+  co_return write_link(wal, place.path);
+}
+
+// Moves the old files away while the program runs, so that it can't find them. Moves them back unless
+// the program has left a complete copy in the data directory. Until then, a marker file says that
+// the files there are incomplete. `in_place`: the program gets the data directory instead of new_dir.
+Async<void> Copier::copy_with_data_aside(DirectoryMethod method,
+                                         ha::Upstream upstream,
+                                         bool in_place) {
+  const auto possible = in_place ? data_.may_work_in_place(method.name) : copy_.mark_building();
   if (possible.has_error()) co_return possible.error();
   // The old files may already be a mixture that an interrupted pg_rewind or an earlier program has
   // left. A marker file then says so. If the old files are moved back, this marker must be
@@ -283,38 +334,46 @@ Async<void> Copier::copy_in_place(DirectoryMethod method, ha::Upstream upstream)
     if (!usable_data_.empty()) usable_data_ = before;
     copy_.note_replaced();
   }
-  auto marked = copy_.mark_writing(method.name);
-  if (marked.has_error()) co_return marked.error();
+  const auto marked = copy_.mark_writing(method.name);
+  if (marked.has_error()) {
+    if (!before.empty()) copy_.put_back(before, mark.has_value() ? *mark : std::string());
+    co_return marked.error();
+  }
   // A program that ignores --datadir may expect that the data directory exists.
   if (!works_in_place(method)) ::mkdir(places_.data_dir().c_str(), 0700);
   const bool keeps = method.keep_data;
   const auto began = clock_.wall_now();
   const bool was_mounted = is_mount_point(places_.data_dir());
-  auto made = co_await run_for_copy(std::move(method), std::move(upstream), places_.data_dir());
+  const auto& given = in_place ? places_.data_dir() : places_.new_dir();
+  auto made = co_await run_for_copy(std::move(method), std::move(upstream), given);
   data_.note_new_files();
+  const bool is_beside = !in_place && exists(places_.new_dir());
+  const bool gives_way = !keeps && (made.has_error() || is_beside);
   // A volume that was mounted meanwhile hides the marker. The files on this volume are not ours.
   if (!exists(places_.rewinding_marker()))
     co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
   // A volume at data_dir itself does not hide the marker, but the marker is not about its files.
-  if (made.has_error() && !keeps && !was_mounted && is_mount_point(places_.data_dir()) &&
+  if (gives_way && !was_mounted && is_mount_point(places_.data_dir()) &&
       copy_.has_older_cluster(began)) {
     end_writers_of(places_.data_dir());
     ::unlink(places_.rewinding_marker().c_str());
     sync_directory(parent_of(places_.rewinding_marker()));
     co_return Error(errc::conflict, "a volume was mounted during the copy: its data are kept");
   }
-  if (made.has_error() && !keeps && copy_.finds_cluster_to_keep(began, false)) {
+  if (gives_way && copy_.finds_cluster_to_keep(began, false)) {
     const auto found = data_.move_aside(places_.data_dir(), "found");
     if (found.has_error()) co_return found.error();
   }
   if (made.has_value()) {
-    const auto control = read_control_file(places_.data_dir());
+    const auto control = read_control_file(is_beside ? places_.new_dir() : places_.data_dir());
     if (control.has_error()) made = control.error().in("the copy is not usable");
   }
-  if (made.has_value()) made = configuration_.save_dynamic_config_in(places_.data_dir());
-  if (made.has_value()) forget_cluster_memory(places_.data_dir());
-  if (made.has_value()) made = set_standby_signal(places_.data_dir(), true);  // as in clone()
-  if (made.has_value()) {
+  if (made.has_value() && !is_beside) {
+    made = configuration_.save_dynamic_config_in(places_.data_dir());
+    forget_cluster_memory(places_.data_dir());
+    if (made.has_value()) made = set_standby_signal(places_.data_dir(), true);  // as in clone()
+  }
+  if (made.has_value() && !is_beside) {
     ::unlink(places_.rewinding_marker().c_str());
   } else if (!keeps) {
     copy_.put_back(before, mark.has_value() ? *mark : std::string());

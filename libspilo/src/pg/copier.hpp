@@ -10,6 +10,7 @@
 #include "old_data.hpp"
 #include "other_servers.hpp"
 #include "postmaster.hpp"
+#include "shelter.hpp"
 #include "spilo/ha/task.hpp"
 
 namespace spilo::pg {
@@ -61,8 +62,18 @@ class Copier {
                   CommandOptions arguments,
                   std::string directory,
                   Duration first);
-  // Call this before the data directory is used: see OldData::check().
-  Async<void> check_old_data(TimePoint deadline) { return old_data_.check(deadline); }
+  // Call this before a program creates a cluster in `directory`: see Shelter.
+  Result<void> prepare_creation(const std::string& directory) {
+    return shelter_.prepare(directory);
+  }
+  // Call this before the data directory is used: see OldData::check() and Shelter::settle().
+  Async<void> check_old_data(TimePoint deadline);
+  // See OldData::directory(). The result is also right after an agent was killed.
+  std::string data_location() const { return old_data_.directory(); }
+  // True while a program runs, and the node's complete data are not in the data directory.
+  bool keeps_data_aside() const {
+    return !usable_data_.empty() && usable_data_ != places_.data_dir();
+  }
   // True while a program runs that will probably write over the tablespaces of the old data.
   bool risks_tablespaces() const {
     return old_data_.recorded() && old_data_.recorded()->has_tablespaces;
@@ -78,7 +89,8 @@ class Copier {
                            const ha::Upstream& upstream,
                            const std::string& directory) const;
   Async<void> copy_beside(DirectoryMethod method, ha::Upstream upstream);
-  Async<void> copy_in_place(DirectoryMethod method, ha::Upstream upstream);
+  Async<void> copy_with_data_aside(DirectoryMethod method, ha::Upstream upstream, bool in_place);
+  Async<void> move_wal_to_volume(std::string directory);
 
   // ---- basebackup.cpp ----
   Async<void> basebackup(ha::Upstream upstream);
@@ -100,6 +112,7 @@ class Copier {
   Logger log_;
   std::function<void(std::string)> say_;
   OldData old_data_{places_, data_, copy_, postmaster_, clock_, log_};
+  Shelter shelter_{places_, data_, copy_, configuration_, log_};
   std::string usable_data_;  // where the old data are during a copy; empty if they can't be started
   std::shared_future<bool> hang_;  // the running examination of the files
   bool hangs_ = false;             // the result of the previous examination

@@ -3,31 +3,15 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <cerrno>
 #include <chrono>
 #include <cstdio>
-#include <set>
 #include <utility>
 
 #include "files.hpp"
+#include "linked_places.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
-
-Result<std::set<std::string>> places_elsewhere(const std::string& directory) {
-  std::vector<std::string> links{directory + "/pg_wal"};
-  const auto spaces = directory + "/pg_tblspc";
-  for (const auto& name : names_in(spaces)) links.push_back(spaces + "/" + name);
-  if (links.size() == 1 && errno != 0 && errno != ENOENT) return file_error("read", spaces);
-  std::set<std::string> out;
-  for (const auto& link : links) {
-    char target[4096];
-    const auto length = ::readlink(link.c_str(), target, sizeof target);
-    if (length < 0 && errno != EINVAL && errno != ENOENT) return file_error("read", link);
-    if (length > 0 && target[0] == '/') out.emplace(target, static_cast<std::size_t>(length));
-  }
-  return out;
-}
 
 std::vector<NewFile> standby_signal(const std::string& directory, bool standby) {
   std::vector<NewFile> out;
@@ -82,37 +66,62 @@ Async<void> DataDirectory::remove_tree(std::string path) {
 }
 
 Async<void> DataDirectory::remove_places(std::vector<std::string> places) {
-  const auto in_use = places_elsewhere(places_.data_dir());
+  const auto in_use = linked_places(places_.data_dir());
   if (in_use.has_error()) co_return in_use.error();
   for (const auto& place : places) {
     // Keep a directory that did not get its name from the agent: another server may use it, too.
-    if (!own_place(place) || in_use->contains(place)) continue;
+    if (!own_place(place) || leads_to(*in_use, place)) continue;
     auto removed = co_await remove_tree(place);
     if (removed.has_error()) co_return removed.error();
   }
   co_return Result<void>{};
 }
 
-Async<void> DataDirectory::remove(std::string path) {
-  const auto in_use = places_elsewhere(places_.data_dir());
+Async<void> DataDirectory::remove_linked_files(std::string path) {
+  // A backup that was never started can have the links of another server.
+  if (exists(path + "/backup_label") || tablespace_folder(path).empty()) co_return Result<void>{};
+  auto in_use = linked_places(places_.data_dir());
   if (in_use.has_error()) co_return in_use.error();
-  const auto found = places_elsewhere(path);
+  const auto parent = parent_of(places_.beside());
+  for (const auto& name : names_in(parent)) {
+    const auto neighbour = fmt::format("{}/{}", parent, name);
+    if (const auto its = linked_places(neighbour); its.has_value() && neighbour != path)
+      in_use->insert(in_use->end(), its->begin(), its->end());
+  }
+  const auto found = linked_places(path);
   if (found.has_error()) co_return found.error();
-  std::vector<std::string> places(found->begin(), found->end());
-  for (const auto& place : places) {
-    if (own_place(place) || in_use->contains(place)) continue;
-    // NewCopy::free_place() may have put the new files below the old ones.
-    std::string advice = "empty it if no other server uses it";
-    for (const auto& used : *in_use)
-      if (used.starts_with(place + "/"))
-        advice = fmt::format(
-            "this server uses {}, so keep that; remove the rest if no other server uses it", used);
+  for (const auto& place : *found) {
+    if (own_place(place.target) || lies_in(place, places_.data_dir()) ||
+        leads_to(*in_use, place.path) || running_server_uses(place.path))
+      continue;
+    const auto names = server_files_in(place, path);
+    if (names.empty()) continue;
+    log_.info("removing the files of {} in {}", path, place.path);
+    for (const auto& name : names) {
+      const auto removed = co_await remove_tree(fmt::format("{}/{}", place.path, name));
+      if (removed.has_error()) co_return removed.error();
+    }
+  }
+  co_return Result<void>{};
+}
+
+Async<void> DataDirectory::remove(std::string path) {
+  const auto in_use = linked_places(places_.data_dir());
+  if (in_use.has_error()) co_return in_use.error();
+  const auto found = linked_places(path);
+  if (found.has_error()) co_return found.error();
+  std::vector<std::string> places;
+  for (const auto& place : *found) {
+    if (place.target.starts_with('/')) places.push_back(place.target);
+    if (own_place(place.target) || leads_to(*in_use, place.path) || lies_in(place, path) ||
+        server_files_in(place, path).empty())
+      continue;
     log_.warning(
-        "{} is removed, but its files in {} are kept, because this agent did not create that "
-        "directory; {}",
+        "{} is removed, but its files in {} are kept, because another server may use them. Remove "
+        "them if no server does, but keep names that contain {}",
         path,
-        place,
-        advice);
+        place.path,
+        place_suffix);
   }
   auto removed = co_await remove_places(std::move(places));
   if (removed.has_error()) co_return removed.error();

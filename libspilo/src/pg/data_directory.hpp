@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -18,10 +17,6 @@ namespace spilo::pg {
 // The kind of the directories that the agent removes once a new copy streams: see move_aside(). A
 // person who saves a data directory may call it `D.old-SECONDS`, so the name must differ from that.
 inline constexpr const char* replaced_kind = "old-spilo";
-
-// Returns the directories outside of a data directory that belong to it. They are the targets of
-// the links pg_wal and pg_tblspc/*.
-Result<std::set<std::string>> places_elsewhere(const std::string& directory);
 
 class DataDirectory {
  public:
@@ -40,6 +35,9 @@ class DataDirectory {
   // Removes a data directory that is no longer needed, and the directories outside of it that the
   // agent has made for its tablespaces and WAL.
   Async<void> remove(std::string path);
+  // Removes the WAL and the tablespaces of a replaced data directory from the places that a person
+  // has chosen. Keeps them if another data directory has a link to the same place.
+  Async<void> remove_linked_files(std::string path);
   // Fails if a new directory can't take the place of the current data directory.
   Result<void> may_replace() const;
   // For a configured program that writes to the data directory itself. Fails if the old files can't

@@ -269,6 +269,7 @@ struct PgController::Impl {
   Async<void> clone(ha::Task task);
   Async<void> release_shared_memory();
   Async<void> has_room_for_copy(ha::Upstream upstream);
+  NodeView before_copy;           // describes the old data while Copier keeps them aside
   bool copy_filled_disk = false;  // the last copy has failed because the disk was full
 
   // ---- bootstrap.cpp ----

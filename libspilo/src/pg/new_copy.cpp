@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "files.hpp"
+#include "linked_places.hpp"
 #include "log_end.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -68,10 +69,10 @@ Async<void> NewCopy::clean_leftovers() {
     if (removed.has_error()) co_return removed;
   }
   // Another server may use a directory that did not get its name from the agent, so it is kept.
-  const auto in_use = places_elsewhere(places_.data_dir());
+  const auto in_use = linked_places(places_.data_dir());
   if (in_use.has_error()) co_return in_use.error();
   for (const auto& place : places_in(*mark))
-    if (!own_place(place) && !in_use->contains(place) && !names_in(place).empty())
+    if (!own_place(place) && !leads_to(*in_use, place) && !names_in(place).empty())
       log_.warning(
           "an interrupted copy has left files in {}, and the next copy may need their disk space. "
           "Remove these files if no other server uses them, but keep names that contain {}",
@@ -101,7 +102,10 @@ std::string NewCopy::free_place(const std::string& path) const {
   const auto names = names_in(path);
   const bool in_use = in_data_directory(path) ||
                       std::ranges::any_of(names, [](const auto& name) { return name[0] != '.'; });
-  if (!in_use) return path;
+  return in_use ? new_place(path) : path;
+}
+
+std::string NewCopy::new_place(const std::string& path) const {
   const auto stamp =
       std::chrono::duration_cast<std::chrono::seconds>(clock_.wall_now().time_since_epoch());
   auto configured = own_place(path) ? path.substr(0, path.rfind(place_suffix)) : path;
@@ -115,12 +119,27 @@ std::string NewCopy::free_place(const std::string& path) const {
     configured = places_.beside() + "." + name;
   } else if (is_mount_point(configured) || !is_writable(parent_of(configured))) {
     // A place beside a mount point is on another disk. The parent directory often belongs to root.
-    configured += "/copy";
+    configured += place_below;
   }
   // Two nodes on one host might start a copy in the same second. So the name of the new place also
   // depends on the data directory.
   const auto node = std::hash<std::string>()(places_.data_dir()) % 1'000'000;
-  return fmt::format("{}{}{}.{}", configured, place_suffix, stamp.count(), node);
+  auto out = fmt::format("{}{}{}.{}", configured, place_suffix, stamp.count(), node);
+  while (exists(out)) out += '0';
+  return out;
+}
+
+std::string NewCopy::place_for_wal() const {
+  const auto linked = linked_places(places_.data_dir());
+  if (linked.has_error()) return {};
+  const auto wal = std::ranges::find(*linked, wal_link, &LinkedPlace::link);
+  if (wal == linked->end() || lies_in(*wal, places_.data_dir())) return {};
+  if (is_writable(wal->path) && missing_mount_of(wal->path).empty()) return free_place(wal->path);
+  log_.warning(
+      "the new copy keeps its WAL in data_dir, because the old place {} is missing or not "
+      "writable. To choose a place, set postgresql.basebackup.waldir",
+      wal->path);
+  return {};
 }
 
 Result<void> NewCopy::mark_building(const std::vector<std::string>& made_for_it) {
@@ -211,7 +230,12 @@ Result<void> NewCopy::mark_writing(const std::string& program) {
 // never leaves incomplete files there without a marker.
 void NewCopy::put_back(const std::string& before, const std::string& mark) {
   end_writers_of(places_.data_dir());  // processes that the program has left
-  if (exists(places_.data_dir())) {
+  end_writers_of(places_.new_dir());
+  ::rmdir(places_.data_dir().c_str());
+  if (exists(places_.new_dir())) {
+    const auto moved = data_.move_aside(places_.data_dir(), replaced_kind);
+    if (moved.has_error()) return log_.error("{}", moved.error().text());
+  } else if (exists(places_.data_dir())) {
     const auto marked = mark_building();
     if (marked.has_error()) return log_.error("{}", marked.error().text());
     if (::rename(places_.data_dir().c_str(), places_.new_dir().c_str()) != 0)
@@ -384,7 +408,9 @@ void NewCopy::remove_replaced(const SystemId& cluster, bool promoted, Lsn upstre
 }
 
 Async<void> NewCopy::remove_one_replaced(std::string path) {
-  auto removed = co_await data_.remove(path);
+  // The links of the directory are the only record of its other files, so the directory goes last.
+  auto removed = co_await data_.remove_linked_files(path);
+  if (removed.has_value()) removed = co_await data_.remove(path);
   removing_ = false;
   // If the removal has failed, do not repeat it until the agent is restarted or another copy is
   // made.

@@ -32,6 +32,10 @@ class NewCopy {
   // Returns `path`, a place for a tablespace or pg_wal outside of the data directory, if it is
   // free. Otherwise returns a new place beside it or below it.
   std::string free_place(const std::string& path) const;
+  // Returns an unused name beside or below `path`, on the same volume.
+  std::string new_place(const std::string& path) const;
+  // Returns a free place on the volume to which the old data's pg_wal leads. Empty: there is none.
+  std::string place_for_wal() const;
   // Marks new_dir as an incomplete copy that this agent makes. `made_for_it`: directories outside
   // of new_dir that are created for the copy.
   Result<void> mark_building(const std::vector<std::string>& made_for_it = {});
@@ -45,8 +49,8 @@ class NewCopy {
   // Call this before a configured program writes to the data directory itself. The marker file says
   // that the files there are incomplete, until the program has succeeded.
   Result<void> mark_writing(const std::string& program);
-  // Call this after a configured program has failed to write the data directory. Moves the
-  // program's files to new_dir, as an interrupted copy, and moves the old files from `before` back.
+  // Call this after a configured program has left no complete copy in the data directory. Moves the
+  // program's files there away, to be removed, and moves the old files from `before` back.
   // `mark`: what the marker said about the old files; empty if they were complete.
   void put_back(const std::string& before, const std::string& mark);
   // True if the data directory has a cluster that may have existed before `began`. Then a volume was

@@ -420,7 +420,10 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
 
 Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   NodeView view;
+  // A node that seems to have no data would not count in an election.
+  if (copier.keeps_data_aside()) view = before_copy;
   view.observed_at = clock.now();
+  if (copier.keeps_data_aside()) co_return view;
   auto ready = co_await ensure_programs();
   if (!task_running) postmaster.end_moved();
   if (!task_running) {

@@ -9,6 +9,7 @@
 #include <sstream>
 
 #include "files.hpp"
+#include "linked_places.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 #include "writers.hpp"
@@ -111,46 +112,65 @@ Async<void> OldData::record(std::string program) {
   co_return written;
 }
 
-// Puts the old data back if a killed agent had moved them aside for the program.
-void OldData::bring_back(const Record& before) {
-  if (before.inode == 0 || !places_.inside().empty() || postmaster_.live()) return;
-  if (exists(places_.data_dir()) && !copy_.program_unfinished()) return;
+// Returns the directory to which the old data were moved for the program. Empty: there is none.
+std::string OldData::find_aside(const Record& before) const {
+  if (before.inode == 0 || !places_.inside().empty()) return {};
   const auto parent = parent_of(places_.beside());
   for (const auto& name : names_in(parent)) {
-    const auto aside = parent + "/" + name;
-    if (!aside.starts_with(places_.beside() + "." + replaced_kind) ||
-        status_of(aside + "/global").st_ino != before.inode)
-      continue;
-    if (before.was_mixed)
-      return log_.warning(
-          "{} was interrupted: the old data stay in {}, because they may be incomplete",
-          before.program,
-          aside);
-    // A person may have restored a backup that is newer than the old data.
-    if (exists(places_.data_dir()) && !copy_.half_written())
-      return log_.warning(
-          "{} was interrupted, and data_dir may have other data by now: the old data stay in {}",
-          before.program,
-          aside);
-    if (copy_.finds_cluster_to_keep(WallTime(std::chrono::seconds(before.began)), false)) return;
-    log_.info("{} was interrupted: putting {} back", before.program, aside);
-    return copy_.put_back(aside, "");
+    auto aside = parent + "/" + name;
+    if (aside.starts_with(places_.beside() + "." + replaced_kind) &&
+        status_of(aside + "/global").st_ino == before.inode)
+      return aside;
   }
+  return {};
+}
+
+std::string OldData::directory() const {
+  const auto before = read();
+  const auto aside = before.has_value() && !before->was_mixed ? find_aside(*before) : "";
+  return aside.empty() ? places_.data_dir() : aside;
+}
+
+// Puts the old data back if a killed agent had moved them aside for the program.
+void OldData::bring_back(const Record& before) {
+  const auto aside = find_aside(before);
+  if (aside.empty() || postmaster_.live()) return;
+  if (exists(places_.data_dir()) && !copy_.program_unfinished()) return;
+  if (before.was_mixed)
+    return log_.warning(
+        "{} was interrupted: the old data stay in {}, because they may be incomplete",
+        before.program,
+        aside);
+  // A person may have restored a backup that is newer than the old data.
+  if (exists(places_.data_dir()) && !copy_.half_written())
+    return log_.warning(
+        "{} was interrupted, and data_dir may have other data by now: the old data stay in {}",
+        before.program,
+        aside);
+  if (copy_.finds_cluster_to_keep(WallTime(std::chrono::seconds(before.began)), false)) return;
+  log_.info("{} was interrupted: putting {} back", before.program, aside);
+  copy_.put_back(aside, "");
+}
+
+Result<OldData::Record> OldData::read() const {
+  const auto text = read_file(path());
+  if (text.has_error()) return text.error();
+  std::istringstream line(*text);
+  Record out;
+  line >> out.files.own >> out.files.linked >> out.inode >> out.began >> out.has_tablespaces >>
+      out.was_mixed;
+  if (!std::getline(line >> std::ws, out.program))
+    return Error(errc::invalid_argument,
+                 path() + " is damaged: remove this file, and run `spiloctl reinit`");
+  return out;
 }
 
 Result<void> OldData::load() {
   if (record_ || !exists(path())) return {};
-  const auto text = read_file(path());
-  if (text.has_error()) return text.error();
-  std::istringstream line(*text);
-  Record read;
-  line >> read.files.own >> read.files.linked >> read.inode >> read.began >> read.has_tablespaces >>
-      read.was_mixed;
-  if (!std::getline(line >> std::ws, read.program))
-    return Error(errc::invalid_argument,
-                 path() + " is damaged: remove this file, and run `spiloctl reinit`");
-  bring_back(read);
-  record_ = std::move(read);
+  const auto before = read();
+  if (before.has_error()) return before.error();
+  bring_back(*before);
+  record_ = *before;
   return {};
 }
 
@@ -189,10 +209,10 @@ Result<void> OldData::judge(const Record& before, const Fingerprint& now) {
   // A program usually restores a tablespace at its original place, over the files of the old data.
   if (!before.has_tablespaces && has_other_cause(before)) return {};
   // The files on a volume that is not mounted yet may be intact.
-  if (const auto linked = places_elsewhere(places_.data_dir());
+  if (const auto linked = linked_places(places_.data_dir());
       linked.has_value() && now.own == before.files.own)
     for (const auto& place : *linked)
-      if (const auto volume = missing_mount_of(place); !volume.empty())
+      if (const auto volume = missing_mount_of(place.path); !volume.empty())
         return Error(errc::unavailable,
                      volume + " is not mounted: mount it, or remove its line from /etc/fstab");
   log_.warning("{} may have changed the files in data_dir, so this node needs a new copy",

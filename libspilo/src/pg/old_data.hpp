@@ -1,5 +1,5 @@
-// Finds out whether a program in create_replica_methods has changed the old data. Such a program can
-// ignore --datadir, or write to the target of a symbolic link.
+// Finds out whether a program in create_replica_methods has changed the old data. The agent moves them
+// out of the program's way, but they can't leave a mount point.
 //
 // While the program runs, the file DATA_DIR.at-risk describes the old data. So the next agent can
 // compare them if this agent is killed.
@@ -51,6 +51,8 @@ class OldData {
   // Call this before `program` runs.
   Async<void> record(std::string program);
   const std::optional<Record>& recorded() const noexcept { return record_; }
+  // Returns where the node's data are: aside while a program runs, otherwise in the data directory.
+  std::string directory() const;
   // Call this when the data directory is known to have complete data.
   void forget();
   // Ends the recorded program, and marks the data as incomplete if that program has changed them.
@@ -59,7 +61,9 @@ class OldData {
 
  private:
   std::string path() const { return places_.beside() + ".at-risk"; }
+  Result<Record> read() const;
   Result<void> load();
+  std::string find_aside(const Record& before) const;
   void bring_back(const Record& before);
   Async<Fingerprint> scan(TimePoint deadline);
   bool has_other_cause(const Record& before) const;

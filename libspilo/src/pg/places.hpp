@@ -75,9 +75,11 @@ bool is_own_entry(const std::string& directory, std::string_view name);
 // True for "1764035161" and "1764035161.2", with which the agent ends the names of its directories.
 // A name with another ending was chosen by a user.
 bool is_stamp(std::string_view text);
-// True if the agent has chosen this directory for pg_wal or a tablespace: PATH.spilo-<seconds>. The
-// agent removes only such directories, never one that a user has chosen.
+// True if the agent has chosen this directory for pg_wal or a tablespace: PATH.spilo-<seconds>. From
+// a directory that a user has chosen, the agent removes only the files of its server.
 constexpr std::string_view place_suffix = ".spilo-";
 bool own_place(std::string_view path);
+// Precedes that suffix if the directory is below PATH, because it can't be beside it.
+constexpr std::string_view place_below = "/copy";
 
 }  // namespace spilo::pg

@@ -130,6 +130,8 @@ Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
     arguments.emplace_back("datadir", places.new_dir());
   }
   const auto& target = in_place ? options.data_dir : places.new_dir();
+  marked = copier.prepare_creation(target);
+  if (marked.has_error()) co_return marked.error();
   // The limit is a week: the program might wait for its backup for long without any output, and
   // there is no other source of the data.
   co_return co_await copier.run(method, std::move(arguments), target, whole_recovery_limit);

@@ -1,14 +1,12 @@
 #include "tablespaces.hpp"
 
 #include <fmt/format.h>
-#include <unistd.h>
 
-#include <cstdlib>
 #include <future>
 #include <string>
 
 #include "files.hpp"
-#include "spilo/pg/control_file.hpp"
+#include "linked_places.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {
@@ -20,24 +18,18 @@ namespace {
 Result<void> look(const std::string& directory) {
   // PostgreSQL makes the links of a restored backup from this file.
   if (exists(directory + "/tablespace_map")) return {};
-  const auto version = read_file(directory + "/PG_VERSION");
-  const auto control = read_control_file(directory);
-  if (version.has_error() || control.has_error()) return {};  // the start will report this
-  const auto own = fmt::format("PG_{}_{}", std::atoi(version->c_str()), control->catalog_version);
-  for (const auto& name : names_in(directory + "/pg_tblspc")) {
-    const auto link = fmt::format("{}/pg_tblspc/{}", directory, name);
-    char target[4096];
-    const auto length = ::readlink(link.c_str(), target, sizeof target);
-    if (length <= 0) continue;
-    if (exists(link + "/" + own)) continue;
-    const std::string place(target, static_cast<std::size_t>(length));
+  const auto own = tablespace_folder(directory);
+  const auto linked = linked_places(directory);
+  if (own.empty() || linked.has_error()) return {};  // the start will report this
+  for (const auto& place : *linked) {
+    if (place.link == wal_link || exists(place.path + "/" + own)) continue;
     return Error(
         errc::command_failed,
         fmt::format(
             "PostgreSQL is not started, because the tablespace in {0} has no directory {1}. "
             "Mount its volume. Only if this tablespace has no tables, create the directory "
             "{0}/{1}",
-            place,
+            place.target,
             own));
   }
   return {};
