@@ -113,6 +113,7 @@ TEST_CASE("shelter: the old data survive a method that deletes the cluster") {
   REQUIRE(b.observe_until([&](const NodeView&) { return copied.has_value(); }));
   REQUIRE(copied->has_error());
   CHECK(slurp(pair.etc + "/pg_hba.conf") == "host all super 127.0.0.1/32 md5\n");
+  CHECK(fs::status(pair.etc + "/pg_hba.conf").permissions() == fs::perms{0600});
   fs::remove(pair.space + "/part");
   REQUIRE_OK(b.perform(ha::TaskKind::start, pair.a));
   CHECK(b.observe().home == before.home);

@@ -27,7 +27,7 @@ std::string Shelter::text_of(const Record& record) {
   for (const auto& [from, to] : record.moved) add({"moved", from.link, from.target, from.path, to});
   for (const auto& folder : record.folders) add({"folder", folder});
   for (const auto& file : record.files)
-    add({file.removed ? "absent" : "file", file.path, std::to_string(file.mode), file.content});
+    add({file.removed ? "absent" : "file", file.path, file.content, std::to_string(file.mode)});
   return out;
 }
 
