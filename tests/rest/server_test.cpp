@@ -4,6 +4,7 @@
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <poll.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -18,6 +19,7 @@
 #include <filesystem>
 #include <functional>
 #include <string>
+#include <vector>
 
 #include "spilo/net/http_peers.hpp"
 #include "spilo/runtime/system_clock.hpp"
@@ -102,6 +104,12 @@ struct ServerFixture {
     tcp::socket socket(io);
     socket.connect(endpoint());
     return socket;
+  }
+  // Opens connections that send `text` and then do nothing.
+  std::vector<tcp::socket> crowd(int size, const std::string& text) {
+    std::vector<tcp::socket> out;
+    for (int i = 0; i < size; ++i) asio::write(out.emplace_back(connect()), asio::buffer(text));
+    return out;
   }
 
   asio::io_context io{1};
@@ -250,30 +258,65 @@ TEST_CASE("rest server: the body of a refused request is not read") {
   CHECK(has(waits, "POST /ok hi"));
 }
 
-TEST_CASE("rest server: when it has too many connections, it closes idle ones first") {
+TEST_CASE("rest server: clients that do not finish make room for a health check") {
+  HttpServerOptions options;
+  options.connections_max = 8;
+  options.head_timeout = options.body_timeout = options.idle_timeout = options.write_timeout = 1h;
+  ServerFixture f(options);
+  f.handler.answer = [](Request request) -> asio::awaitable<net::HttpResponse> {
+    const std::size_t size = request.target() == "/large" ? 8 << 20 : 0;
+    co_return net::HttpResponse(200, net::HttpHeaders(), std::string(size, 'x'));
+  };
+  for (const std::string sent : {"",
+                                 "GET /pri",
+                                 "GET / HTTP/1.1\r\nHost: x\r\n",
+                                 "POST / HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf",
+                                 "GET / HTTP/1.1\r\n\r\n",
+                                 "GET /large HTTP/1.1\r\n\r\n"}) {
+    CAPTURE(sent);
+    const auto crowd = f.crowd(30, sent);
+    CHECK(has(f.talk("GET /primary HTTP/1.0\r\n\r\n"), "HTTP/1.1 200 "));
+    CHECK(f.server->connections() <= 8);
+  }
+}
+
+TEST_CASE("rest server: a full server completes its requests, and a new client waits") {
   HttpServerOptions options;
   options.connections_max = 2;
   ServerFixture f(options);
-  auto first = f.connect();
-  auto second = f.connect();
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.server->connections() == 2; }, 30s));
-  CHECK(has(f.talk("GET /third HTTP/1.1\r\nConnection: close\r\n\r\n"), "GET /third"));
-  // The server has closed the first connection, which was idle for the longest time, to accept the
-  // third client. Make the second connection and a new one busy. Then the server can close neither
-  // of them, and must refuse the fourth client.
-  bool release = false;
-  f.handler.answer = [&](Request) -> asio::awaitable<net::HttpResponse> {
-    while (!release) co_await sleep_until(f.clock, f.clock.now() + 5ms);
-    co_return net::HttpResponse(200, net::HttpHeaders(), "late");
+  // Both requests stay in the handler until the third client has waited longer than its patience.
+  f.handler.answer = [&](Request request) -> asio::awaitable<net::HttpResponse> {
+    if (request.target() == "/slow") co_await sleep_until(f.clock, f.clock.now() + 700ms);
+    co_return net::HttpResponse(200, net::HttpHeaders(), "done");
   };
-  auto busy = f.connect();
-  asio::write(second, asio::buffer(std::string("GET / HTTP/1.1\r\n\r\n")));
-  asio::write(busy, asio::buffer(std::string("GET / HTTP/1.1\r\n\r\n")));
-  REQUIRE(test::run_until(
-      f.io, [&] { return f.handler.handled == 3; }, 30s));
-  CHECK(has(f.talk("GET /fourth HTTP/1.1\r\n\r\n"), "HTTP/1.1 503 "));
-  release = true;
+  auto busy = f.crowd(2, "GET /slow HTTP/1.1\r\n\r\n");
+  CHECK(has(f.talk("GET /primary HTTP/1.0\r\n\r\n"), "HTTP/1.1 200 "));
+  for (auto& socket : busy) {
+    REQUIRE(test::run_until(
+        f.io, [&] { return socket.available() > 0; }, 30s));
+    std::string text;
+    asio::read_until(socket, asio::dynamic_buffer(text), "done");
+    CHECK(has(text, "HTTP/1.1 200 "));
+  }
+}
+
+TEST_CASE("rest server: clients leave descriptors for the agent") {
+  ServerFixture f;
+  const auto crowd = f.crowd(60, "GET /pri");
+  rlimit before{};
+  REQUIRE(::getrlimit(RLIMIT_NOFILE, &before) == 0);
+  const rlimit low{110, before.rlim_max};  // the clients of this test use 60 of them
+  REQUIRE(::setrlimit(RLIMIT_NOFILE, &low) == 0);
+  CHECK(has(f.talk("GET /primary HTTP/1.0\r\n\r\n"), "HTTP/1.1 200 "));
+  CHECK(f.server->connections() <= 23);
+  ::setrlimit(RLIMIT_NOFILE, &before);
+}
+
+TEST_CASE("rest server: the address :: includes IPv4") {
+  HttpServerOptions options;
+  options.address = "::";
+  ServerFixture f(options);
+  CHECK(has(f.talk("GET / HTTP/1.0\r\n\r\n"), " from 127.0.0.1"));
 }
 
 TEST_CASE("rest server: a handler that throws costs one answer, not the server") {
@@ -470,6 +513,13 @@ TEST_CASE("rest server: TLS and client certificates") {
     // A client that sends plain text to a TLS port loses its own connection. Other clients are not
     // affected.
     CHECK(!has(f.talk("GET / HTTP/1.1\r\n\r\n"), "200"));
+    CHECK(https(f, files, nullptr).has_value());
+  }
+  SUBCASE("unfinished handshakes make room") {
+    options.connections_max = 8;
+    options.head_timeout = 1h;
+    ServerFixture f(options);
+    const auto crowd = f.crowd(30, "\x16\x03\x01");
     CHECK(https(f, files, nullptr).has_value());
   }
   options.tls->ca_file = files("ca.pem");

@@ -7,6 +7,7 @@
 #include <fmt/format.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -148,6 +149,16 @@ void Session::finish_soon() {
   if (idle_) abort();
 }
 
+void Session::give_way() {
+  finishing_ = true;
+  lingers_ = false;
+  pollfd writable{socket().native_handle(), POLLOUT, 0};
+  if (::poll(&writable, 1, 0) == 0) return abort();  // the client does not read its answers
+  // Linux still delivers the bytes that have arrived, and then reports the end of the input.
+  error_code ignored;
+  socket().shutdown(asio::socket_base::shutdown_receive, ignored);
+}
+
 void Session::abort() {
   aborted_ = true;
   error_code ignored;
@@ -167,11 +178,11 @@ asio::awaitable<void> Session::run() {
     co_return;
   }
   client_certificate_ = transport_->client_certificate();
-  while (!aborted_ && !finishing_) {
+  while (!aborted_) {
     const bool more = co_await serve_one();
     if (!more) break;
   }
-  if (!aborted_) co_await close_gently();
+  if (!aborted_ && lingers_) co_await close_gently();
   disarm();
 }
 
@@ -327,7 +338,7 @@ asio::awaitable<bool> Session::send(net::HttpResponse response, bool head_only, 
   arm(options_.write_timeout);
   const error_code ec = co_await transport_->write(text);
   disarm();
-  co_return !ec && keep && !aborted_;
+  co_return !ec && keep && !finishing_ && !aborted_;
 }
 
 asio::awaitable<void> Session::refuse(int status, std::string sentence) {

@@ -1,6 +1,7 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <netinet/tcp.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 
 #include <algorithm>
@@ -24,7 +25,32 @@ namespace asio = boost::asio;
 using boost::system::error_code;
 using tcp = boost::asio::ip::tcp;
 
-constexpr int backlog = 128;
+// Times for a server that is full. A client has `client_turn` for its next step, such as sending its
+// request, before its connection must make room. If a new client has waited for `newcomer_patience`,
+// the oldest connection makes room in any case: health checks often have a timeout of a second.
+constexpr auto client_turn = std::chrono::milliseconds(250);
+constexpr auto newcomer_patience = std::chrono::milliseconds(500);
+constexpr auto look_for_room = std::chrono::milliseconds(5);
+
+// How many connections the limit of open files allows. The other descriptors are for the store,
+// PostgreSQL and the guard: an agent that can't open them loses its lock.
+std::size_t connections_by_file_limit() noexcept {
+  constexpr rlim_t reserved = 64;
+  constexpr rlim_t least = 4;
+  rlimit files{RLIM_INFINITY, RLIM_INFINITY};
+  ::getrlimit(RLIMIT_NOFILE, &files);
+  return std::max(least, (files.rlim_cur - std::min(files.rlim_cur, reserved)) / 2);
+}
+
+// The time since this side last sent data, or else since the client connected. It includes the time
+// in the kernel's queue, so connections that have waited there can make room at once.
+Duration unanswered_for(tcp::socket& socket) noexcept {
+  tcp_info info{};
+  socklen_t size = sizeof info;
+  if (::getsockopt(socket.native_handle(), IPPROTO_TCP, TCP_INFO, &info, &size) != 0)
+    return Duration::max();
+  return std::chrono::milliseconds(info.tcpi_last_data_sent);
+}
 
 // Asio opens sockets that child processes inherit. A postmaster would then keep our port in use
 // after the end of the agent.
@@ -112,7 +138,7 @@ error_code open_one(tcp::acceptor& acceptor, const tcp::endpoint& at, bool both_
   acceptor.set_option(asio::socket_base::reuse_address(true), ec);
   if (at.address().is_v6()) acceptor.set_option(asio::ip::v6_only(!both_families), ec);
   acceptor.bind(at, ec);
-  if (!ec) acceptor.listen(backlog, ec);
+  if (!ec) acceptor.listen(asio::socket_base::max_listen_connections, ec);
   return ec;
 }
 
@@ -126,6 +152,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
         handler(h),
         logger(std::move(l)),
         changed(executor),
+        room(executor),
         grace_timer(executor) {}
 
   // Opens the sockets for the address in `options`. All earlier sockets must be closed.
@@ -135,7 +162,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
     std::list<tcp::acceptor> opened;
     for (auto address : *addresses) {
       tcp::acceptor acceptor(executor);
-      const bool both = any_address(options.address);
+      const bool both = address == asio::ip::address(asio::ip::address_v6::any());
       tcp::endpoint at(address, options.port);
       error_code ec = open_one(acceptor, at, both);
       // If the machine has no IPv6, listen on IPv4 only.
@@ -207,9 +234,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   }
 
   void start(tcp::socket socket) {
-    tune(socket);
     auto peer = address_text(socket);
-    if (sessions.size() >= options.connections_max && !make_room(socket)) return;
     auto session = std::make_shared<Session>(
         make_transport(std::move(socket), tls), std::move(peer), options, handler, clock, logger);
     sessions.push_back(session);
@@ -221,37 +246,51 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
                    asio::bind_cancellation_slot(session->cancellation().slot(), std::move(done)));
   }
 
-  // Call this if the maximum number of connections is reached. Closes the oldest idle connection.
-  // If none is idle, refuses the new one.
-  bool make_room(tcp::socket& socket) {
-    const auto idle =
-        std::find_if(sessions.begin(), sessions.end(), [](const auto& s) { return s->idle(); });
-    if (idle != sessions.end()) {
-      (*idle)->abort();
-      sessions.erase(idle);
-      ++leaving;
-      return true;
+  std::size_t capacity() const noexcept {
+    return std::min(options.connections_max, connections_by_file_limit());
+  }
+
+  // Tells the oldest connection to end, and waits a moment for the end of any connection.
+  asio::awaitable<void> make_room(bool urgent) {
+    if (!sessions.empty()) {
+      Session& oldest = *sessions.front();
+      if (urgent || unanswered_for(oldest.socket()) >= client_turn) {
+        oldest.give_way();
+        // A long request, such as a switchover, is still completed. So the next call takes another
+        // connection.
+        sessions.splice(sessions.end(), sessions, sessions.begin());
+      }
     }
-    if (!full) logger.warning("restapi: all {} connections are in use", options.connections_max);
-    full = true;
-    if (tls == nullptr) {
-      static constexpr std::string_view busy =
-          "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-      error_code ignored;
-      socket.non_blocking(true, ignored);
-      socket.write_some(asio::buffer(busy.data(), busy.size()), ignored);
+    // All accept loops share the timer, and a new expiry would wake the others.
+    if (room.expiry() <= asio::steady_timer::clock_type::now()) room.expires_after(look_for_room);
+    co_await room.async_wait(as_result);
+  }
+
+  // A full server makes the client wait, and never refuses it: a load balancer would take a refusal
+  // for the answer to its health check.
+  asio::awaitable<void> start_when_room(tcp::socket socket) {
+    tune(socket);
+    while (!stopping && sessions.size() >= capacity()) {
+      warn_of_overload(fmt::format(
+          "all {} connections are in use, so the oldest ones are closed. To allow more, "
+          "raise {}",
+          capacity(),
+          capacity() < options.connections_max ? "the limit of open files (ulimit -n)"
+                                               : "restapi.limits.connections"));
+      co_await make_room(unanswered_for(socket) >= newcomer_patience);
     }
-    return false;
+    if (!stopping) start(std::move(socket));
+  }
+
+  void warn_of_overload(const std::string& text) {
+    if (clock.now() < next_warning) return;
+    next_warning = clock.now() + std::chrono::minutes(1);
+    logger.warning("restapi: {}", text);
   }
 
   void ended(const std::shared_ptr<Session>& session, const std::exception_ptr& failure) {
-    const auto at = std::find(sessions.begin(), sessions.end(), session);
-    if (at != sessions.end()) {
-      sessions.erase(at);
-    } else {
-      --leaving;
-    }
-    full = false;
+    sessions.remove(session);
+    room.cancel();
     changed.cancel();
     if (failure == nullptr) return;
     try {
@@ -262,22 +301,19 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   }
 
   asio::awaitable<void> accept_on(tcp::acceptor& acceptor) {
-    asio::steady_timer pause(executor);
     while (!stopping && acceptor.is_open()) {
       auto outcome = co_await acceptor.async_accept(as_result);
       const error_code ec = std::get<0>(outcome);
       if (stopping) break;
       if (!ec) {
-        start(std::move(std::get<1>(outcome)));
+        co_await start_when_room(std::move(std::get<1>(outcome)));
         continue;
       }
       if (ec == asio::error::operation_aborted || !acceptor.is_open()) break;
       if (ec == asio::error::connection_aborted) continue;
-      // The process has no descriptors or no memory left. Wait a moment, because only the end of
-      // another connection helps.
-      logger.warning("restapi: can't accept a connection: {}", ec.message());
-      pause.expires_after(std::chrono::milliseconds(100));
-      co_await pause.async_wait(as_result);
+      // The process has no descriptors or no memory left. Only the end of a connection helps.
+      warn_of_overload("can't accept a connection: " + ec.message());
+      co_await make_room(false);
     }
   }
 
@@ -309,13 +345,13 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   Logger logger;
   TlsContext tls;
   std::list<tcp::acceptor> acceptors;            // the sockets for earlier addresses are closed
-  std::list<std::shared_ptr<Session>> sessions;  // in the order of their arrival
-  std::size_t leaving = 0;                       // aborted to make room, not ended yet
+  std::list<std::shared_ptr<Session>> sessions;  // the first one is the next to make room
   std::size_t accepting = 0;                     // running accept loops
   bool serving = false;
   bool stopping = false;
-  bool full = false;
+  TimePoint next_warning{};
   asio::steady_timer changed;  // cancelled to wake up run()
+  asio::steady_timer room;     // cancelled to wake up make_room()
   asio::steady_timer grace_timer;
 };
 
@@ -367,7 +403,7 @@ asio::awaitable<void> HttpServer::run() {
   const auto impl = impl_;
   impl->serving = true;
   for (auto& acceptor : impl->acceptors) impl->accept_from(acceptor);
-  while (!impl->stopping || impl->accepting + impl->sessions.size() + impl->leaving > 0) {
+  while (!impl->stopping || impl->accepting + impl->sessions.size() > 0) {
     impl->changed.expires_at(asio::steady_timer::time_point::max());
     co_await impl->changed.async_wait(as_result);
     const auto state = co_await asio::this_coro::cancellation_state;

@@ -23,9 +23,10 @@ class Session : public std::enable_shared_from_this<Session> {
 
   boost::asio::awaitable<void> run();
 
-  // True while the session waits for the first byte of a request. At that time it can be closed
-  // without losing a request.
-  bool idle() const noexcept { return idle_; }
+  boost::asio::ip::tcp::socket& socket() noexcept { return transport_->socket(); }
+  // Ends the session as soon as it would have to wait for its client. A request that has arrived
+  // completely is still answered.
+  void give_way();
   // Ends the session after the current request, or now if there is none.
   void finish_soon();
   // Ends the session now, even in the middle of a request.
@@ -58,8 +59,9 @@ class Session : public std::enable_shared_from_this<Session> {
   std::string buffer_;       // received and not yet parsed
   std::uint64_t armed_ = 0;  // counts calls of arm(): the end of an older timer is ignored
   bool late_ = false;        // the current time limit has passed
-  bool idle_ = true;
+  bool idle_ = true;         // no byte of the next request has arrived
   bool finishing_ = false;
+  bool lingers_ = true;  // close_gently() may wait for the client
   bool aborted_ = false;
   bool client_certificate_ = false;
 };

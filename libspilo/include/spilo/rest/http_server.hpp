@@ -81,15 +81,14 @@ struct TlsServerOptions {
 };
 
 struct HttpServerOptions {
-  std::string address = "127.0.0.1";  // address or name; "" or "*": every address of the machine
+  std::string address = "127.0.0.1";  // address or name; "", "*" or "::": all, IPv4 and IPv6
   std::uint16_t port = 8008;          // 0: any free port, see HttpServer::port()
   std::optional<TlsServerOptions> tls;
 
   std::size_t header_bytes_max = 16 * 1024;
   std::size_t body_bytes_max = 1024 * 1024;
-  // The highest number of open connections. For a further one, the oldest idle connection is
-  // closed. If none is idle, the new connection gets status 503, or with TLS is closed without an
-  // answer.
+  // The highest number of open connections; a low limit of open files lowers it. A further client
+  // waits until the oldest connection has made room. A complete request is still answered.
   std::size_t connections_max = 256;
   Duration head_timeout = std::chrono::seconds(5);   // from the first byte (or the TLS hello)
   Duration body_timeout = std::chrono::seconds(10);  // from the end of the head
