@@ -340,7 +340,8 @@ TEST_CASE("status JSON: a primary, key by key") {
         R"("patroni": {"version": "4.1.4", "scope": "demo", "name": "n1"}, )"
         R"("spilo": {"version": ")" +
             version +
-            R"(", "rule": "leading", "summary": "no action", "token": 42, "lease_ms": 5000}})");
+            R"(", "rule": "leading", "summary": "no action", "logical_slots": [], )"
+            R"("token": 42, "lease_ms": 5000}})");
   status.cluster->members[0].scheduled_restart =
       *json::parse(R"({"schedule":"x","role":"primary","postmaster_start_time":"y"})");
   CHECK(json::dump(*patroni_json(status, now).find("scheduled_restart")) ==
@@ -463,6 +464,7 @@ TEST_CASE("metrics: names, types and values that dashboards read") {
       has("# TYPE patroni_xlog_location counter\n"
           "patroni_xlog_location{scope=\"demo\",name=\"n1\"} 67419744\n"));
   CHECK(has("patroni_primary{scope=\"demo\",name=\"n1\"} 1\n"));
+  CHECK(has("patroni_master{scope=\"demo\",name=\"n1\"} 1\n"));
   CHECK(has("patroni_replica{scope=\"demo\",name=\"n1\"} 0\n"));
   CHECK(has("patroni_postgres_state{scope=\"demo\",name=\"n1\"} 5\n"));
   CHECK(has("patroni_postmaster_start_time{scope=\"demo\",name=\"n1\"} 1767323045.123\n"));

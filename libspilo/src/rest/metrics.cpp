@@ -122,6 +122,7 @@ void add_server(Page& page, const PublicStatus& status) {
              "When PostgreSQL was started, in seconds since the epoch.",
              epoch(node.start_time));
   page.gauge("patroni_primary", "1 if this node is the primary.", role == "primary");
+  page.gauge("patroni_master", "The name of patroni_primary up to Patroni 3.", role == "primary");
   page.counter("patroni_xlog_location",
                "Write-ahead log position of the primary, 0 on others.",
                primary ? node.flushed : Lsn{});

@@ -64,6 +64,18 @@ void set_server_part(json::Value& out, const PublicStatus& status) {
   if (!node.wal_senders.empty()) out.set("replication", replication_json(node.wal_senders));
 }
 
+// The logical slots from which a reader can continue on this server.
+json::Value logical_slots_json(const NodeView& node) {
+  auto out = json::Value::array();
+  for (const auto& slot : node.logical_slots) {
+    if (slot.lost) continue;
+    auto row = json::Value::object();
+    row.set("name", slot.name).set("database", slot.database).set("plugin", slot.plugin);
+    out.push(std::move(row));
+  }
+  return out;
+}
+
 json::Value own_part(const PublicStatus& status, Instant at) {
   auto out = json::Value::object();
   out.set("version", SPILO_VERSION);
@@ -83,6 +95,9 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   add_election_facts(out, status);
   if (status.node && !status.node->configuration_problem.empty())
     out.set("configuration_problem", status.node->configuration_problem);
+  if (!status.sync_problem.empty()) out.set("sync_problem", status.sync_problem);
+  if (!status.disk_problem.empty()) out.set("disk_problem", status.disk_problem);
+  if (server_answers(status)) out.set("logical_slots", logical_slots_json(*status.node));
   if (holds_lock(status, at)) {
     if (status.token != 0) out.set("token", status.token);
     const auto left = status.lock_valid_until - at.now;
