@@ -9,6 +9,7 @@
 #include "spilo/config/edit.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/model/keys.hpp"
+#include "spilo/runtime/operations.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -50,12 +51,19 @@ bool is_standby_cluster(const json::Value& document) {
   return config && config->standby_cluster;
 }
 
-json::Value edited(App& app, const VerbOptions& options, const json::Value& before) {
+void require_room(Cluster& cluster, const json::Value& document) {
+  if (const auto problem = config_size_problem(document, cluster.store().store()); !problem.empty())
+    throw Stop(Exit::error, "The configuration was not changed, because it would be " + problem);
+}
+
+json::Value edited(Cluster& cluster, const VerbOptions& options, const json::Value& before) {
+  auto& app = cluster.app();
   json::Value after = before;
   if (!options.replace_file.empty())
     after = yaml_or_stop(app.file_text(options.replace_file), options.replace_file);
   if (!options.apply_file.empty()) {
     const auto patch = yaml_or_stop(app.file_text(options.apply_file), options.apply_file);
+    require_room(cluster, patch);  // merging many keys is slow
     if (patch.is_object()) json::merge_patch(after, patch);
   }
   const auto set_all = [&](const std::vector<std::string>& list, bool parameter) {
@@ -94,7 +102,8 @@ Exit edit_config(App& app, const VerbOptions& options) {
   const json::Value before = options.replace_file.empty() || picture.view.config
                                  ? require_config(cluster, picture)
                                  : json::Value::object();
-  const json::Value after = edited(app, options, before);
+  const json::Value after = edited(cluster, options, before);
+  require_room(cluster, after);
   const std::string change = config::unified_diff(yaml_text(before), yaml_text(after));
   if (change.empty()) {
     app.say("Not changed");

@@ -118,3 +118,25 @@ TEST_CASE("edit-config warns of a change that promotes a standby cluster") {
   CHECK_FALSE(warns("standby_cluster.restore_command=cp /b/%f %p"));
   CHECK(warns("standby_cluster.restore_command=null"));
 }
+
+TEST_CASE("edit-config refuses a configuration that is too large or too deep, with the limit") {
+  CliWorld world;
+  world.put_cluster();
+  const auto before = world.get("config");
+  const auto refusal = [&](const std::string& value) {
+    const auto ran = world.ctl({"edit-config", "--apply", "-", "--force"}, "mine: " + value);
+    CHECK(ran.code == 1);
+    return ran.err;
+  };
+  const auto nested = [](std::size_t levels) {
+    return std::string(levels, '[') + std::string(levels, ']');
+  };
+  CHECK(has(refusal(std::string(1'100'000, 'x')), "the limit of this store is 1048576"));
+  CHECK(has(refusal(nested(32)), "mine: is nested deeper than 32 levels"));
+  std::string key;
+  for (int i = 0; i < 50'000; ++i) key += "a.";
+  CHECK(world.ctl({"edit-config", "-s", key + "a=1", "--force"}).code == 2);
+  CHECK(world.get("config") == before);
+  CHECK(world.ctl({"edit-config", "-s", "mine=" + nested(31), "--force"}).code == 0);
+  CHECK(has(world.ctl({"show-config"}).out, "mine:"));
+}

@@ -369,6 +369,19 @@ TEST_CASE("operations: configuration") {
     CHECK(f.run(f.operations.patch_config(*json::parse(R"({"pause":true})"))).status == 200);
     CHECK(f.run(f.operations.patch_config(*json::parse(R"({"ttl":"x"})"))).status == 422);
   }
+  SUBCASE("a configuration that is too large for the store is refused with the limit") {
+    const auto with = [](const char* key, std::size_t bytes) {
+      return json::Value::object().set(key, std::string(bytes, 'x'));
+    };
+    CHECK(f.run(f.operations.patch_config(with("first", 600'000))).status == 200);
+    const auto before = f.dcs.revision();
+    for (const auto& refused : {f.run(f.operations.patch_config(with("second", 600'000))),
+                                f.run(f.operations.replace_config(with("all", 2'000'000)))}) {
+      CHECK(refused.status == 422);
+      CHECK(refused.text.find("the limit of this store is 1048576") != std::string::npos);
+    }
+    CHECK(f.dcs.revision() == before);
+  }
   SUBCASE("no change is no write") {
     const auto before = f.dcs.revision();
     CHECK(f.run(f.operations.patch_config(*json::parse(R"({"ttl":"20"})"))).status == 200);

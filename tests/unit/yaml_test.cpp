@@ -111,7 +111,10 @@ TEST_CASE("yaml: errors have the place in the text") {
   CHECK(refused("<<: 5").find("must be followed by a mapping") != std::string::npos);
   CHECK(refused(std::string(100, '[') + std::string(100, ']')).find("nested deeper") !=
         std::string::npos);
-  CHECK_FALSE(parse_yaml(std::string(100000, '[')).has_value());
+  std::string entries;
+  for (int i = 0; i < 3000; ++i) entries += "- ";
+  for (const auto& deep : {std::string(100000, '['), std::string(3000, '{'), entries})
+    CHECK(refused(deep).find("nested deeper than 64 levels") != std::string::npos);
   using namespace std::string_literals;
   for (const auto& text : {"\xFE\xFF\0a\0"s, "a\0:\0"s, "!\xFE\xFF\xFF\xFB"s, "# f\xFCr n1"s})
     CHECK(refused(text) == "line 1 is not UTF-8 text: save the file as UTF-8");

@@ -131,6 +131,9 @@ Result<void> apply_setting(json::Value& config, std::string_view assignment) {
   if (equals == std::string_view::npos) return refuse("there is no =; write for example ttl=30");
   const auto path = split_path(trimmed(assignment.substr(0, equals)));
   if (std::ranges::any_of(path, &std::string::empty)) return refuse("a part of the key is empty");
+  constexpr std::size_t parts_max = 32;  // as json::parse()
+  if (path.size() > parts_max)
+    return refuse(fmt::format("nested deeper than {} levels", parts_max));
   auto value = parse_yaml_value(assignment.substr(equals + 1));
   if (!value) return refuse(value.error().detail());
   if (!config.is_object()) config = json::Value::object();

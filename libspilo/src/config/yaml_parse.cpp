@@ -25,6 +25,12 @@ Error at(const YAML::Mark& mark, std::string_view what) {
   return at(mark.line, mark.column, what);
 }
 
+Error too_deep(const YAML::Mark& mark) {
+  return at(mark,
+            fmt::format("nested deeper than {} levels: check the brackets and the indentation",
+                        depth_max));
+}
+
 // yaml-cpp 0.7 turns the escapes \N and \_ (U+0085 and U+00A0) into only the second byte of their
 // UTF-8 form. So add the missing first byte to each second byte that stands alone. The file is
 // valid UTF-8, so such a byte has no other cause.
@@ -43,7 +49,7 @@ class Converter {
   explicit Converter(YamlDocument& out) : out_(out) {}
 
   Result<json::Value> value(const YAML::Node& node, const std::string& path, int depth) {
-    if (depth > depth_max) return at(node.Mark(), fmt::format("nested deeper than {}", depth_max));
+    if (depth > depth_max) return too_deep(node.Mark());
     if (++values_ > values_max)
       return at(node.Mark(),
                 fmt::format("more than {} values; aliases repeat too much", values_max));
@@ -102,12 +108,17 @@ class Converter {
       }
       const auto full = path.empty() ? key : path + "." + key;
       const int line = entry.first.Mark().line + 1;
-      if (const auto [before, added] = own.emplace(key, line); !added)
-        out_.duplicates.push_back({full, line, before->second});
+      const bool only_own = merged.as_object()->size() == own.size();
+      const auto [before, added] = own.emplace(key, line);
+      if (!added) out_.duplicates.push_back({full, line, before->second});
       out_.lines[full] = line;
       auto converted = value(entry.second, full, depth + 1);
       if (!converted) return converted;
-      merged.set(key, std::move(*converted));
+      // set() searches all keys, which takes seconds in a huge mapping.
+      if (added && only_own)
+        merged.as_object()->emplace_back(key, std::move(*converted));
+      else
+        merged.set(key, std::move(*converted));
     }
     return merged;
   }
@@ -261,6 +272,8 @@ Result<YamlDocument> parse_yaml(std::string_view given) {
     out.value = std::move(*value);
     return out;
   } catch (const YAML::Exception& failure) {
+    // yaml-cpp has its own, higher limit of depth, and reports it with this unrelated text.
+    if (failure.msg == YAML::ErrorMsg::BAD_FILE) return too_deep(failure.mark);
     const auto mistake = explained(text, {failure.mark.line, failure.mark.column, failure.msg});
     return at(mistake.line, mistake.column, mistake.what);
   }

@@ -258,12 +258,30 @@ void check_postgresql(Checker& check) {
   check_parameters(check, *parameters);
 }
 
+constexpr int levels_max = 32;  // as json::parse()
+
+int levels_of(const json::Value& value) {
+  int below = 0;
+  if (const auto* items = value.as_array())
+    for (const auto& item : *items) below = std::max(below, levels_of(item));
+  if (const auto* members = value.as_object())
+    for (const auto& member : *members) below = std::max(below, levels_of(member.second));
+  return value.is_array() || value.is_object() ? below + 1 : 0;
+}
+
 Checker checked(const json::Value& document) {
   Checker check(document);
   if (!document.is_object()) {
     check.say("", fmt::format("the configuration must be an object, but {}", described(document)));
     return check;
   }
+  // YAML allows more levels than the JSON that the nodes read from the store.
+  for (const auto& [key, value] : *document.as_object())
+    if (levels_of(value) >= levels_max)
+      check.say(key,
+                fmt::format("is nested deeper than {} levels, so the nodes could not read the "
+                            "configuration. Remove some levels",
+                            levels_max));
   const auto counts = parse_dynamic_config(document).value_or(DynamicConfig());
   check.misspelt(document, "", known_keys);
   check_timing(check, counts.timing);

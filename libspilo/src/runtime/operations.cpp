@@ -38,7 +38,12 @@ Duration patience_of(const ClusterView& view) {
   return 2 * std::max<Duration>(seconds(10), config_of(view).timing.loop_wait);
 }
 
-Outcome store_silent(std::string_view what, const Error& error) {
+Outcome store_failed(std::string_view what, const Error& error) {
+  // The store's servers can have a lower limit of size than its adapter knows.
+  const bool invalid = error.is(errc::invalid_argument);
+  if (invalid || error.is(errc::denied))
+    return Outcome(invalid ? 422 : 503,
+                   fmt::format("{}: the store refuses the request: {}", what, error.text()));
   return Outcome(503, fmt::format("{}: the store does not answer: {}", what, error.text()));
 }
 
@@ -79,6 +84,12 @@ Outcome invalid_config(std::vector<Violation> violations) {
   Outcome out(422, std::move(text));
   out.violations = std::move(violations);
   return out;
+}
+
+std::optional<Outcome> refuse_large_config(const json::Value& document, const dcs::Store& store) {
+  const auto problem = config_size_problem(document, store);
+  if (problem.empty()) return std::nullopt;
+  return Outcome(422, "the configuration was not changed, because it would be " + problem);
 }
 
 }  // namespace
@@ -132,6 +143,17 @@ std::optional<Outcome> parse_schedule(std::string_view text,
   at = time->clock - *time->offset;
   if (at < now) return Outcome(422, fmt::format("Cannot schedule {} in the past", action));
   return std::nullopt;
+}
+
+std::string config_size_problem(const json::Value& document, const dcs::Store& store) {
+  const auto bytes = json::dump(document).size();
+  const auto most = store.limits().value_bytes_max;
+  if (most == 0 || bytes <= most) return {};
+  return fmt::format(
+      "too large: {} bytes as JSON, and the limit of this store is {}. Move long values to the "
+      "section `postgresql` in the nodes' files",
+      bytes,
+      most);
 }
 
 TimePoint Operations::soon() const {
@@ -206,7 +228,7 @@ asio::awaitable<Outcome> Operations::carry_out(Request& request) {
 
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view)
-    co_return store_silent(std::string(request.action()) + " was not requested", view.error());
+    co_return store_failed(std::string(request.action()) + " was not requested", view.error());
   request.view = std::move(*view);
   if (request.view.leader) request.old_leader = request.view.leader->holder;
 
@@ -415,7 +437,7 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
 asio::awaitable<Outcome> Operations::cancel_switchover() {
   co_await asio::this_coro::throw_if_cancelled(false);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
-  if (!view) co_return store_silent("the scheduled switchover was not deleted", view.error());
+  if (!view) co_return store_failed("the scheduled switchover was not deleted", view.error());
   if (!view->failover.scheduled_at) co_return Outcome(404, "no switchover is scheduled");
   if (hands_over() && *view->failover.scheduled_at <= store_.clock().wall_now())
     co_return Outcome(409, "the switchover has begun, and can't be withdrawn any more");
@@ -425,7 +447,7 @@ asio::awaitable<Outcome> Operations::cancel_switchover() {
   if (written) co_return Outcome(200, "scheduled switchover deleted");
   if (written.error().is(errc::conflict))
     co_return Outcome(409, "the switchover was changed or carried out meanwhile; look again");
-  co_return store_silent(
+  co_return store_failed(
       written.error().is(errc::ambiguous)
           ? "the scheduled switchover may or may not have been deleted, check with `spiloctl list`"
           : "the scheduled switchover was not deleted",
@@ -443,7 +465,7 @@ asio::awaitable<Outcome> Operations::set_pause(bool paused, bool wait) {
   co_await asio::this_coro::throw_if_cancelled(false);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
   if (!view)
-    co_return store_silent(
+    co_return store_failed(
         paused ? "cluster management was not paused" : "cluster management was not resumed",
         view.error());
   if (view->config && view->config->pause == paused)
@@ -505,7 +527,7 @@ asio::awaitable<Outcome> Operations::write_config(json::Value document, dcs::Ver
         409,
         "the configuration was not changed: another request changed it meanwhile; look at it and "
         "try again");
-  co_return store_silent(
+  co_return store_failed(
       written.error().is(errc::ambiguous)
           ? "the configuration may or may not have been changed, check with `spiloctl show-config`"
           : "the configuration was not changed",
@@ -516,8 +538,10 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (!patch.is_object())
     co_return Outcome(400, "the configuration was not changed: a patch is a JSON object");
+  // Merging many keys is slow, so refuse such a patch first.
+  if (auto refusal = refuse_large_config(patch, store_.store())) co_return std::move(*refusal);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
-  if (!view) co_return store_silent("the configuration was not changed", view.error());
+  if (!view) co_return store_failed("the configuration was not changed", view.error());
   const json::Value before = view->config ? view->config->document : view->unusable_config;
   if (!before.is_object())
     co_return Outcome(503,
@@ -529,6 +553,7 @@ asio::awaitable<Outcome> Operations::patch_config(json::Value patch) {
     out.document = std::move(document);
     co_return out;
   }
+  if (auto refusal = refuse_large_config(document, store_.store())) co_return std::move(*refusal);
   auto violations = violations_of_change(before, document);
   if (!violations.empty()) co_return invalid_config(std::move(violations));
   auto adjusted = adjustments_of_change(before, document);
@@ -541,8 +566,9 @@ asio::awaitable<Outcome> Operations::replace_config(json::Value document) {
   co_await asio::this_coro::throw_if_cancelled(false);
   if (!document.is_object())
     co_return Outcome(400, "the configuration was not changed: it is a JSON object");
+  if (auto refusal = refuse_large_config(document, store_.store())) co_return std::move(*refusal);
   auto view = co_await store_.load(dcs::Freshness::linearizable, soon());
-  if (!view) co_return store_silent("the configuration was not changed", view.error());
+  if (!view) co_return store_failed("the configuration was not changed", view.error());
   if (view->config && view->config->document == document) {
     Outcome out(200, "nothing to change");
     out.document = std::move(document);
@@ -557,7 +583,7 @@ asio::awaitable<Outcome> Operations::replace_config(json::Value document) {
   Outcome out = co_await write_config(document, view->config_version);
   for (int attempt = 0; out.status == 409 && attempt < 3; ++attempt) {
     view = co_await store_.load(dcs::Freshness::linearizable, soon());
-    if (!view) co_return store_silent("the configuration was not changed", view.error());
+    if (!view) co_return store_failed("the configuration was not changed", view.error());
     out = co_await write_config(document, view->config_version);
   }
   if (out.ok()) out.violations = std::move(adjusted);

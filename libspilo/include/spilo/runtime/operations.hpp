@@ -50,6 +50,9 @@ std::optional<Outcome> parse_schedule(std::string_view text,
                                       std::string_view action,
                                       WallTime& at);
 
+// Returns "too large: …" with the limit if `store` can't hold this configuration, otherwise "".
+std::string config_size_problem(const json::Value& document, const dcs::Store& store);
+
 // The store, the peers and the board are kept as references, and must outlive every operation. Use
 // an instance from one strand only; operations may overlap. Each operation has a time limit, and
 // can also be cancelled with cancellation_type::terminal. It waits for changes of the store and
