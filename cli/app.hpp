@@ -9,13 +9,13 @@
 #include <functional>
 #include <memory>
 #include <optional>
-#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "cli/exit.hpp"
+#include "cli/interrupt.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/runtime/cancellation.hpp"
 #include "spilo/runtime/system_clock.hpp"
@@ -82,7 +82,7 @@ class Pending {
   void step() {
     if (io_.stopped()) io_.restart();
     if (io_.run_one() == 0 && !done())
-      throw std::logic_error("an operation can't complete, because it waits for no event");
+      end_after_bug("an operation can't complete, because it waits for no event");
   }
 
   boost::asio::io_context& io_;

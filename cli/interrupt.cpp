@@ -5,6 +5,9 @@
 
 #include <atomic>
 #include <cstring>
+#include <exception>
+
+#include "spilo/core/assert.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -16,11 +19,19 @@ std::atomic<const char*> notice{abort_notice};
 std::atomic<int> code{static_cast<int>(Exit::error)};
 static_assert(std::atomic<const char*>::is_always_lock_free);
 
-void on_interrupt(int) {
-  const char* text = notice.load();
-  // The process ends now, so a failed write cannot be reported.
+// Safe in a signal handler. The process ends next, so a failed write cannot be reported.
+void last_words(const char* text) noexcept {
   [[maybe_unused]] const auto written = ::write(STDERR_FILENO, text, std::strlen(text));
+}
+
+void on_interrupt(int) {
+  last_words(notice.load());
   ::_exit(code.load());
+}
+
+void on_terminate() {
+  const auto failure = std::current_exception();
+  end_after_bug(failure ? describe_exception(failure).c_str() : "it was terminated");
 }
 
 }  // namespace
@@ -30,6 +41,17 @@ void install_interrupt_handler() {
   action.sa_handler = on_interrupt;
   ::sigaction(SIGINT, &action, nullptr);
   ::signal(SIGPIPE, SIG_IGN);
+  action.sa_handler = [](int) { end_after_bug("an internal check has failed"); };
+  ::sigaction(SIGABRT, &action, nullptr);
+  std::set_terminate(on_terminate);
+}
+
+void end_after_bug(const char* what) noexcept {
+  last_words("Error: spiloctl has a bug: ");
+  last_words(what);
+  last_words(
+      "\nThe command may have taken effect: check with `spiloctl list` before you try again.\n");
+  ::_exit(static_cast<int>(Exit::unknown));
 }
 
 InterruptNotice::InterruptNotice(const char* text, bool compat) noexcept {

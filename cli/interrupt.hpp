@@ -1,4 +1,4 @@
-// What Ctrl-C prints, and the exit code of spiloctl after Ctrl-C. Ctrl-C ends only spiloctl: the
+// What spiloctl prints after Ctrl-C or a bug, and its exit code then. Only spiloctl ends: the
 // cluster still completes an operation that was already requested.
 #pragma once
 
@@ -7,8 +7,13 @@
 namespace spilo::cli {
 
 // Installs the handler for Ctrl-C; called by main(). The handler prints "Aborted!" and exits with
-// 1, unless an InterruptNotice exists.
+// 1, unless an InterruptNotice exists. Also makes failed assertions and uncaught exceptions call
+// end_after_bug().
 void install_interrupt_handler();
+
+// Prints `what` with advice, and exits with Exit::unknown. It runs no destructor, because operations
+// that have not ended still use their objects. Safe in a signal handler.
+[[noreturn]] void end_after_bug(const char* what) noexcept;
 
 // While an object of this class exists, Ctrl-C prints `text` and exits with Exit::unknown, or with
 // 1 if `compat` is set. `text` must be a string literal.

@@ -1,5 +1,4 @@
 // spiloctl: a thin command line over libspilo.
-#include <cstdio>
 #include <exception>
 #include <string>
 #include <vector>
@@ -13,7 +12,6 @@ int main(int argc, char** argv) {
     const auto terminal = spilo::cli::system_terminal();
     return spilo::cli::run(std::vector<std::string>(argv, argv + argc), *terminal);
   } catch (const std::exception& broken) {
-    std::fprintf(stderr, "Error: spiloctl has a bug: %s\n", broken.what());
-    return static_cast<int>(spilo::cli::Exit::unknown);
+    spilo::cli::end_after_bug(broken.what());
   }
 }
