@@ -77,8 +77,8 @@ Cluster::Cluster(App& app, const Settings& settings, const std::string& scope)
   http_ = std::make_unique<net::HttpClient>(app.io().get_executor(), app.clock(), options);
   if (!settings.user.empty())
     authorization_ = net::basic_authorization(settings.user, settings.password);
-  if (!app.options().node_url.empty()) {
-    node_url_ = app.options().node_url;
+  if (!settings.node_url.empty()) {
+    node_url_ = settings.node_url;
     if (node_url_.find("://") == std::string::npos) node_url_ = "http://" + node_url_;
     where_ = "node " + node_url_;
     return;
@@ -106,7 +106,10 @@ Cluster::Cluster(App& app, const Settings& settings, const std::string& scope)
 Cluster::~Cluster() = default;
 
 Picture Cluster::load() {
-  auto picture = app_.wait(read(app_.in(10s)));
+  return require(app_.wait(read(app_.in(to_read_a_cluster))));
+}
+
+Picture Cluster::require(Result<Picture> picture) const {
   if (picture.has_value()) return std::move(*picture);
   throw Stop(Exit::error,
              fmt::format("{} can't be read from {}: {}\n{}",

@@ -33,6 +33,8 @@ struct Answer {
 // How long a member may take to tell its name before it gets a change.
 constexpr Duration to_tell_its_name = std::chrono::seconds(2);
 
+constexpr Duration to_read_a_cluster = std::chrono::seconds(10);
+
 class Cluster {
  public:
   // An empty `scope` means the cluster that the configuration names. Throws Stop if it names none,
@@ -44,6 +46,7 @@ class Cluster {
 
   const std::string& name() const noexcept { return scope_; }
   const std::string& where() const noexcept { return where_; }  // the store or node, for messages
+  const std::string& node_url() const noexcept { return node_url_; }  // empty with a store
   App& app() noexcept { return app_; }
   // True if this is the cluster that the configuration names.
   bool is_configured() const noexcept { return scope_ == settings_scope_; }
@@ -52,6 +55,8 @@ class Cluster {
   Picture load();
   // Like load(), but returns an error instead of throwing Stop. For callers that keep waiting.
   Async<Picture> read(TimePoint deadline);
+  // Returns the value of a result of read(). Throws Stop with advice if there is none.
+  Picture require(Result<Picture> picture) const;
   // Completes as soon as something may have changed since `seen`, or at the deadline.
   Async<void> changed(dcs::Index seen, TimePoint deadline);
 

@@ -333,9 +333,9 @@ Table members_table(const json::Value& document,
 
 std::string service_info(const json::Value& document, WallTime now) {
   std::string out;
-  if (const auto leads = document.get_string("leader_without_lock"); !leads.empty())
+  if (const auto leads = document.get_string("instead_of_leader"); !leads.empty())
     out += " " + leads + "\n";
-  else if (lacks_leader(document))
+  else if (lacks_leader(document) && document.find("store_problem") == nullptr)
     out += " No member leads. `spiloctl why` tells the reason.\n";
   if (const auto* list = document.find("members"); list && list->as_array())
     for (const auto& member : *list->as_array()) {

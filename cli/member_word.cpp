@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <memory>
 #include <vector>
 
@@ -11,16 +12,12 @@ using namespace std::chrono_literals;
 
 namespace {
 
-Async<Answer> ask_status(Cluster& cluster, const Member& member, TimePoint deadline) {
-  return cluster.call(member.api_url, "GET", "/patroni", "", deadline);
-}
-
 Word word_in(const Result<Answer>& answer, const Member& member) {
   if (answer.has_error())
     return {"", fmt::format("{} does not answer: {}", member.name.str(), answer.error().text())};
-  const auto status = json::parse(answer->body);
+  const auto status = status_in(answer);
   const auto text = [&status](const char* path) {
-    const auto* found = status.has_value() ? status->find_path(path) : nullptr;
+    const auto* found = status.find_path(path);
     return found != nullptr ? found->scalar_text() : std::string();
   };
   const auto summary = text("spilo.summary");
@@ -30,22 +27,50 @@ Word word_in(const Result<Answer>& answer, const Member& member) {
 
 }  // namespace
 
-Word word_of(Cluster& cluster, const Member& member) {
+std::vector<Result<Answer>> ask_all(Cluster& cluster,
+                                    const std::vector<Member>& members,
+                                    const std::string& path,
+                                    Duration limit) {
   auto& app = cluster.app();
-  return word_in(app.wait(ask_status(cluster, member, app.in(3s))), member);
+  std::vector<std::unique_ptr<Pending<Answer>>> calls;
+  for (const auto& member : members)
+    calls.push_back(app.start(cluster.call(member.api_url, "GET", path, "", app.in(limit))));
+  std::vector<Result<Answer>> out;
+  for (const auto& call : calls) out.push_back(call->get());
+  return out;
+}
+
+json::Value status_in(const Result<Answer>& answer) {
+  auto status = json::parse(answer.has_value() ? answer->body : std::string());
+  return status.has_value() && status->is_object() ? std::move(*status) : json::Value();
+}
+
+Word word_of(Cluster& cluster, const Member& member) {
+  return word_in(ask_all(cluster, {member}, "/patroni", 3s).front(), member);
+}
+
+std::string progress_of_creation(Cluster& cluster, const ClusterView& view) {
+  // A store that was emptied lacks `initialize`, too. But then members have data.
+  const auto lacks_data = [](const Member& member) { return member.role == "uninitialized"; };
+  const bool claimed = view.initialize && view.initialize->empty();
+  const bool unclaimed = !view.initialize && std::ranges::all_of(view.members, lacks_data);
+  if (view.leader || view.members.empty() || !(claimed || unclaimed)) return {};
+  std::string out = claimed ? "The cluster is being created. It gets its leader when this is done."
+                            : "The cluster has not been created yet.";
+  const auto answers = ask_all(cluster, view.members, "/patroni", 1s);
+  for (std::size_t i = 0; i < answers.size(); ++i)
+    if (const auto word = word_in(answers[i], view.members[i]); !word.summary.empty())
+      out += "\n " + word.summary;
+  return out;
 }
 
 std::string leader_without_lock(Cluster& cluster, const ClusterView& view) {
   if (view.leader) return {};
-  auto& app = cluster.app();
-  // A failover waits for the result, so ask all members at once and wait only briefly.
-  const auto deadline = app.in(1s);
-  std::vector<std::unique_ptr<Pending<Answer>>> answers;
-  for (const auto& member : view.members)
-    answers.push_back(app.start(ask_status(cluster, member, deadline)));
+  // A failover waits for the result, so wait only briefly.
+  const auto answers = ask_all(cluster, view.members, "/patroni", 1s);
   std::string of_replica;
   for (std::size_t i = 0; i < answers.size(); ++i) {
-    const auto word = word_in(answers[i]->get(), view.members[i]);
+    const auto word = word_in(answers[i], view.members[i]);
     // The primary's own agent knows why it lacks the lock. A replica would advise to start that agent.
     if (word.rule == "adopt-primary") return word.summary;
     if (word.primary_lives() && of_replica.empty()) of_replica = word.summary;

@@ -110,6 +110,8 @@ Settings load_settings(const App& app) {
     if (!names_a_name_space(url)) store->name_space = out.store.name_space;
     out.store = std::move(*store);
   }
+  out.node_url = options.node_url;
+  out.own_node_url = loaded.config->node_url;
   const auto& ctl = loaded.config->ctl;
   out.user = ctl.username;
   out.password = ctl.password;

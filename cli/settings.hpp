@@ -16,6 +16,8 @@ struct Settings {
   std::string user;            // for requests that change something; empty: none
   std::string password;
   net::TlsOptions tls;
+  std::string node_url;      // read the cluster through this node, not from the store; empty: none
+  std::string own_node_url;  // the node that the file describes; empty: none
 };
 
 // Throws Stop if the configuration has errors. Its message lists all of them.

@@ -1,12 +1,15 @@
 // Commands that only read: list, topology, history, version, dsn, rules.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
+#include <map>
 
 #include "cli/cluster.hpp"
 #include "cli/cluster_table.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/member_word.hpp"
+#include "cli/overview.hpp"
 #include "spilo/ha/machine.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -17,21 +20,20 @@ using namespace std::chrono_literals;
 
 constexpr std::string_view clear_screen = "\x1b[2J\x1b[H";
 
-std::vector<std::unique_ptr<Cluster>> open_all(App& app, const VerbOptions& options) {
+std::vector<Overview> open_all(App& app, const VerbOptions& options) {
   const Settings settings = load_settings(app);
-  std::vector<std::unique_ptr<Cluster>> out;
+  std::vector<Overview> out;
   auto names = options.words;
   if (names.empty()) names.emplace_back();
-  for (const auto& name : names) out.push_back(std::make_unique<Cluster>(app, settings, name));
+  for (const auto& name : names) out.emplace_back(app, settings, name);
   return out;
 }
 
 // During a pause nothing stops a second primary, and the table shows it as a replica. Returns a warning
 // for each such member.
-std::string second_primaries(const ClusterView& view, Format format) {
+std::string second_primaries(const ClusterView& view) {
   std::string out;
-  const bool has_room = format == Format::pretty || format == Format::topology;
-  if (!has_room || !view.leader || !view.config || !view.config->pause) return out;
+  if (!view.leader || !view.config || !view.config->pause) return out;
   for (const auto& member : view.members)
     if (member.name != view.leader->holder && member.name != view.term.holder &&
         member.role == "primary" && member.state == "running")
@@ -42,30 +44,40 @@ std::string second_primaries(const ClusterView& view, Format format) {
   return out;
 }
 
+// Adds the line that replaces "No member leads" where that would mislead.
+void explain_missing_leader(Cluster& cluster, Picture& picture) {
+  auto text = progress_of_creation(cluster, picture.view);
+  if (text.empty()) text = leader_without_lock(cluster, picture.view);
+  picture.document.set("instead_of_leader", std::move(text));
+}
+
 // Prints every cluster once. Returns the dcs::Index that each cluster had, for wait_for_change().
 std::vector<dcs::Index> show_all(App& app,
-                                 const std::vector<std::unique_ptr<Cluster>>& clusters,
+                                 std::vector<Overview>& clusters,
                                  const VerbOptions& options) {
   std::vector<dcs::Index> seen;
   std::string text;
   std::string hints;
   if (options.timestamp) text += app.stamp() + "\n";
-  for (const auto& cluster : clusters) {
-    Picture picture = cluster->load();
+  const bool has_room = options.format == Format::pretty || options.format == Format::topology;
+  for (auto& overview : clusters) {
+    Picture picture = overview.load();
+    auto& cluster = overview.cluster();
     seen.push_back(picture.view.index);
-    if (options.format == Format::pretty || options.format == Format::topology)
-      picture.document.set("leader_without_lock", leader_without_lock(*cluster, picture.view));
+    if (has_room && overview.outage().empty()) explain_missing_leader(cluster, picture);
     text += render_members(picture.document,
                            picture.view.initialize,
                            ListOptions{options.format, options.extended, app.clock().wall_now()});
-    if (!app.options().compat) text += second_primaries(picture.view, options.format);
+    if (has_room && !app.options().compat) text += second_primaries(picture.view);
+    (has_room && !app.options().compat ? text : hints) += overview.outage();
     if (picture.view.members.empty() && picture.view.left.empty() && !app.options().compat)
       hints += fmt::format("No node of cluster {} has reported to {}. {}\n",
-                           cluster->name(),
-                           cluster->where(),
+                           cluster.name(),
+                           cluster.where(),
                            picture.view.initialize
                                ? "Its daemons are stopped or can't write to the store."
-                               : "Are the cluster's name and namespace right?");
+                               : "A node that has just been started reports within seconds. "
+                                 "Otherwise check the cluster's name and namespace.");
   }
   const bool clears = options.watch && app.terminal().stdout_is_terminal();
   app.print(clears ? std::string(clear_screen) + text : text);
@@ -75,14 +87,14 @@ std::vector<dcs::Index> show_all(App& app,
 
 // Waits until one of the clusters changes, or until the time of option -w has passed.
 void wait_for_change(App& app,
-                     const std::vector<std::unique_ptr<Cluster>>& clusters,
+                     std::vector<Overview>& clusters,
                      const std::vector<dcs::Index>& seen,
                      double limit_s) {
   const auto limit = limit_s > 0 ? from_seconds(limit_s) : Duration(1h);
   const TimePoint until = app.in(limit);
   std::vector<std::unique_ptr<Pending<void>>> changes;
   for (std::size_t i = 0; i < clusters.size(); ++i)
-    changes.push_back(app.start(clusters[i]->changed(seen[i], until)));
+    changes.push_back(app.start(clusters[i].cluster().changed(seen[i], until)));
   app.run_until(
       [&] {
         return std::any_of(
@@ -92,7 +104,7 @@ void wait_for_change(App& app,
 }
 
 Exit show(App& app, const VerbOptions& options) {
-  const auto clusters = open_all(app, options);
+  auto clusters = open_all(app, options);
   auto seen = show_all(app, clusters, options);
   while (options.watch) {
     wait_for_change(app, clusters, seen, options.watch_s);
@@ -117,7 +129,7 @@ std::string server_version(std::int64_t number) {
 }  // namespace
 
 void show_members(App& app, Cluster& cluster, Picture picture) {
-  picture.document.set("leader_without_lock", leader_without_lock(cluster, picture.view));
+  explain_missing_leader(cluster, picture);
   app.print(render_members(picture.document, picture.view.initialize, ListOptions{}));
 }
 
@@ -155,16 +167,14 @@ Exit version(App& app, const VerbOptions& options) {
   const Picture picture = cluster.load();
   const auto members = select_members(cluster, picture.view, "", member_words(options));
   app.say("");
-  std::vector<std::unique_ptr<Pending<Answer>>> answers;
-  for (const auto& member : members)
-    answers.push_back(app.start(cluster.call(member.api_url, "GET", "/patroni", "", app.in(3s))));
+  const auto answers = ask_all(cluster, members, "/patroni", 3s);
+  std::map<std::string, std::vector<std::string>> by_version;
   Exit code = Exit::done;
   for (std::size_t i = 0; i < members.size(); ++i) {
     const auto name = members[i].name.str();
-    const auto answer = answers[i]->get();
-    const auto status =
-        answer.has_value() ? json::parse(answer->body) : Result<json::Value>(answer.error());
-    const auto* about = status.has_value() ? status->find("patroni") : nullptr;
+    const auto& answer = answers[i];
+    const auto status = status_in(answer);
+    const auto* about = status.find("patroni");
     if (!about) {
       app.say(fmt::format("{}: failed to get version: {}",
                           name,
@@ -172,8 +182,8 @@ Exit version(App& app, const VerbOptions& options) {
       code = app.refused(Exit::error);
       continue;
     }
-    const auto server = status->get_int("server_version");
-    const auto* own = app.options().compat ? nullptr : status->find("spilo");
+    const auto server = status.get_int("server_version");
+    const auto* own = app.options().compat ? nullptr : status.find("spilo");
     const auto library = own == nullptr ? std::string() : own->get_string("version");
     const auto patroni = "Patroni " + about->get_string("version");
     app.say(fmt::format(
@@ -181,6 +191,12 @@ Exit version(App& app, const VerbOptions& options) {
         name,
         library.empty() ? patroni : fmt::format("libspilo {} (speaks {})", library, patroni),
         server ? " PostgreSQL " + server_version(*server) : ""));
+    by_version[library.empty() ? patroni : "libspilo " + library].push_back(name);
+  }
+  if (by_version.size() > 1 && !app.options().compat) {
+    app.say("\nThe members run different versions:");
+    for (const auto& [program, names] : by_version)
+      app.say(fmt::format("  {}: {}", program, fmt::join(names, ", ")));
   }
   return code;
 }

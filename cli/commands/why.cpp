@@ -7,6 +7,7 @@
 
 #include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
+#include "cli/overview.hpp"
 #include "cli/phase_watch.hpp"
 #include "cli/schedule.hpp"
 #include "cli/yaml_text.hpp"
@@ -77,8 +78,9 @@ void print_story(App& app, const std::vector<Decision>& decisions, bool extended
 }  // namespace
 
 Exit why(App& app, const VerbOptions& options) {
-  Cluster cluster(app, load_settings(app), cluster_word(options));
-  const Picture picture = cluster.load();
+  Overview overview(app, load_settings(app), cluster_word(options));
+  const Picture picture = overview.load();
+  auto& cluster = overview.cluster();
   const auto members = select_members(cluster, picture.view, "", member_words(options));
   std::optional<WallTime> since;
   if (!options.since.empty()) {
@@ -120,9 +122,13 @@ Exit why(App& app, const VerbOptions& options) {
     app.print(yaml_text(list));
   else
     print_story(app, story, options.extended);
-  if (options.format != Format::json && options.format != Format::yaml)
+  if (options.format != Format::json && options.format != Format::yaml) {
     for (const auto& decision : present)
       app.say(fmt::format("Now: {}: {}", decision.node, decision.last_sentence));
+    app.print(overview.outage());
+  } else {
+    app.terminal().err(overview.outage());
+  }
   if (story.empty() && silent.empty()) app.note("No decision is recorded in that time.");
   for (const auto& line : silent) app.note("No answer from " + line);
   return silent.size() == members.size() ? Exit::error : Exit::done;

@@ -74,6 +74,14 @@ TEST_CASE("version shows which libspilo runs on a member") {
             "n1: libspilo 1.2.3 (speaks Patroni 4.1.4) PostgreSQL 15.18\n"));
   CHECK(has(world.ctl({"--compat", "version", "demo", "n1"}).out,
             "n1: Patroni 4.1.4 PostgreSQL 15.18\n"));
+
+  StubApi older([](const StubApi::Request&) -> std::pair<int, std::string> {
+    return {200, R"({"patroni": {"version": "4.1.4"}, "spilo": {"version": "0.1.0"}})"};
+  });
+  world.put_cluster(api.url(), older.url(), older.url());
+  CHECK(has(world.ctl({"version", "demo"}).out,
+            "different versions:\n  libspilo 0.1.0: n2, n3\n  libspilo 1.2.3: n1\n"));
+  CHECK_FALSE(has(world.ctl({"version", "demo", "n2", "n3"}).out, "different versions"));
 }
 
 TEST_CASE("a refusal for lack of a client certificate names the settings for it") {

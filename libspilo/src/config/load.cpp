@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include "address.hpp"
 #include "client_certificate.hpp"
 #include "odd_texts.hpp"
 #include "readers.hpp"
@@ -46,6 +47,16 @@ void borrow_server_certificate(const Section& restapi, TlsFiles& client) {
   client.cert_file = cert_file;
   client.key_file = key_file;
   client.key_password = restapi.text("keyfile_password");
+}
+
+// spiloctl needs no node, so a mistake in `restapi` is not reported.
+std::string node_url_of(const json::Value& document) {
+  Reporter unreported;
+  auto rest = read_rest(document, unreported);
+  auto& address = rest.connect_address;
+  if (address.port == 0) return {};
+  if (is_wildcard(address.host)) address.host = "127.0.0.1";
+  return fmt::format("{}://{}", rest.tls() ? "https" : "http", to_text(address));
 }
 
 }  // namespace
@@ -100,6 +111,7 @@ LoadedCtl load_ctl(const std::vector<std::string>& paths,
     config.store = needs_store ? read_store(document, false, report)
                                : read_cluster_name(document, false, report);
     config.ctl = read_ctl(document);
+    config.node_url = node_url_of(document);
     borrow_server_certificate(Section(document, "restapi"), config.ctl.tls);
   }
   LoadedCtl out;

@@ -196,6 +196,8 @@ struct Config {
 struct CtlConfig {
   StoreOptions store;  // the scope may be empty: then the command line must name the cluster
   CtlOptions ctl;
+  // The REST interface of the node that the file describes: "http://10.0.0.1:8008". Empty: none.
+  std::string node_url = {};
   bool operator==(const CtlConfig&) const = default;
 };
 
