@@ -11,6 +11,7 @@
 #include "cli/interrupt.hpp"
 #include "cli/late_request.hpp"
 #include "cli/lost_commits.hpp"
+#include "cli/lost_slots.hpp"
 #include "cli/member_word.hpp"
 #include "cli/phase_watch.hpp"
 #include "cli/schedule.hpp"
@@ -158,6 +159,10 @@ void ask_consent(App& app,
                  const VerbOptions& options,
                  const ClusterView& view,
                  const Request& request) {
+  warn_of_slots_lost_by_handover(
+      cluster,
+      view,
+      request.candidate.empty() ? candidates_of(view) : std::vector{request.candidate});
   const auto lost = request.switchover
                         ? std::string()
                         : commits_lost_by_failover(cluster, view, NodeName(request.candidate));

@@ -7,6 +7,7 @@
 #include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
+#include "cli/lost_slots.hpp"
 #include "cli/member_word.hpp"
 #include "cli/patch_config.hpp"
 #include "cli/phase_watch.hpp"
@@ -328,6 +329,7 @@ Exit change(App& app, const VerbOptions& options, const Goal& goal, const json::
       warn_of_replica_ahead(cluster, picture.view, *holder);
     warn_of_omitted_timeline(cluster, picture.view, *holder);
   }
+  if (goal.standby && !follows) warn_of_slots_lost_by_demotion(cluster, *holder);
   if (!options.force) {
     const auto consequence = goal.standby ? ": it accepts no writes then" : "";
     if (!app.confirm(fmt::format(
