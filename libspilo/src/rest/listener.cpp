@@ -250,16 +250,25 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
     return std::min(options.connections_max, connections_by_file_limit());
   }
 
-  // Tells the oldest connection to end, and waits a moment for the end of any connection.
+  // The oldest connection whose client has had its turn, or the end of the list. The younger half is
+  // spared, because the server may not have read from it yet.
+  auto oldest_stalled() {
+    constexpr std::size_t looks_max = 64;  // each one is a system call
+    auto at = sessions.begin();
+    for (auto looks = std::min(looks_max, (sessions.size() + 1) / 2); looks > 0; --looks, ++at)
+      if (unanswered_for((*at)->socket()) >= client_turn) return at;
+    return sessions.end();
+  }
+
+  // Tells an old connection to end, and waits a moment for the end of any connection.
   asio::awaitable<void> make_room(bool urgent) {
-    if (!sessions.empty()) {
-      Session& oldest = *sessions.front();
-      if (urgent || unanswered_for(oldest.socket()) >= client_turn) {
-        oldest.give_way();
-        // A long request, such as a switchover, is still completed. So the next call takes another
-        // connection.
-        sessions.splice(sessions.end(), sessions, sessions.begin());
-      }
+    auto leaving = oldest_stalled();
+    if (leaving == sessions.end() && urgent) leaving = sessions.begin();
+    if (leaving != sessions.end()) {
+      (*leaving)->give_way();
+      // A long request, such as a switchover, is still completed. So the next call takes another
+      // connection.
+      sessions.splice(sessions.end(), sessions, leaving);
     }
     // All accept loops share the timer, and a new expiry would wake the others.
     if (room.expiry() <= asio::steady_timer::clock_type::now()) room.expires_after(look_for_room);
@@ -270,6 +279,9 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   // for the answer to its health check.
   asio::awaitable<void> start_when_room(tcp::socket socket) {
     tune(socket);
+    // Clients queue up. Long pipelines of requests would take the time that the queue needs.
+    if (unanswered_for(socket) >= client_turn)
+      for (const auto& session : sessions) session->end_keep_alive();
     while (!stopping && sessions.size() >= capacity()) {
       warn_of_overload(fmt::format(
           "all {} connections are in use, so the oldest ones are closed. To allow more, "
@@ -345,7 +357,7 @@ struct HttpServer::Impl : std::enable_shared_from_this<HttpServer::Impl> {
   Logger logger;
   TlsContext tls;
   std::list<tcp::acceptor> acceptors;            // the sockets for earlier addresses are closed
-  std::list<std::shared_ptr<Session>> sessions;  // the first one is the next to make room
+  std::list<std::shared_ptr<Session>> sessions;  // the first ones are the next to make room
   std::size_t accepting = 0;                     // running accept loops
   bool serving = false;
   bool stopping = false;

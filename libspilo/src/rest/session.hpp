@@ -24,6 +24,8 @@ class Session : public std::enable_shared_from_this<Session> {
   boost::asio::awaitable<void> run();
 
   boost::asio::ip::tcp::socket& socket() noexcept { return transport_->socket(); }
+  // Ends the session after its next answer.
+  void end_keep_alive() noexcept { finishing_ = true; }
   // Ends the session as soon as it would have to wait for its client. A request that has arrived
   // completely is still answered.
   void give_way();
