@@ -41,8 +41,8 @@ TEST_CASE(
       "demote-cluster", "--host", "10.9.9.9", "--port", "5433", "--force", "--no-wait"};
   const auto asked = world.ctl(demote);
   CHECK(asked.code == 0);
-  REQUIRE(api.requests().size() == 2);  // the first one asks for the node's name
-  CHECK(api.requests()[1].body == R"({"standby_cluster": {"host": "10.9.9.9", "port": 5433}})");
+  REQUIRE(api.requests().size() == 3);  // the first two ask for the node's slots and its name
+  CHECK(api.requests()[2].body == R"({"standby_cluster": {"host": "10.9.9.9", "port": 5433}})");
   const auto nothing = world.ctl({"promote-cluster", "--force"});
   CHECK(nothing.code == 1);
   CHECK(has(nothing.err, "Cluster is already in the required state"));
