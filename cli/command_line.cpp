@@ -11,6 +11,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "spilo/model/spelling.hpp"
+#include "spilo/version.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -26,7 +26,6 @@ spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSS
 spilo_component(guard FOLDERS guard PUBLIC spilo_runtime)
 spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE PostgreSQL::PostgreSQL)
 spilo_component(rest FOLDERS rest PUBLIC spilo_runtime spilo_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
-target_compile_definitions(spilo_rest PRIVATE SPILO_VERSION="${PROJECT_VERSION}")
 spilo_component(config FOLDERS config PUBLIC spilo_runtime PRIVATE yaml-cpp OpenSSL::Crypto)
 spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
 # spilo_node, a complete member of a cluster. It is the only layer that uses all others.

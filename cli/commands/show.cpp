@@ -12,6 +12,7 @@
 #include "cli/overview.hpp"
 #include "spilo/ha/machine.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/version.hpp"
 
 namespace spilo::cli {
 namespace {

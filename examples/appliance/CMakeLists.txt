@@ -10,7 +10,6 @@ target_link_libraries(spilo_appliance_core PUBLIC spilo_config PRIVATE OpenSSL::
 add_executable(spilo_appliance main.cpp repository_check.cpp)
 set_target_properties(spilo_appliance PROPERTIES OUTPUT_NAME spilo-appliance)
 target_link_libraries(spilo_appliance PRIVATE spilo_appliance_core CLI11::CLI11 spilo_warnings spilo_sanitizers)
-target_compile_definitions(spilo_appliance PRIVATE SPILO_VERSION="${PROJECT_VERSION}")
 # This library is preloaded into initdb. It provides a user name, because the container can run as a user that is not in /etc/passwd.
 add_library(spilo_any_user MODULE any_user.cpp)
 set_target_properties(spilo_any_user PROPERTIES PREFIX "" OUTPUT_NAME spilo-any-user LIBRARY_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)

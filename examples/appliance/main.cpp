@@ -30,6 +30,7 @@
 #include "repository_check.hpp"
 #include "restore.hpp"
 #include "spilo/config/yaml.hpp"
+#include "spilo/version.hpp"
 #include "supervise.hpp"
 #include "variables.hpp"
 #include "wal.hpp"

@@ -1,7 +1,6 @@
 # spilod, the agent that manages the PostgreSQL server of one node.
 add_executable(spilod main.cpp init.cpp memory.cpp sample_config.cpp)
 target_link_libraries(spilod PRIVATE spilo_node CLI11::CLI11 spilo_warnings spilo_sanitizers)
-target_compile_definitions(spilod PRIVATE SPILO_VERSION="${PROJECT_VERSION}")
 add_dependencies(spilod spilo_guard_program)
 # The systemd unit contains the path of spilod, which is known only when `cmake --install` runs. So the unit is written then.
 # Each destination has its own file, so that several installations of one build can run at the same time.

@@ -32,6 +32,7 @@
 #include "spilo/node/systemd.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/runtime/system_clock.hpp"
+#include "spilo/version.hpp"
 
 extern char** environ;
 

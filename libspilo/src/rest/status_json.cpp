@@ -4,6 +4,7 @@
 
 #include "../runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/version.hpp"
 #include "status_facts.hpp"
 
 namespace spilo::rest {
