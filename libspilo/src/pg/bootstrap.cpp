@@ -12,6 +12,7 @@
 #include "creation_tag.hpp"
 #include "files.hpp"
 #include "impl.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -151,7 +152,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
     if (!before.empty()) {
       log.info("removing {}, the files of the attempt before", before);
       auto removed = co_await data.remove(before);
-      if (removed.has_error()) log.warning("{}", removed.error().text());
+      warn_of(log, removed);
     }
   }
   ::unlink(places.creating_marker().c_str());

@@ -257,6 +257,7 @@ Async<void> PgController::Impl::write_memory(TimePoint deadline) {
   };
   const auto written = co_await writer.write(std::move(files), deadline);
   remembering = false;
+  if (written.has_error() && written.error().is(errc::cancelled)) co_return written;
   auto problem = written.has_error() ? written.error().text() : std::string();
   // A disk that is full or read-only refuses the file at each heartbeat.
   if (!problem.empty() && problem != memory_problem) log.warning("{}", problem);

@@ -16,6 +16,7 @@
 #include "disk_work.hpp"
 #include "files.hpp"
 #include "method_files.hpp"
+#include "warn_of.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
@@ -228,7 +229,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     auto cleaned = co_await copy_.clean_leftovers();
     if (cleaned.has_error()) copy_.postpone_removal();
     if (copied.has_error() && cleaned.has_error() && cleaned.error().is(errc::cancelled)) break;
-    if (cleaned.has_error()) log_.warning("{}", cleaned.error().text());
+    warn_of(log_, cleaned);
     if (checked.has_error()) co_return checked.error();
     if (co_await cancelled()) break;
     // The next method would replace data that have come back.

@@ -256,7 +256,6 @@ struct PgController::Impl {
   // Fails if a copy of the external server would lose data that the operator has not given up.
   Async<void> may_copy_outside(ha::Task task);
   boost::asio::awaitable<void> find_stream_problem(ha::Upstream upstream, const NodeView* live);
-  bool wal_is_gone() const;
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
 
   // ---- crash_recovery.cpp ----

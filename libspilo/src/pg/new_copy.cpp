@@ -19,6 +19,7 @@
 #include "log_end.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "warn_of.hpp"
 #include "writers.hpp"
 
 namespace spilo::pg {
@@ -200,7 +201,7 @@ void NewCopy::finish_swap() {
       // The swap had not begun, so the existing data directory stays in use. The copy is outdated,
       // so mark it as incomplete: then it will be removed.
       const auto stale = write_file(places_.copying_marker(), copy_building, 0600);
-      if (stale.has_error()) log_.warning("{}", stale.error().text());
+      warn_of(log_, stale);
       return;
     }
     log_.warning("{} is a complete copy that was not put in place: renaming it to {}",

@@ -16,6 +16,7 @@
 #include "restore_calls.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/model/codec.hpp"
+#include "warn_of.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -605,7 +606,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   // PostgreSQL also restarts itself, after the crash of a backend. It must find all its WAL then, too.
   if (!task_running && view.role == NodeView::Role::replica && !view.streaming) {
     const auto completed = co_await marks.complete_newest(deadline);
-    if (completed.has_error()) log.warning("{}", completed.error().text());
+    warn_of(log, completed);
     // A replica with the tag nostream gets no rejoin task while it only waits. That task would end a restore_command that hangs.
     if (options.nostream && configuration.restores() && !dynamic.pause && postmaster.is_standby())
       leave_archive(startup_process_of(postmaster.pid()).pid, 5min);
