@@ -185,14 +185,15 @@ Async<void> Copier::basebackup(ha::Upstream upstream) {
   const auto limit = patience.deadline();
   const auto outcome = co_await run_program(clock_, *command, limit, on_output, more_time);
   if (outcome.has_error()) co_return outcome.error();
-  if (!outcome->ok())
-    co_return Error(errc::command_failed,
-                    fmt::format("pg_basebackup from {} ended with {}: {}{}",
-                                upstream.name.str(),
-                                outcome->how(),
-                                outcome->last_words(),
-                                refused_login_cure(outcome->last_words())));
-  co_return Result<void>{};
+  if (outcome->ok()) co_return Result<void>{};
+  // The program prints no SQLSTATE, so prefer the error of the agent's own connection.
+  const std::string refusal = told.has_error() ? told.error().detail() : outcome->last_words();
+  co_return Error(errc::command_failed,
+                  fmt::format("pg_basebackup from {} ended with {}: {}{}",
+                              upstream.name.str(),
+                              outcome->how(),
+                              outcome->last_words(),
+                              refused_login_cure(refusal)));
 }
 
 }  // namespace spilo::pg
