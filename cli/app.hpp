@@ -2,8 +2,6 @@
 // wait for operations of libspilo. A process has one App and uses it in one thread.
 #pragma once
 
-#include <boost/asio/bind_cancellation_slot.hpp>
-#include <boost/asio/co_spawn.hpp>
 #include <boost/asio/io_context.hpp>
 #include <exception>
 #include <functional>
@@ -17,8 +15,9 @@
 #include "cli/exit.hpp"
 #include "cli/interrupt.hpp"
 #include "spilo/ports/async.hpp"
-#include "spilo/runtime/cancellation.hpp"
+#include "spilo/runtime/call_set.hpp"
 #include "spilo/runtime/system_clock.hpp"
+#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::cli {
 
@@ -52,15 +51,12 @@ template <class T>
 class Pending {
  public:
   Pending(boost::asio::io_context& io, Async<T> operation)
-      : io_(io), cancellation_(std::make_shared<Cancellation>(io.get_executor())) {
-    boost::asio::co_spawn(
-        io,
-        cancellation_->watch(std::move(operation)),
-        boost::asio::bind_cancellation_slot(cancellation_->slot(),
-                                            [this](std::exception_ptr failure, Result<T> result) {
-                                              failure_ = failure;
-                                              result_.emplace(std::move(result));
-                                            }));
+      : io_(io),
+        call_(std::make_shared<CallSet>(
+            io.get_executor(),
+            [this](std::exception_ptr failure) { failure_ = failure; },
+            nullptr)) {
+    call_->start(spilo::detail::keep(std::move(operation), result_));
   }
   Pending(const Pending&) = delete;
   Pending& operator=(const Pending&) = delete;
@@ -70,8 +66,8 @@ class Pending {
     while (!done()) step();
   }
 
-  bool done() const noexcept { return result_.has_value() || failure_ != nullptr; }
-  void cancel() { cancellation_->emit(); }
+  bool done() const noexcept { return call_->idle(); }
+  void cancel() { call_->cancel_all(); }
   Result<T> get() {
     while (!done()) step();
     if (failure_) std::rethrow_exception(failure_);
@@ -86,7 +82,7 @@ class Pending {
   }
 
   boost::asio::io_context& io_;
-  std::shared_ptr<Cancellation> cancellation_;
+  std::shared_ptr<CallSet> call_;
   std::optional<Result<T>> result_;
   std::exception_ptr failure_;
 };
