@@ -1,6 +1,5 @@
 #include "cli/app.hpp"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <signal.h>
 #include <termios.h>
@@ -8,11 +7,11 @@
 
 #include <algorithm>
 #include <cctype>
-#include <ctime>
 #include <fstream>
 #include <iostream>
 #include <iterator>
 
+#include "cli/schedule.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::cli {
@@ -170,10 +169,7 @@ bool App::run_until(const std::function<bool()>& condition, TimePoint until) {
 }
 
 std::string App::stamp() const {
-  const std::time_t now = std::chrono::system_clock::to_time_t(clock_.wall_now());
-  std::tm local{};
-  ::localtime_r(&now, &local);
-  return fmt::format("{:%Y-%m-%d %H:%M:%S}", local);
+  return local_time(clock_.wall_now());
 }
 
 }  // namespace spilo::cli

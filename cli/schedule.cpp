@@ -1,8 +1,8 @@
 #include "cli/schedule.hpp"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 
+#include <array>
 #include <ctime>
 #include <string>
 
@@ -12,13 +12,6 @@ namespace spilo::cli {
 namespace {
 
 using namespace std::chrono;
-
-std::tm local_day(WallTime now) {
-  const std::time_t time = floor<seconds>(now.time_since_epoch()).count();
-  std::tm out{};
-  ::localtime_r(&time, &out);
-  return out;
-}
 
 // Converts a local date and time to a point in time.
 WallTime from_local(WallTime clock) {
@@ -38,9 +31,17 @@ WallTime from_local(WallTime clock) {
 
 }  // namespace
 
+std::string local_time(WallTime time, const char* format) {
+  const std::time_t whole = floor<seconds>(time.time_since_epoch()).count();
+  std::tm local{};
+  ::localtime_r(&whole, &local);
+  std::array<char, 64> text{};
+  return std::string(text.data(), std::strftime(text.data(), text.size(), format, &local));
+}
+
 std::optional<WallTime> parse_schedule(std::string_view text, WallTime now) {
   if (text.size() > 2 && text[2] == ':') {
-    const auto today = codec::parse_civil_time(fmt::format("{:%Y-%m-%d}T{}", local_day(now), text));
+    const auto today = codec::parse_civil_time(local_time(now, "%FT") + std::string(text));
     if (!today || today->offset) return std::nullopt;
     const auto then = from_local(today->clock);
     return then > now ? then : from_local(today->clock + days(1));

@@ -20,19 +20,9 @@ using namespace std::chrono_literals;
 
 // Formats the time as local time with milliseconds. The date is needed because a decision can be
 // older than a day.
-std::string local_time(WallTime time) {
+std::string exact_time(WallTime time) {
   const auto whole = std::chrono::floor<std::chrono::seconds>(time);
-  const std::time_t seconds = whole.time_since_epoch().count();
-  std::tm local{};
-  ::localtime_r(&seconds, &local);
-  return fmt::format("{:04}-{:02}-{:02} {:02}:{:02}:{:02}.{:03}",
-                     local.tm_year + 1900,
-                     local.tm_mon + 1,
-                     local.tm_mday,
-                     local.tm_hour,
-                     local.tm_min,
-                     local.tm_sec,
-                     (time - whole).count());
+  return fmt::format("{}.{:03}", local_time(time), (time - whole).count());
 }
 
 json::Value as_json(const Decision& decision) {
@@ -63,7 +53,7 @@ void print_story(App& app, const std::vector<Decision>& decisions, bool extended
   }
   for (const auto& decision : decisions) {
     app.say(fmt::format("{}  {:<{}}  {:<{}}  {}",
-                        local_time(decision.time),
+                        exact_time(decision.time),
                         decision.node,
                         width,
                         decision.rule,

@@ -3,8 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cctype>
 #include <charconv>
-#include <regex>
 
 #include "files.hpp"
 #include "postmaster.hpp"
@@ -16,11 +16,20 @@ using namespace std::chrono_literals;
 
 namespace {
 
+// Whether `word` stands in `text` as a whole word, with white space after it.
+bool has_command_word(const std::string& text, std::string_view word) {
+  const auto letter = [&](std::size_t at) { return static_cast<unsigned char>(text[at]); };
+  for (auto at = text.find(word); at != text.npos; at = text.find(word, at + 1)) {
+    const bool begins = at == 0 || (!std::isalnum(letter(at - 1)) && letter(at - 1) != '_');
+    if (begins && std::isspace(letter(at + word.size()))) return true;
+  }
+  return false;
+}
+
 // `exec` or `trap` would remove the checks from the shell, so a command with one of them runs in a subshell.
 // Other commands do not, because end_long_restore() would end the subshell before it has tried an alternative.
 std::string in_subshell_if_needed(const std::string& command) {
-  static const std::regex removes_checks(R"(\b(exec|trap)\s)");
-  if (!std::regex_search(command, removes_checks)) return command;
+  if (!has_command_word(command, "exec") && !has_command_word(command, "trap")) return command;
   return "(eval " + shell_word(command) + ")";
 }
 

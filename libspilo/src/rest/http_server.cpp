@@ -3,7 +3,6 @@
 // and its own answer if the client is too slow.
 #include "spilo/rest/http_server.hpp"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -18,6 +17,7 @@
 #include <boost/beast/http/parser.hpp>
 #include <boost/beast/http/status.hpp>
 #include <boost/beast/http/string_body.hpp>
+#include <ctime>
 
 #include "session.hpp"
 
@@ -37,6 +37,23 @@ std::string without_line_ends(std::string text) {
   for (char& c : text)
     if (c == '\r' || c == '\n' || c == '\0') c = ' ';
   return text;
+}
+
+// "Sun, 06 Nov 1994 08:49:37 GMT" (RFC 9110). strftime() would use the program's locale.
+std::string http_date(WallTime time) {
+  constexpr std::string_view days = "SunMonTueWedThuFriSat";
+  constexpr std::string_view months = "JanFebMarAprMayJunJulAugSepOctNovDec";
+  const std::time_t seconds = std::chrono::system_clock::to_time_t(time);
+  std::tm utc{};
+  ::gmtime_r(&seconds, &utc);
+  return fmt::format("{}, {:02} {} {} {:02}:{:02}:{:02} GMT",
+                     days.substr(static_cast<std::size_t>(utc.tm_wday) * 3, 3),
+                     utc.tm_mday,
+                     months.substr(static_cast<std::size_t>(utc.tm_mon) * 3, 3),
+                     utc.tm_year + 1900,
+                     utc.tm_hour,
+                     utc.tm_min,
+                     utc.tm_sec);
 }
 
 // The status and the text with which the server answers a request that the parser has refused.
@@ -316,9 +333,7 @@ std::string Session::serialize(const net::HttpResponse& response, bool head_only
       to, "HTTP/1.1 {} {}\r\n", response.status(), fmt::string_view(reason.data(), reason.size()));
   if (!options_.server.empty())
     fmt::format_to(to, "Server: {}\r\n", without_line_ends(options_.server));
-  fmt::format_to(to,
-                 "Date: {:%a, %d %b %Y %H:%M:%S} GMT\r\n",
-                 fmt::gmtime(std::chrono::system_clock::to_time_t(clock_.wall_now())));
+  fmt::format_to(to, "Date: {}\r\n", http_date(clock_.wall_now()));
   for (const auto& [name, value] : response.headers())
     fmt::format_to(to, "{}: {}\r\n", without_line_ends(name), without_line_ends(value));
   for (const auto& [name, value] : options_.extra_headers)
