@@ -53,6 +53,44 @@ TEST_CASE(
   check_clean(cluster);
 }
 
+TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends when it wakes up") {
+  // Agent, guard and server stop and continue together, as with `docker pause`.
+  const auto freeze = [](SimCluster& cluster, Duration how_long) {
+    const auto old = *cluster.leader();
+    cluster.server(old).hang(how_long);
+    cluster.suspend_host(old, how_long);
+    return old;
+  };
+  const auto wakes_up_harmless = [](SimCluster& cluster, std::size_t old) {
+    REQUIRE(cluster.world().run_until([&] { return !cluster.suspended(old); }, 60s));
+    CHECK(cluster.world().run_until([&] { return !cluster.server(old).writable(); }, 200ms));
+    CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
+    check_clean(cluster);
+  };
+  for (const std::string mode : {"off", "on", "quorum"}) {
+    CAPTURE(mode);
+    auto chosen = options(11);
+    chosen.synchronous_mode = mode;
+    const auto ttl = chosen.timing.ttl;
+    HealthyCluster cluster(chosen);
+    cluster.world().run_for(ttl);
+    auto old = freeze(cluster, 4 * ttl);
+    CHECK_FALSE(new_leader(cluster, old, ttl * 3 / 2));
+    REQUIRE(new_leader(cluster, old, ttl / 2 + 2s));
+    wakes_up_harmless(cluster, old);
+    // The node wakes up while the others wait for it, during their election, and during the promotion.
+    for (Duration time = ttl * 3 / 2; time <= 2 * ttl + 1s; time += 1s) {
+      cluster.world().run_for(ttl);
+      wakes_up_harmless(cluster, freeze(cluster, time));
+    }
+    if (mode != "off") CHECK(cluster.commits().lost_count() == 0);
+    old = freeze(cluster, 4 * ttl);
+    cluster.request_switchover("", cluster.name((old + 1) % cluster.size()));
+    REQUIRE(new_leader(cluster, old, ttl + 4s));
+    wakes_up_harmless(cluster, old);
+  }
+}
+
 TEST_CASE("cluster: a primary that answers its agent slowly is not replaced") {
   HealthyCluster cluster(options(29));
   const auto old = *cluster.leader();

@@ -130,6 +130,14 @@ TEST_CASE("decide: an empty data directory") {
        },
        "claim-cluster",
        {}},
+      {"an empty node claims the cluster if a lost creator has been frozen for a ttl",
+       [&](Case& c) {
+         creator_lost(c);
+         c.memory.unlocked_since = c.facts.last_primary_led_at = t0 - 10s;
+         c.facts.last_primary_refusal = ha::LastPrimaryAnswered::frozen;
+       },
+       "claim-cluster",
+       {"write initialize="}},
       {"an empty node claims the cluster if the server of a lost creator is gone",
        creator_lost,
        "claim-cluster",

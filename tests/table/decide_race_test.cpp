@@ -185,7 +185,7 @@ TEST_CASE("decide: the race") {
          c.answered("n3", 900);
          c.facts.last_primary_asked_at = c.facts.last_primary_led_at = t0 - 2s;
          c.facts.last_primary_answered_at = t0;
-         c.facts.last_primary_refusal = "no answer in time";
+         c.facts.last_primary_refusal = ha::LastPrimaryAnswered::frozen;
        },
        "acquire-lock",
        {"acquire-lock term=3"}},

@@ -283,7 +283,8 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
   // until now, and the person who stopped it might only be restarting it.
   constexpr auto restart = std::chrono::seconds(5);
   const bool refused = event.leads == false && !event.instead.empty();
-  const bool heard = !refused && (event.leads || !event.refusal.empty());
+  const bool frozen = event.refusal == LastPrimaryAnswered::frozen;
+  const bool heard = !refused && !frozen && (event.leads || !event.refusal.empty());
   // A frozen postmaster falls silent when its queue of connections is full. Its sessions go on, and so
   // does the WAL sender of our replica.
   const bool sends = !refused && f_.node && f_.node->streaming && id_.tags.replicatefrom.empty() &&
@@ -304,11 +305,19 @@ void AddEvent::operator()(LastPrimaryAnswered& event) {
   if (event.leads == true && event.refusal.empty())
     f_.last_primary_affirmed_at = f_.last_primary_asked_at;
   f_.last_primary_instead = std::move(event.instead);
-  if (!leads)
+  auto& refusal = f_.last_primary_refusal;
+  const bool found_before = led_at != TimePoint{} && led_at >= m_.unlocked_since;
+  if (heard || writes) {
+    led_at = leads ? f_.last_primary_asked_at : TimePoint{};
+    refusal = heard ? std::move(event.refusal) : std::string();
+  } else if (frozen && !(leads && found_before)) {
+    // `led_at` keeps the start of the silence. A question lasts 2 s, unless this agent was frozen, too.
+    if (!found_before) led_at = std::max(f_.last_primary_asked_at, f_.now - 2s);
+    refusal = std::move(event.refusal);
+  } else if (!leads) {
     led_at = TimePoint{};
-  else if (heard || writes)
-    led_at = f_.last_primary_asked_at;
-  if (heard || !leads) f_.last_primary_refusal = std::move(event.refusal);
+    refusal.clear();
+  }
 }
 
 void AddEvent::operator()(TaskDone& event) {

@@ -111,6 +111,28 @@ bool last_primary_asked(const Plan& plan) {
   return at >= plan.mem.unlocked_since && fresh && !outdated;
 }
 
+// Whether the last leader's server accepts connections, but has neither answered nor sent WAL.
+bool seems_frozen(const Plan& plan) {
+  return plan.f.last_primary_refusal == LastPrimaryAnswered::frozen &&
+         plan.f.last_primary_led_at >= plan.mem.unlocked_since;
+}
+
+// A server that is only slow gets one ttl to answer. After that it counts like a silent machine: if it
+// wakes up, its guard wakes up too, and ends it.
+TimePoint frozen_wait_ends(const Plan& plan) {
+  return plan.f.last_primary_led_at + plan.t.ttl;
+}
+
+// Whether the questions since the loss of the lock have found a server that may accept writes.
+bool last_primary_counts(Plan& plan) {
+  const auto led_at = plan.f.last_primary_led_at;
+  if (led_at == TimePoint{} || led_at < plan.mem.unlocked_since) return false;
+  plan.wake_at(answer_expires(plan));
+  if (!seems_frozen(plan)) return true;
+  plan.wake_at(frozen_wait_ends(plan));
+  return plan.now < frozen_wait_ends(plan) && !plan.named_in_failover();
+}
+
 // Whether the last leader's server has answered the latest question as a standby. An earlier answer
 // proves nothing, because a promotion may have ended since.
 bool last_primary_denies(const Plan& plan) {
@@ -276,9 +298,7 @@ bool race_outlived(Plan& plan) {
         "server",
         last_leader(plan).str());
   }
-  const auto led_at = plan.f.last_primary_led_at;
-  if (led_at == TimePoint{} || led_at < plan.mem.unlocked_since) return false;
-  plan.wake_at(answer_expires(plan));
+  if (!last_primary_counts(plan)) return false;
   const auto& refusal = plan.f.last_primary_refusal;
   if (!refusal.empty()) {
     // The refusal may be from the server that ours follows. The agent of the last recorded leader
@@ -289,6 +309,14 @@ bool race_outlived(Plan& plan) {
                       question->conn_url == conn_url(plan.id, plan.f) &&
                       !others_stream_elsewhere(plan);
     if (plan.id.plant.no_refusal_check || denied || ours) return false;
+    if (seems_frozen(plan))
+      return plan.say(
+          "not racing yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This node "
+          "waits for another {:.1f}s. To skip the wait: `spiloctl failover --candidate {}`",
+          last_leader(plan).str(),
+          refusal,
+          in_seconds(frozen_wait_ends(plan) - plan.now),
+          plan.id.node.str());
     return plan.say(
         "not racing: a server answers at the address of {}, the last leader, and may still be a "
         "primary ({}). If its agent does not come back, start the agent, or stop that server",
@@ -301,7 +329,7 @@ bool race_outlived(Plan& plan) {
         "the other site. Start the agents of this site's other members",
         plan.node->upstream,
         last_leader(plan).str());
-  const bool silent = led_at < plan.f.last_primary_undenied_at;
+  const bool silent = plan.f.last_primary_led_at < plan.f.last_primary_undenied_at;
   return plan.say(
       "not racing: the PostgreSQL of {}, the last leader, {}. If "
       "its agent does not come back, start the agent, or stop that server",
@@ -441,7 +469,10 @@ bool doubts_failsafe_list(Plan& plan) {
 
 bool last_primary_may_answer(Plan& plan) {
   if (!last_primary(plan) || plan.busy(InFlight::acquire)) return false;
-  if (last_primary_asked(plan) && !plan.busy(InFlight::ask_last_primary)) return false;
+  // One question to a frozen server follows the other, so do not wait for the open one.
+  const bool just_found = seems_frozen(plan) && plan.now < plan.f.last_primary_answered_at + 3s;
+  if (last_primary_asked(plan) && (just_found || !plan.busy(InFlight::ask_last_primary)))
+    return false;
   return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
 }
 
@@ -461,14 +492,11 @@ bool creator_may_write(Plan& plan) {
     plan.emit_once(
         InFlight::ask_last_primary,
         AskLastPrimary{.conn_url = creator->conn_url, .patience = 200ms, .member = creator->name});
-  const auto led_at = plan.f.last_primary_led_at;
-  if (led_at != TimePoint{} && led_at >= plan.mem.unlocked_since) {
-    plan.wake_at(answer_expires(plan));
+  if (last_primary_counts(plan))
     return plan.say(
-        "not creating a cluster: {0} has begun to create one, and a server still answers at its "
-        "address. Start the agent of {0}, or stop that server",
+        "not creating a cluster: {0} has begun to create one, and a server still accepts "
+        "connections at its address. Start the agent of {0}, or stop that server",
         creator->name.str());
-  }
   if (asked && !plan.busy(InFlight::ask_last_primary)) return false;
   return plan.ask("checking the PostgreSQL of {} before creating a cluster", creator->name.str());
 }

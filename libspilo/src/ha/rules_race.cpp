@@ -185,7 +185,7 @@ constexpr std::array race_table = {
         race_elsewhere},
     RuleEntry{"race-outlived",
               "No replica is promoted while the last leader's PostgreSQL still runs as a primary "
-              "without agent and guard.",
+              "without agent and guard. A server that seems frozen gets one ttl to answer.",
               while_it_may_write<race_outlived>,
               Outcome::needs_operator},
     RuleEntry{"race-unknown",

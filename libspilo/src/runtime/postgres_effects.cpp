@@ -97,7 +97,7 @@ awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(NodeName member,
     } else if (error.is(errc::conflict)) {
       event.instead = error.detail();
     } else if (error.is(errc::command_failed) || (can_tell && !error.is(errc::unsupported))) {
-      event.refusal = error.text();
+      event.refusal = error.is(errc::timed_out) ? ha::LastPrimaryAnswered::frozen : error.text();
     } else if (!error.is(errc::timed_out)) {
       event.leads = false;
       event.instead = error.detail();

@@ -147,10 +147,14 @@ Async<void> SimPostgres::set_sync_names(SyncNames names, TimePoint deadline) {
 
 Async<bool> SimPostgres::listens(std::string conn_url, TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);  // a port never throws
+  const auto address = codec::parse_conn_url(conn_url);
+  const auto* other = address ? servers_.find(address->host) : nullptr;
   // Only the question about a member shows a refused connection: see denies().
   const auto answer =
       co_await member_leads(NodeName(server_.name()), std::move(conn_url), deadline);
   const auto error = answer.has_error() ? answer.error() : Error();
+  if (error.is(errc::timed_out) && other != nullptr && other->refuses_to_tell(server_))
+    co_return true;
   if (error.is(errc::timed_out) || error.is(errc::cancelled)) co_return error;
   co_return !error.is(errc::unavailable);
 }
@@ -172,6 +176,7 @@ Async<bool> SimPostgres::member_leads(NodeName member, std::string conn_url, Tim
   if (other != nullptr && !other->faults.address_of.empty())
     other = servers_.find(other->faults.address_of);
   const auto ask = [&server = server_, other, answer, member] {
+    if (other != nullptr && other->process() == NodeView::Process::hung) return;
     if (other != nullptr && other->refuses_to_tell(server)) {
       answer->set(Error(errc::command_failed, "simulated PostgreSQL: the connection is refused"));
       return;

@@ -21,7 +21,8 @@ std::optional<bool> SimServer::tells_if_primary(const SimServer& asker) const no
 }
 
 bool SimServer::refuses_to_tell(const SimServer& asker) const noexcept {
-  if (!network_.connected(host_, asker.host_) || suspended_ || hung_ || down()) return false;
+  if (!network_.connected(host_, asker.host_) || down()) return false;
+  if (suspended_ || hung_) return hung_;  // the kernel accepts connections for a hung server
   return faults.refuses_replication || process_ == Process::starting;
 }
 

@@ -123,6 +123,32 @@ scenario_agent_frozen() {
   waited_for_lease
 }
 
+# Agent, guard and server of the leader are frozen together, as by `docker pause`. The kernel still accepts connections for them. When they
+# continue, the old server may answer a client before its guard has ended it. With synchronous replication it can't acknowledge a commit then.
+scenario_node_frozen() {
+  local before frozen
+  shared_cluster
+  set_config '{"synchronous_mode": true}'
+  need "a standby that may lead" soon standby_ready sync
+  since
+  need "the agent is frozen" freeze_between_writes "$OLD"
+  kill -STOP "$(guard_pid "$OLD")" "$(postmaster "$OLD")"
+  mapfile -t frozen < <(guard_pid "$OLD" && server_pids "$OLD")
+  kill -STOP "${frozen[@]}" 2>/dev/null
+  check "the standby leads" soon leader_is "$STANDBY"
+  check "it has said why it waited" grep -q "seems frozen" "$WORK/$STANDBY.log"
+  before=$(acks)
+  check "the client writes to the new leader" soon acks_grow "$before"
+  # The backends continue before the guard, which is the worst order.
+  kill -CONT "${frozen[@]:1}" "${frozen[0]}" "${SPILOD[$OLD]}" 2>/dev/null
+  settle
+  check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
+  judge
+  lost_none
+  outage_below $((LEASE + TTL + 20))
+  set_config '{"synchronous_mode": false}'
+}
+
 # The agent of the leader is killed, and starts again before the lease has expired. The client must not notice this. On a busy machine the new agent
 # might start too late. In this case the round is repeated.
 scenario_agent_restarted() {
