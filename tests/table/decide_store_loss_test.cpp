@@ -70,6 +70,16 @@ TEST_CASE("decide: in an emptied store a member that has missed the promotion do
   CHECK(races());
 }
 
+TEST_CASE("decide: a standby cluster waits only for the members that it had under its own scope") {
+  auto c = healthy();
+  first_back(c);
+  c.id.bootstrap_dcs = *json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})");
+  c.node().remembered.members = {NodeName("n2")};  // all that remains of another scope's notes
+  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
+  c.node().remembered.newest_grant = 2;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-missing");
+}
+
 TEST_CASE("decide: the next leader after a loss of the store") {
   check({
       {"in an emptied store a node that remembers no other member takes the lock",

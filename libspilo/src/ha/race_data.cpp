@@ -296,10 +296,12 @@ bool race_restored_data(Plan& plan) {
 // After a power loss an old primary might come back first. If it led, the cluster would continue
 // without the newest data. So it first asks every member that might have newer data.
 bool race_missing(Plan& plan) {
-  // A standby cluster's node asks, too: the cluster may have been promoted while it was away.
   if (!plan.unlocked || !plan.store_is_blank() || plan.mem.bootstrapped_here ||
       plan.id.plant.no_loss_check)
     return false;
+  // A standby cluster may have been promoted while this node was away, but only if it had a leader under
+  // this `scope`. Otherwise the remembered members belong to the cluster from which the data come.
+  if (plan.standby != nullptr && plan.mem.remembered.newest_grant == 0) return false;
   const auto missing = members_to_hear(plan, round_began(plan));
   if (missing.empty()) return false;
   plan.wake_at(round_began(plan) + round_of(plan));
