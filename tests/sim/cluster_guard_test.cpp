@@ -67,7 +67,7 @@ TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends w
     CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
     check_clean(cluster);
   };
-  for (const std::string mode : {"off", "on", "quorum"}) {
+  for (const std::string mode : {"", "on", "quorum"}) {
     CAPTURE(mode);
     auto chosen = options(11);
     chosen.synchronous_mode = mode;
@@ -83,7 +83,7 @@ TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends w
       cluster.world().run_for(ttl);
       wakes_up_harmless(cluster, freeze(cluster, time));
     }
-    if (mode != "off") CHECK(cluster.commits().lost_count() == 0);
+    if (!mode.empty()) CHECK(cluster.commits().lost_count() == 0);
     old = freeze(cluster, 4 * ttl);
     cluster.request_switchover("", cluster.name((old + 1) % cluster.size()));
     REQUIRE(new_leader(cluster, old, ttl + 4s));
