@@ -29,6 +29,17 @@ TEST_CASE("decide: a primary that is killed during its orderly stop is not start
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "fail-over-after-crash");
 }
 
+TEST_CASE("decide: a synchronous standby publishes `nosync` only until it has stopped") {
+  auto c = healthy();
+  c.facts.stop_requested = true;
+  c.memory.leaving_sync_since = t0 - 1s;
+  const auto published = [&] { return ha::decide(c.id, c.facts, c.memory).memory.published; };
+  CHECK(published().tags.nosync);
+  c.stopped();
+  CHECK(published().left);
+  CHECK((published().tags == c.id.tags));
+}
+
 TEST_CASE("decide: an orderly stop") {
   check({
       {"an agent that is told to stop stops its primary after a checkpoint",

@@ -78,17 +78,16 @@ Member member_of(const Plan& plan) {
   me.proxy_url = plan.id.proxy_url;
   me.version = plan.id.version;
   me.tags = plan.id.tags;
-  if (plan.leaves_sync()) {
-    me.tags.nosync = true;
-    me.tags.sync_priority = 0;
-    me.tags.all.set("nosync", true).set("sync_priority", 0);
-  }
   me.state = state_of(plan);
   me.role = role_of(plan);
   const bool leaving = plan.f.stop_requested && !plan.f.task && !plan.lock_mine;
   if (leaving && plan.node != nullptr && plan.node->down()) {
     me.state = "stopped";  // for good: see Member::left
     me.left = true;
+  } else if (plan.leaves_sync()) {
+    me.tags.nosync = true;
+    me.tags.sync_priority = 0;
+    me.tags.all.set("nosync", true).set("sync_priority", 0);
   }
   const bool by_hand = plan.mem.own_history && plan.mem.own_history->what == Member::by_hand;
   if (plan.node != nullptr && plan.cluster != nullptr &&
