@@ -98,5 +98,5 @@ TEST_CASE("cluster: a replica that has waited for a better member in vain report
     });
   };
   CHECK(reports("leaving the lock to a member that has every commit") == 1);
-  CHECK(reports("not racing: ") == 1);
+  CHECK(reports("not taking the lock: ") == 1);
 }

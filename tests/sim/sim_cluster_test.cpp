@@ -137,7 +137,7 @@ TEST_CASE("cluster: a node that leaves the lock free records its reason, and onl
   const auto told = [&] {
     const auto records = cluster.board(survivor).records();
     return std::ranges::count_if(records, [](const DecisionRecord& record) {
-      return record.sentence.starts_with("not racing: this node may lack commits");
+      return record.sentence.starts_with("not taking the lock: this node may lack commits");
     });
   };
   CHECK(cluster.world().run_until([&] { return told() > 0; }, 60s));

@@ -571,6 +571,16 @@ TEST_CASE("decide: a switchover asks a Patroni node again only after its promise
   CHECK(summary() == "switchover: asking n3 whether it can lead");
 }
 
+TEST_CASE("decide: a switchover without a candidate does not announce the next leader") {
+  auto c = healthy();
+  c.i_lead();
+  c.request("n1", "");
+  c.answered("n2", 900);
+  c.answered("n3", 1000);
+  CHECK(ha::decide(c.id, c.facts, c.memory).summary ==
+        "switchover: demoting myself, n3 or another member can lead");
+}
+
 TEST_CASE("decide: a switchover keeps one message while the reads of the store fail") {
   auto c = healthy();
   c.i_lead();

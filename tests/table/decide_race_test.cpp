@@ -683,7 +683,7 @@ TEST_CASE("decide: a replica waits without a limit for the recovery of a leader 
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
   c.cluster().status.paused = NodeName("n2");
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-  CHECK_MESSAGE(summary.starts_with("not racing: n2 has led during the pause"), summary);
+  CHECK_MESSAGE(summary.starts_with("not taking the lock: n2 has led during the pause"), summary);
 }
 
 TEST_CASE("decide: a replica logs that it waits for a session before it races") {

@@ -46,7 +46,7 @@ TEST_CASE("decide: a member waits only a limited time for one on the other site'
   auto c = without_leader();
   c.answered("n3", 5000).timeline = TimelineId{to_int(c.node().timeline) + 2};
   const auto takes_lock = [&] {
-    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("taking the lock");
+    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("requesting the lock");
   };
   CHECK_FALSE(takes_lock());
   c.memory.unlocked_since = t0 - 10min;

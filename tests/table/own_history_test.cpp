@@ -80,7 +80,7 @@ TEST_CASE("decide: a member that was promoted by hand then still waits for a mem
   for (const auto ago : {11s, 21s}) {
     c.memory.compared_since = c.memory.unlocked_since = t0 - ago;
     const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-    CHECK_MESSAGE(summary.starts_with("not racing yet: n3") == (ago == 11s), summary);
+    CHECK_MESSAGE(summary.starts_with("not taking the lock yet: n3") == (ago == 11s), summary);
   }
 }
 

@@ -254,7 +254,7 @@ TEST_CASE("decide: a replica recognises another timeline with the number of a pr
     foreign = false;
   }
   const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-  CHECK(summary.starts_with("not racing: timeline 3 of this server") == foreign);
+  CHECK(summary.starts_with("not taking the lock: timeline 3 of this server") == foreign);
 }
 
 TEST_CASE("decide: a node notes how new the store is when a member joins") {

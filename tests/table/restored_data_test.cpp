@@ -305,7 +305,7 @@ TEST_CASE("decide: a member that a person has promoted during a pause gets the l
   }
   c.facts.known_members[promoted.name] = promoted;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
+  CHECK_MESSAGE(decision.summary.starts_with("not taking the lock: a person has promoted n3"),
                 decision.summary);
 }
 
@@ -326,7 +326,7 @@ TEST_CASE("decide: a member that a person has promoted gets the lock although it
   promoted.own_history = Member::by_hand;
   c.facts.known_members[promoted.name] = promoted;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK_MESSAGE(decision.summary.starts_with("not racing: a person has promoted n3"),
+  CHECK_MESSAGE(decision.summary.starts_with("not taking the lock: a person has promoted n3"),
                 decision.summary);
 }
 

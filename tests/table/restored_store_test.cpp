@@ -422,8 +422,9 @@ TEST_CASE("decide: no node races beside a primary that uses another copy of the 
   std::erase_if(c.facts.known_members, [&](const auto& one) { return one.first != c.id.node; });
   c.answered("n3", 2000).in_recovery = false;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK_MESSAGE(decision.summary.starts_with("not racing: n3 runs as a primary, but has no key"),
-                decision.summary);
+  CHECK_MESSAGE(
+      decision.summary.starts_with("not taking the lock: n3 runs as a primary, but has no key"),
+      decision.summary);
 }
 
 TEST_CASE("decide: in a restored store only a request that has appeared since then counts") {
@@ -504,7 +505,7 @@ TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks
   c.memory.remembered.failsafe[NodeName("n4")] = "http://10.0.0.4:8008/patroni";
   c.answered("n4", 1100).in_recovery = false;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(decision.summary.starts_with("not racing: n4 runs as a primary"));
+  CHECK(decision.summary.starts_with("not taking the lock: n4 runs as a primary"));
 }
 
 TEST_CASE("decide: a primary that starts under a restored lock reserves no timeline") {

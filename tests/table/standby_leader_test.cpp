@@ -379,7 +379,7 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
   const auto takes_lock = [&](const char* copy, std::uint64_t began) {
     auto c = healthy();
     copied(c, copy, began);
-    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("taking the lock");
+    return ha::decide(c.id, c.facts, c.memory).summary.starts_with("requesting the lock");
   };
   CHECK_FALSE(takes_lock("n1", 7999));
   CHECK(takes_lock("n1", 8000));  // an ordinary failover at the other site
@@ -394,7 +394,8 @@ TEST_CASE("decide: a copy of a restored external server does not lead a standby 
     c.cluster().term.own_history = true;
   }
   const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(decision.summary.starts_with("not racing: the data of this node are from a backup"));
+  CHECK(
+      decision.summary.starts_with("not taking the lock: the data of this node are from a backup"));
   CHECK(decision.memory.published.branched_early);
 }
 

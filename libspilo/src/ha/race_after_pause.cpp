@@ -80,24 +80,24 @@ bool race_promoted_by_hand(Plan& plan) {
     if (!is_checked(plan, member)) continue;
     if (server.leads())
       return plan.say(
-          "not racing: the PostgreSQL of {0} runs as a primary after the pause. To keep its "
-          "commits, start the agent of {0}. If {0} does not take the lock then, run `spiloctl "
+          "not taking the lock: the PostgreSQL of {0} runs as a primary after the pause. To keep "
+          "its commits, start the agent of {0}. If {0} does not take the lock then, run `spiloctl "
           "failover --candidate {0}`. To give up these commits, stop that server",
           member.str());
     if (plan.named_in_failover()) continue;
     if (!server.refusal.empty() && needs_answer(plan, member))
       return plan.say(
-          "not racing: the PostgreSQL of {0} may have been promoted during the pause, and does not "
-          "tell its role ({1}). Start the agent of {0}. If that server is certainly no primary, "
-          "you can run `spiloctl failover --candidate {2}`",
+          "not taking the lock: the PostgreSQL of {0} may have been promoted during the pause, and "
+          "does not tell its role ({1}). Start the agent of {0}. If that server is certainly no "
+          "primary, you can run `spiloctl failover --candidate {2}`",
           member.str(),
           server.refusal,
           plan.id.node.str());
     if (!may_be_restarting(plan, member, server)) continue;
     return plan.say(
-        "not racing: the PostgreSQL of {} may have accepted writes after the pause, and may be "
-        "restarting. This node waits for up to a minute. If that server is certainly stopped, you "
-        "can give up its commits now: `spiloctl failover --candidate {}`",
+        "not taking the lock: the PostgreSQL of {} may have accepted writes after the pause, and "
+        "may be restarting. This node waits for up to a minute. If that server is certainly "
+        "stopped, you can give up its commits now: `spiloctl failover --candidate {}`",
         member.str(),
         plan.id.node.str());
   }

@@ -66,8 +66,8 @@ bool doubts_sync(Plan& plan) {
   plan.mem.ttl_before_restore = Duration{};
   plan.mem.restored_at = plan.now;
   return plan.say(
-      "not racing: the store was restored from a backup, because another member has read newer "
-      "data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
+      "not taking the lock: the store was restored from a backup, because another member has read "
+      "newer data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
       "--candidate NAME`");
 }
 
@@ -79,10 +79,10 @@ bool missed_demotion(Plan& plan, const PeerStatus& peer) {
   if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
   if (!plan.restored && plan.config.standby_cluster) return false;
   return plan.say(
-      "not racing: {0} has read a newer configuration, in which this site follows another one. The "
-      "store may have been restored or emptied. Let {0} reach the store. If no node leads then: "
-      "`spiloctl failover --candidate {0}`. Only if this site is to have a primary: `spiloctl "
-      "failover --candidate {1}`",
+      "not taking the lock: {0} has read a newer configuration, in which this site follows another "
+      "one. The store may have been restored or emptied. Let {0} reach the store. If no node leads "
+      "then: `spiloctl failover --candidate {0}`. Only if this site is to have a primary: "
+      "`spiloctl failover --candidate {1}`",
       peer.node.str(),
       plan.id.node.str());
 }
@@ -95,7 +95,7 @@ bool missed_promotion(Plan& plan, const PeerStatus& peer) {
     return false;
   if (peer.home.empty() || peer.timeline <= plan.node->timeline) return false;
   return plan.say(
-      "not racing: the store has lost everything. {0} is on a newer timeline, and has no "
+      "not taking the lock: the store has lost everything. {0} is on a newer timeline, and has no "
       "standby_cluster in its configuration, so this site may have been promoted. If {0} does not "
       "take the lock, choose a leader: `spiloctl failover --candidate NAME`",
       peer.node.str());
@@ -109,10 +109,10 @@ bool race_synchronous(Plan& plan) {
   const auto& sync = plan.cluster->sync;
   const bool had_all = sync.names(plan.id.node) || sync.leader == plan.id.node;
   if (had_all && plan.node->replays_own_log && !plan.node->replay_paused)
-    return plan.say("not racing: this server still replays its own WAL");
+    return plan.say("not taking the lock: this server still replays its own WAL");
   return plan.say(
-      "not racing: this node may lack acknowledged commits, because {}.{} If no complete member "
-      "comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
+      "not taking the lock: this node may lack acknowledged commits, because {}.{} If no complete "
+      "member comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
       "failover --candidate {}`",
       had_all ? std::string("its data have been replaced, or its WAL is incomplete")
               : fmt::format("it was no synchronous standby of {}", sync.leader.str()),
@@ -150,36 +150,36 @@ bool race_excluded(Plan& plan) {
             : "");
   if (plan.on_other_branch() && !plan.confirmed_every_commit())
     return plan.say(
-        "not racing: timeline {} of this server began at {}, but the cluster's began at {}. A "
-        "person may have promoted this server, or this server has followed the other site. "
-        "Stop this agent until another member leads. To continue "
-        "with the data of this node instead: `spiloctl failover --candidate {}`",
+        "not taking the lock: timeline {} of this server began at {}, but the cluster's began at "
+        "{}. A person may have promoted this server, or this server has followed the other site. "
+        "Stop this agent until another member leads. To continue with the data of this node "
+        "instead: `spiloctl failover --candidate {}`",
         to_int(plan.node->timeline),
         spilo::to_text(plan.node->history.back().switch_lsn),
         spilo::to_text(plan.cluster->history->back().switch_lsn),
         plan.id.node.str());
   if (joined_since(plan))
     return plan.say(
-        "not racing: the last leader did not list this node as a member, so it may lack commits "
-        "that the members have. If none of them comes back, let this node lead: `spiloctl failover "
-        "--candidate {}`",
+        "not taking the lock: the last leader did not list this node as a member, so it may lack "
+        "commits that the members have. If none of them comes back, let this node lead: `spiloctl "
+        "failover --candidate {}`",
         plan.id.node.str());
   const auto old = plan.mem.older_data.empty() ? older_than_led(plan) : plan.mem.older_data;
   if (!old.empty())
     return plan.say(
-        "not racing: {}. If no member with newer data comes back, `spiloctl failover --candidate "
-        "{}` continues with the data of this node",
+        "not taking the lock: {}. If no member with newer data comes back, `spiloctl failover "
+        "--candidate {}` continues with the data of this node",
         old,
         plan.id.node.str());
   if (replays_older_data(plan))
     return plan.say(
-        "not racing yet: this node's data may come from a backup, and PostgreSQL still replays its "
-        "WAL");
+        "not taking the lock yet: this node's data may come from a backup, and PostgreSQL still "
+        "replays its WAL");
   if (plan.has_outside_timeline())
     return plan.say(
-        "not racing: this server has followed the other site since the promotion of this site, and "
-        "lacks this site's later commits. If no other member comes back: `spiloctl failover "
-        "--candidate {}`",
+        "not taking the lock: this server has followed the other site since the promotion of this "
+        "site, and lacks this site's later commits. If no other member comes back: `spiloctl "
+        "failover --candidate {}`",
         plan.id.node.str());
   if (const auto& own = plan.mem.own_history; own && !own->outside) {
     // The other members may have commits that this server lacks, because it was promoted too early.
@@ -188,8 +188,8 @@ bool race_excluded(Plan& plan) {
     if (!own->promoted_by_hand() || plan.now < until) {
       plan.wake_at(until);
       return plan.say(
-          "not racing: {}. To continue with the data of this node: `spiloctl failover --candidate "
-          "{}`",
+          "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
+          "--candidate {}`",
           own->what,
           plan.id.node.str());
     }
@@ -226,9 +226,9 @@ bool race_excluded(Plan& plan) {
   for (const auto& [name, peer] : plan.f.peers)
     if (peer.timeline != TimelineId{} && peer.timeline < plan.node->timeline)
       return plan.say(
-          "not racing: the primary of timeline {} may run without an agent, and {} is on an older "
-          "timeline. Start the agent of that primary. If that primary no longer exists, choose a "
-          "leader: `spiloctl failover --candidate NAME`",
+          "not taking the lock: the primary of timeline {} may run without an agent, and {} is on "
+          "an older timeline. Start the agent of that primary. If that primary no longer exists, "
+          "choose a leader: `spiloctl failover --candidate NAME`",
           to_int(plan.node->timeline),
           name.str());
   return false;
@@ -242,9 +242,8 @@ bool race_restored(Plan& plan) {
   if (plan.now >= until) return false;
   plan.wake_at(until);
   return plan.say(
-      "not racing yet: the store was restored from a backup, and a leader that it has forgotten "
-      "may "
-      "have a lease for another {:.1f}s",
+      "not taking the lock yet: the store was restored from a backup, and a leader that it has "
+      "forgotten may have a lease for another {:.1f}s",
       in_seconds(until - plan.now));
 }
 
@@ -258,8 +257,8 @@ bool race_unknown(Plan& plan) {
   if (plan.now >= until) return false;
   plan.wake_at(until);
   return plan.say(
-      "not racing yet: the store has no record of a leader, and members with more data than this "
-      "node may report within {:.1f}s",
+      "not taking the lock yet: the store has no record of a leader, and members with more data "
+      "than this node may report within {:.1f}s",
       in_seconds(until - plan.now));
 }
 
@@ -284,9 +283,9 @@ bool race_restored_data(Plan& plan) {
     });
     if (!heard)
       return plan.say(
-          "not racing: the data of this node may be from a backup, and {} may have newer data, but "
-          "has not reported its WAL position. If that member is gone for good, let this node lead: "
-          "`spiloctl failover --candidate {}`",
+          "not taking the lock: the data of this node may be from a backup, and {} may have newer "
+          "data, but has not reported its WAL position. If that member is gone for good, let this "
+          "node lead: `spiloctl failover --candidate {}`",
           member.name.str(),
           plan.id.node.str());
   }
@@ -306,10 +305,10 @@ bool race_missing(Plan& plan) {
   if (missing.empty()) return false;
   plan.wake_at(round_began(plan) + round_of(plan));
   return plan.say(
-      "not racing: the store has lost everything, or `scope` has changed here. {} may have newer "
-      "data than this node, but did not report a WAL position. Check that each member runs, "
-      "is reachable, and has the same `scope`, `namespace` and store. If a member is gone for "
-      "good, let this node lead: `spiloctl failover --candidate {}`",
+      "not taking the lock: the store has lost everything, or `scope` has changed here. {} may "
+      "have newer data than this node, but did not report a WAL position. Check that each member "
+      "runs, is reachable, and has the same `scope`, `namespace` and store. If a member is gone "
+      "for good, let this node lead: `spiloctl failover --candidate {}`",
       missing,
       plan.id.node.str());
 }
@@ -318,9 +317,9 @@ bool race_behind(Plan& plan) {
   if (!plan.unlocked) return false;
   if (plan.is_given_up(plan.id.node, plan.node->timeline, plan.node->last_lsn()))
     return plan.say(
-        "not racing: this cluster has given up the WAL of this node, and has followed the external "
-        "server since. If no other member comes back, let this node lead: `spiloctl failover "
-        "--candidate {}`",
+        "not taking the lock: this cluster has given up the WAL of this node, and has followed the "
+        "external server since. If no other member comes back, let this node lead: `spiloctl "
+        "failover --candidate {}`",
         plan.id.node.str());
   // This node has missed a promotion of this site. Its timeline is the other site's, so a higher number
   // does not show newer data.
@@ -328,20 +327,20 @@ bool race_behind(Plan& plan) {
     for (const auto& member : plan.cluster->members)
       if (member.repeats_promotion && member.name != plan.id.node)
         return plan.say(
-            "not racing: the store was restored from a backup, and {} knows of a later promotion "
-            "of this site. If no member takes the lock, stop this agent, and name the last "
-            "primary: `spiloctl failover --candidate NAME`",
+            "not taking the lock: the store was restored from a backup, and {} knows of a later "
+            "promotion of this site. If no member takes the lock, stop this agent, and name the "
+            "last primary: `spiloctl failover --candidate NAME`",
             member.name.str());
   if (is_outdated_backup(plan) || plan.branched_early())
     return plan.say(
-        "not racing: the data of this node are from a backup, and lack WAL of the last leader. "
-        "If no member with newer data comes back, let this node lead: "
-        "`spiloctl failover --candidate {}`",
+        "not taking the lock: the data of this node are from a backup, and lack WAL of the last "
+        "leader. If no member with newer data comes back, let this node lead: `spiloctl failover "
+        "--candidate {}`",
         plan.id.node.str());
   if (plan.timeline_too_old())
     return plan.say(
-        "not racing: our timeline {} is older than the cluster's {}. If no member with newer data "
-        "comes back, let this node lead: `spiloctl failover --candidate {}`",
+        "not taking the lock: our timeline {} is older than the cluster's {}. If no member with "
+        "newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
         to_int(plan.node->timeline),
         to_int(plan.cluster_timeline()),
         plan.id.node.str());
@@ -366,8 +365,8 @@ bool race_behind(Plan& plan) {
   // The risk remains after `promote-cluster`, because the demotion has deleted `sync`.
   if (term.own_history && last > mine)
     return plan.say(
-        "not racing: this node lacks {} bytes of WAL that perhaps only other members have. If none "
-        "of them comes back, let this node lead: `spiloctl failover --candidate {}`",
+        "not taking the lock: this node lacks {} bytes of WAL that perhaps only other members "
+        "have. If none of them comes back, let this node lead: `spiloctl failover --candidate {}`",
         last - mine,
         plan.id.node.str());
   // A member that has restored the other site's timeline can be ahead, and still lack these commits.
@@ -376,9 +375,9 @@ bool race_behind(Plan& plan) {
   const bool has_all = plan.has_left_timeline_after(Lsn{last});
   if (term.own_history && compares && plan.node->timeline > term.timeline && !has_all)
     return plan.say(
-        "not racing: this node is on the timeline of the other site, which may lack commits of "
-        "other members. If none of them comes back, let this node lead: `spiloctl failover "
-        "--candidate {}`",
+        "not taking the lock: this node is on the timeline of the other site, which may lack "
+        "commits of other members. If none of them comes back, let this node lead: `spiloctl "
+        "failover --candidate {}`",
         plan.id.node.str());
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
   const auto end = to_int(plan.node->end_of_wal_files());
@@ -390,8 +389,9 @@ bool race_behind(Plan& plan) {
   const bool votes_decide = plan.synchronous && plan.cluster->sync.quorum > 0;
   if (too_far && !votes_decide && !plan.confirmed_every_commit())
     return plan.say(
-        "not racing: {} bytes behind the last leader, maximum_lag_on_failover is {}. If no member "
-        "with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
+        "not taking the lock: {} bytes behind the last leader, maximum_lag_on_failover is {}. If "
+        "no member with newer data comes back, let this node lead: `spiloctl failover --candidate "
+        "{}`",
         last - end,
         plan.config.maximum_lag_on_failover,
         plan.id.node.str());

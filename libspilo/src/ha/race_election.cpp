@@ -167,12 +167,12 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
   if (late)
     return plan.say(
-        "not racing: {} has led during the pause, and may have more commits: {}. To go on "
+        "not taking the lock: {} has led during the pause, and may have more commits: {}. To go on "
         "without these commits: `spiloctl failover --candidate {}`",
         peer.node.str(),
         peer.has_more ? "it still replays its own WAL" : peer.problem,
         plan.id.node.str());
-  return plan.say("not racing yet: {} {}, and may have more than this node",
+  return plan.say("not taking the lock yet: {} {}, and may have more than this node",
                   peer.node.str(),
                   peer.has_more ? "still replays its own WAL"
                                 : "has not told its WAL position since its start");
@@ -193,7 +193,7 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
   if (!has_written && !untold) return false;
   ask_again(plan, peer.node, times::observe_changes);
   return plan.say(
-      "not racing: {}, the last leader, {}. To go on without that member's last commits: "
+      "not taking the lock: {}, the last leader, {}. To go on without that member's last commits: "
       "`spiloctl failover --candidate {}`",
       peer.node.str(),
       has_written ? "has written WAL since it released the lock"
@@ -212,7 +212,7 @@ bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
       to_int(peer.replayed) < to_int(plan.node->replayed) + much)
     return false;
   plan.wake_at(until);
-  return plan.say("not racing yet: {} has the same WAL, and has replayed {} MB more of it",
+  return plan.say("not taking the lock yet: {} has the same WAL, and has replayed {} MB more of it",
                   peer.node.str(),
                   (to_int(peer.replayed) - to_int(plan.node->replayed)) >> 20);
 }
@@ -270,16 +270,16 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
     if (peer->reachable && !peer->in_recovery) {
       plan.mem.compared_since = plan.now;
       return plan.say(
-          "not racing: {} runs as a primary, but has no key in this store. Check that all agents "
-          "use the same store, or stop that server",
+          "not taking the lock: {} runs as a primary, but has no key in this store. Check that all "
+          "agents use the same store, or stop that server",
           peer->node.str());
     }
   // A promoted member counts even if its agent does not answer, so go through the member keys.
   for (const auto& member : plan.cluster->members)
     if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
       return plan.say(
-          "not racing: a person has promoted {0}, so {0} may have later commits. "
-          "If {0} does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          "not taking the lock: a person has promoted {0}, so {0} may have later commits. If {0} "
+          "does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
           member.name.str());
   return false;
 }
@@ -288,7 +288,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
 bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   if (peer.reachable && !peer.in_recovery) {
     plan.mem.compared_since = plan.now;
-    return plan.say("not racing: Primary ({}) is still alive", peer.node.str());
+    return plan.say("not taking the lock: Primary ({}) is still alive", peer.node.str());
   }
   if (may_have_written_since(plan, peer)) return true;
   // A restored store does not tell which promises the last leader relies on. An agent also gives
@@ -297,7 +297,8 @@ bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
     // The promise often ends soon, long before the next round of questions.
     ask_again(plan, peer.node, times::observe_changes);
     return plan.say(
-        "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
+        "not taking the lock: a leader that does not reach the store relies on the failsafe "
+        "promise of {}",
         peer.node.str());
   }
   return false;
@@ -318,7 +319,8 @@ bool leaves_lock_to_unpromoted(Plan& plan, const PeerStatus& peer) {
     return false;
   plan.wake_at(until);
   return plan.say(
-      "not racing yet: a person has promoted this server, and {} has later WAL of the last leader",
+      "not taking the lock yet: a person has promoted this server, and {} has later WAL of the "
+      "last leader",
       peer.node.str());
 }
 
@@ -328,9 +330,9 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
     if (waits_for_own_log(plan, peer)) return true;
     if (!has_forgotten_data(plan, peer)) return false;
     return plan.say(
-        "not racing: the store was restored from a backup, and {}, whose PostgreSQL is down, has "
-        "newer data (timeline {}, we are on {}). Start that server. If its data are of no use, "
-        "stop its agent",
+        "not taking the lock: the store was restored from a backup, and {}, whose PostgreSQL is "
+        "down, has newer data (timeline {}, we are on {}). Start that server. If its data are of "
+        "no use, stop its agent",
         peer.node.str(),
         to_int(peer.timeline),
         to_int(plan.node->timeline));
@@ -353,7 +355,7 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
         must_hear_all(plan) || (plan.store_is_blank() && plan.standby == nullptr);
     if (!has_more && (!is_newer(plan, peer) || !all_data_count)) return false;
     return plan.say(
-        "not racing: {} has newer data than this node, but must not lead. Remove its tag "
+        "not taking the lock: {} has newer data than this node, but must not lead. Remove its tag "
         "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
         "--candidate NAME`",
         peer.node.str());
@@ -470,8 +472,8 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
   if (knows_all || behind_us >= needed) return false;
   return plan.say(
-      "not racing: this node may lack commits, because too few other synchronous standbys of {} "
-      "vote for it: {} of {}.{} If the others are gone for good, let this node lead: "
+      "not taking the lock: this node may lack commits, because too few other synchronous standbys "
+      "of {} vote for it: {} of {}.{} If the others are gone for good, let this node lead: "
       "`spiloctl failover --candidate {}`",
       sync.leader.str(),
       behind_us,
@@ -489,8 +491,8 @@ bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
       !plan.id.plant.no_start_wait) {
     plan.wake_at(others_start);
     return plan.say(
-        "not racing yet: this agent has just started, and no other member's PostgreSQL answers. "
-        "Members with newer data may report within {:.1f}s",
+        "not taking the lock yet: this agent has just started, and no other member's PostgreSQL "
+        "answers. Members with newer data may report within {:.1f}s",
         in_seconds(others_start - plan.now));
   }
   return false;
@@ -524,7 +526,7 @@ bool acquire_lock(Plan& plan) {
   count_from = std::min(count_from, plan.now);
   if (plan.node->observed_at < count_from) {
     plan.emit_once(InFlight::observe, ObservePostgres{});
-    return plan.say("no node leads; checking PostgreSQL before racing");
+    return plan.say("no node leads; checking PostgreSQL before the election");
   }
   election_began(plan);  // starts the time limits of the waits below
   const auto since = std::max(round_began(plan), count_from);
@@ -545,17 +547,17 @@ bool acquire_lock(Plan& plan) {
   const auto missing = must_hear_all(plan) ? members_to_hear(plan, since) : std::string();
   if (!missing.empty())
     return plan.say(
-        "not racing: the store was restored from a backup and does not know which standbys have "
-        "every commit, and {} has not reported its WAL position. If the data of that member are "
-        "gone for good, let this node lead: `spiloctl failover --candidate {}`",
+        "not taking the lock: the store was restored from a backup and does not know which "
+        "standbys have every commit, and {} has not reported its WAL position. If the data of that "
+        "member are gone for good, let this node lead: `spiloctl failover --candidate {}`",
         missing,
         plan.id.node.str());
   if (doubts_failsafe_list(plan)) return true;
   if (lacks_votes(plan, probes, of_keyless) || waits_for_others_to_start(plan, probes)) return true;
   if (leaves_lock_to_standby(plan))
-    return plan.say("not racing yet: a synchronous standby can lead sooner");
+    return plan.say("not taking the lock yet: a synchronous standby can lead sooner");
   return take(plan,
-              fmt::format("the healthiest node, at {} on timeline {}{}",
+              fmt::format("no better candidate than this node, at {} on timeline {}{}",
                           spilo::to_text(plan.node->last_lsn()),
                           to_int(plan.node->timeline),
                           relies_on_store_alone(plan, probes)

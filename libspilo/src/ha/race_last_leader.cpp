@@ -212,8 +212,8 @@ bool any_member_may_lead(Plan& plan) {
   const auto silent = members_to_hear(plan, round_began(plan));
   return !silent.empty() &&
          plan.say(
-             "not racing: the restored store does not know the last leader, and {} has not "
-             "reported its WAL position. That member may still lead in failsafe mode. If its "
+             "not taking the lock: the restored store does not know the last leader, and {} has "
+             "not reported its WAL position. That member may still lead in failsafe mode. If its "
              "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
              silent,
              plan.id.node.str());
@@ -275,8 +275,8 @@ bool race_promised(Plan& plan) {
   plan.mem.compared_since = TimePoint{};  // the election begins after the promise
   if (follow_without_lock(plan, *leader, promise)) return true;
   return plan.say(
-      "not racing: {} leads without the store, and this node has promised not to take the lock "
-      "for another {:.1f}s",
+      "not taking the lock: {} leads without the store, and this node has promised not to take the "
+      "lock for another {:.1f}s",
       leader->str(),
       in_seconds(promise.until - plan.now));
 }
@@ -293,9 +293,9 @@ bool race_outlived(Plan& plan) {
   if (may_become_primary(plan)) {
     plan.wake_at(answer_expires(plan));
     return plan.say(
-        "not racing: the PostgreSQL of {}, the last leader, was being promoted, and may become a "
-        "primary at any time. If its agent does not come back, start the agent, or stop that "
-        "server",
+        "not taking the lock: the PostgreSQL of {}, the last leader, was being promoted, and may "
+        "become a primary at any time. If its agent does not come back, start the agent, or stop "
+        "that server",
         last_leader(plan).str());
   }
   if (!last_primary_counts(plan)) return false;
@@ -311,28 +311,29 @@ bool race_outlived(Plan& plan) {
     if (plan.id.plant.no_refusal_check || denied || ours) return false;
     if (seems_frozen(plan))
       return plan.say(
-          "not racing yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This node "
-          "waits for another {:.1f}s. To skip the wait: `spiloctl failover --candidate {}`",
+          "not taking the lock yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This "
+          "node waits for another {:.1f}s. To skip the wait: `spiloctl failover --candidate {}`",
           last_leader(plan).str(),
           refusal,
           in_seconds(frozen_wait_ends(plan) - plan.now),
           plan.id.node.str());
     return plan.say(
-        "not racing: a server answers at the address of {}, the last leader, and may still be a "
-        "primary ({}). If its agent does not come back, start the agent, or stop that server",
+        "not taking the lock: a server answers at the address of {}, the last leader, and may "
+        "still be a primary ({}). If its agent does not come back, start the agent, or stop that "
+        "server",
         last_leader(plan).str(),
         refusal);
   }
   if (question->followed && plan.last_followed_outside())
     return plan.say(
-        "not racing: {0} or the PostgreSQL of {1} answers that it is a primary. {0} may belong to "
-        "the other site. Start the agents of this site's other members",
+        "not taking the lock: {0} or the PostgreSQL of {1} answers that it is a primary. {0} may "
+        "belong to the other site. Start the agents of this site's other members",
         plan.node->upstream,
         last_leader(plan).str());
   const bool silent = plan.f.last_primary_led_at < plan.f.last_primary_undenied_at;
   return plan.say(
-      "not racing: the PostgreSQL of {}, the last leader, {}. If "
-      "its agent does not come back, start the agent, or stop that server",
+      "not taking the lock: the PostgreSQL of {}, the last leader, {}. If its agent does not come "
+      "back, start the agent, or stop that server",
       plan.mem.last_leader.empty() && !plan.node->upstream.empty() ? plan.node->upstream
                                                                    : last_leader(plan).str(),
       silent ? "no longer answers, but may still be a primary"
@@ -356,9 +357,9 @@ bool race_deleted(Plan& plan) {
     plan.wake_at(round_began(plan) + round_of(plan));
     plan.interim = awaits_next_denial(plan);
     return plan.say(
-        "not racing: the lock of {} was deleted, but its session still lives, and that node may "
-        "still be a primary. If this lasts, that node may be unable to read the store. Then stop "
-        "its agent",
+        "not taking the lock: the lock of {} was deleted, but its session still lives, and that "
+        "node may still be a primary. If this lasts, that node may be unable to read the store. "
+        "Then stop its agent",
         last_leader(plan).str());
   }
   const bool standby = (denial != nullptr && denial->reachable) ||
@@ -377,11 +378,10 @@ bool race_deleted(Plan& plan) {
     return plan.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
   plan.interim = awaits_next_denial(plan);
   return plan.say(
-      "not racing: the lock of {} was deleted before its lease expired, by its agent or by a "
-      "person. "
-      "{} does not run as a standby and may still lead for {:.1f}s. Deleting keys does not speed "
-      "up "
-      "a failover. Use `spiloctl failover --candidate {}`: it takes effect as soon as that is safe",
+      "not taking the lock: the lock of {} was deleted before its lease expired, by its agent or "
+      "by a person. {} does not run as a standby and may still lead for {:.1f}s. Deleting keys "
+      "does not speed up a failover. Use `spiloctl failover --candidate {}`: it takes effect as "
+      "soon as that is safe",
       last_leader(plan).str(),
       last_leader(plan).str(),
       in_seconds(until - plan.now),
@@ -420,18 +420,17 @@ bool race_paused(Plan& plan) {
     return false;
   if (denial != nullptr && denial->named)
     return plan.say(
-        "not racing: the PostgreSQL of {} is down, but its agent does not know that the pause is "
-        "over, and would not end it after a start. If that server stays stopped, let this node "
-        "lead: `spiloctl failover --candidate {}`",
+        "not taking the lock: the PostgreSQL of {} is down, but its agent does not know that the "
+        "pause is over, and would not end it after a start. If that server stays stopped, let this "
+        "node lead: `spiloctl failover --candidate {}`",
         last.str(),
         plan.id.node.str());
   const auto& instead = plan.f.last_primary_instead;
   plan.interim = awaits_next_denial(plan);
   return plan.say(
-      "not racing: {} does not answer{}{}. It was paused when it was lost, so its PostgreSQL may "
-      "still "
-      "be a primary. If that server is certainly stopped, let this node lead: `spiloctl failover "
-      "--candidate {}`",
+      "not taking the lock: {} does not answer{}{}. It was paused when it was lost, so its "
+      "PostgreSQL may still be a primary. If that server is certainly stopped, let this node lead: "
+      "`spiloctl failover --candidate {}`",
       last.str(),
       instead.empty() ? "" : ": ",
       instead,
@@ -460,8 +459,8 @@ bool doubts_failsafe_list(Plan& plan) {
   plan.wake_at(answer_expires(plan));
   plan.interim = awaits_next_denial(plan);
   return plan.say(
-      "not racing: {}, and {} does not answer. That node may still lead in failsafe mode. If its "
-      "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+      "not taking the lock: {}, and {} does not answer. That node may still lead in failsafe mode. "
+      "If its server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
       plan.restored ? "the store was restored from a backup" : "the key `failsafe` is missing",
       last.str(),
       plan.id.node.str());
@@ -552,8 +551,8 @@ bool keeps_forgotten_promise(Plan& plan) {
     return false;
   plan.wake_at(until);
   return plan.say(
-      "not racing yet: this agent has just started, and the last leader may rely on this node's "
-      "failsafe promise for another {:.1f}s",
+      "not taking the lock yet: this agent has just started, and the last leader may rely on this "
+      "node's failsafe promise for another {:.1f}s",
       in_seconds(until - plan.now));
 }
 
@@ -581,7 +580,7 @@ bool may_live_elsewhere(Plan& plan) {
   if (silent == nullptr) return false;
   if (listed) plan.wake_at(remembers);
   return plan.say(
-      "not racing: {} has not confirmed that it no longer leads. {}",
+      "not taking the lock: {} has not confirmed that it no longer leads. {}",
       silent->name.str(),
       listed
           ? std::string("This agent has just started or was cut off from the store, and does not "
@@ -631,11 +630,12 @@ bool others_have_promised(Plan& plan) {
     ask_again(plan, (*promised)->node, times::observe_changes);  // the promise may end soon
     if ((*promised)->node == plan.id.node)
       return plan.say(
-          "not racing: a leader that does not reach the store relies on the failsafe promise of "
-          "the machine at {}, which has this node's name",
+          "not taking the lock: a leader that does not reach the store relies on the failsafe "
+          "promise of the machine at {}, which has this node's name",
           listed_at);
     return plan.say(
-        "not racing: a leader that does not reach the store relies on the failsafe promise of {}",
+        "not taking the lock: a leader that does not reach the store relies on the failsafe "
+        "promise of {}",
         (*promised)->node.str());
   }
   // An agent forgets its promise when it restarts, and may not answer for a moment. The leader relies
@@ -646,9 +646,8 @@ bool others_have_promised(Plan& plan) {
       plan.now < over) {
     plan.wake_at(over);
     return plan.say(
-        "not racing: a member has reported a failsafe promise, on which the last leader may rely "
-        "for "
-        "another {:.1f}s",
+        "not taking the lock: a member has reported a failsafe promise, on which the last leader "
+        "may rely for another {:.1f}s",
         in_seconds(over - plan.now));
   }
   return !probes.waiting_for.empty() &&

@@ -95,8 +95,9 @@ bool fail_over_after_crash(Plan& plan) {
   const auto candidates = find_candidate(plan, {}, plan.within_lag_of(last), since);
   if (candidates.best != nullptr) {
     release_with_status(plan);
-    return plan.say("PostgreSQL is down, giving the lock away to fail over; {} can lead",
-                    candidates.best->node.str());
+    return plan.say(
+        "PostgreSQL is down, giving the lock away to fail over; {} or another member can lead",
+        candidates.best->node.str());
   }
   if (!candidates.waiting_for.empty())
     return plan.say("PostgreSQL is down, asking {} whether it can lead",
@@ -174,8 +175,8 @@ bool lease_lost_again(Plan& plan) {
     release_with_status(plan);
   }
   return plan.say(
-      "giving the lock away: this node has lost its lease twice within ten minutes; {} "
-      "can lead",
+      "giving the lock away: this node has lost its lease twice within ten minutes; {} or another "
+      "member can lead",
       candidates.best->node.str());
 }
 
@@ -612,10 +613,11 @@ bool makes_room(Plan& plan) {
   plan.mem.crash_count = crashes_in_place + 1;  // not to be started in place
   // If a task is stopping the server now, its end would not count as a crash.
   plan.mem.crash_window = plan.mem.crashed_at = plan.now;
-  return plan.say("PostgreSQL has not been ready for {:.0f}s, ending it {}; {} can lead",
-                  in_seconds(plan.now - since),
-                  asked ? "for the requested failover" : "to fail over",
-                  candidates.best->node.str());
+  return plan.say(
+      "PostgreSQL has not been ready for {:.0f}s, ending it {}; {} or another member can lead",
+      in_seconds(plan.now - since),
+      asked ? "for the requested failover" : "to fail over",
+      candidates.best->node.str());
 }
 
 std::span<const RuleEntry> crash_rules() noexcept {

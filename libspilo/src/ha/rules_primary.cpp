@@ -59,11 +59,17 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
 
 // Stops the server, so that the lock can be handed over to `candidate`. If the request names no
 // candidate (`named` is empty), any other member that has the complete log can take the lock.
-void hand_over(Plan& plan, const NodeName& named, const PeerStatus& candidate) {
+void hand_over(Plan& plan, const NodeName& named) {
   plan.mem.handover = Handover{.candidate = named, .started = plan.now};
-  plan.start(Task{.kind = TaskKind::stop,
-                  .checkpoint_first = true,
-                  .reason = fmt::format("the lock is handed over to {}", candidate.node.str())});
+  plan.start(Task{
+      .kind = TaskKind::stop,
+      .checkpoint_first = true,
+      .reason = "the lock is handed over to " + (named.empty() ? "another member" : named.str())});
+}
+
+// Names the next leader in a message. Without a named candidate, an election chooses it.
+std::string next_leader(const Plan& plan, const PeerStatus& fit) {
+  return fit.node.str() + (plan.request.candidate.empty() ? " or another member" : "");
 }
 
 // The time at which the requested switchover was to begin: when this node saw the request, or at its
@@ -91,7 +97,7 @@ bool hand_standby_over(Plan& plan) {
     if (waits_for_store(plan, candidates.best->node)) return true;
     plan.release();
     return plan.say("switchover: giving the lock of the standby leader away, {} can lead",
-                    candidates.best->node.str());
+                    next_leader(plan, *candidates.best));
   }
   const auto patience = begun + times::lasting_problem(plan.t.loop_wait);
   if (candidates.waiting_for.empty() && plan.now >= patience)
@@ -183,10 +189,10 @@ bool switchover(Plan& plan) {
   }
   if (waits_for_promise(plan, *candidates.best)) return true;
   if (waits_for_store(plan, candidates.best->node)) return true;
-  hand_over(plan, request.candidate, *candidates.best);
+  hand_over(plan, request.candidate);
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
-                  candidates.best->node.str());
+                  next_leader(plan, *candidates.best));
 }
 
 // Ends a handover if PostgreSQL did not stop: it still runs as a primary, and this node still holds
@@ -240,10 +246,11 @@ bool unguarded(Plan& plan) {
             ? "no other node can lead: " + candidates.problems
             : fmt::format("asking {} whether it can lead", candidates.waiting_for.str()));
   if (waits_for_store(plan, candidates.best->node)) return true;
-  hand_over(plan, {}, *candidates.best);
-  return plan.say("demoting myself, no guard can be started here ({}); {} can lead",
-                  plan.f.guard_problem,
-                  candidates.best->node.str());
+  hand_over(plan, {});
+  return plan.say(
+      "demoting myself, no guard can be started here ({}); {} or another member can lead",
+      plan.f.guard_problem,
+      candidates.best->node.str());
 }
 
 // Records our timeline if it has a higher number than the store expects. Otherwise the other nodes
@@ -388,7 +395,7 @@ bool disk_full(Plan& plan) {
     if (candidates.best != nullptr) {
       if (waits_for_store(plan, member.name)) return true;
       plan.mem.disk_full_left_at = plan.now;
-      hand_over(plan, member.name, *candidates.best);
+      hand_over(plan, member.name);
       plan.mem.handover->disk_full = true;
       return plan.say("demoting myself, the disk is full; {} has room and can lead",
                       member.name.str());

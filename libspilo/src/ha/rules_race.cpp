@@ -61,10 +61,10 @@ bool take(Plan& plan, std::string why) {
     plan.take_lock({}, plan.mem.served_request);
   }
   if (!plan.f.lock_problem.empty())
-    return plan.say("trying to take the lock again, because the store has not granted it: {}",
+    return plan.say("requesting the lock again, because the store has not granted it: {}",
                     plan.f.lock_problem);
-  return current ? plan.say("taking the lock: {}", why)
-                 : plan.say("reading the store again before taking the lock");
+  return current ? plan.say("requesting the lock, which only one node gets: {}", why)
+                 : plan.say("reading the store again before requesting the lock");
 }
 
 namespace {
@@ -75,7 +75,7 @@ bool race_evidence(Plan& plan) {
   // would compare an outdated WAL position with the positions of the other members.
   if (plan.node->observed_at < plan.mem.unlocked_since) {
     plan.emit_once(InFlight::observe, ObservePostgres{});
-    return plan.say("no node leads; checking PostgreSQL before racing");
+    return plan.say("no node leads; checking PostgreSQL before the election");
   }
   // The rule race-promised needs no store, and does not take the lock.
   if (plan.promised_leader() != nullptr) return false;
@@ -97,7 +97,7 @@ bool race_unguarded(Plan& plan) {
   if (!plan.unlocked || plan.f.guard_ready || plan.node->role != NodeView::Role::replica ||
       plan.standby != nullptr)
     return false;
-  return plan.say("not racing: the guard is not ready: {}", plan.f.guard_problem);
+  return plan.say("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
 }
 
 // A promotion can write the configuration files. That removes the restore_command of a recovery that a
@@ -107,7 +107,8 @@ bool race_recovering(Plan& plan) {
   if (!plan.unlocked || plan.standby != nullptr || node.role != NodeView::Role::replica ||
       !node.alive() || !node.recovers_backup || node.replay_paused)
     return false;
-  return plan.say("not racing: PostgreSQL still recovers a backup, as recovery.signal asks");
+  return plan.say(
+      "not taking the lock: PostgreSQL still recovers a backup, as recovery.signal asks");
 }
 
 // Without the key `config`, a new node does not know `standby_cluster`. Nor does a node that was down
@@ -117,8 +118,8 @@ bool race_unconfigured(Plan& plan) {
     return false;
   if (!plan.f.config_damaged && plan.cluster->config_version != dcs::Version{}) return false;
   return plan.say(
-      "not racing: the last leader followed an external server, and the key `config` is damaged or "
-      "missing. Replace it: `spiloctl edit-config {} --replace FILE`",
+      "not taking the lock: the last leader followed an external server, and the key `config` is "
+      "damaged or missing. Replace it: `spiloctl edit-config {} --replace FILE`",
       plan.id.scope.str());
 }
 
@@ -136,10 +137,10 @@ bool race_demoted(Plan& plan) {
       plan.wake_at(again);
   }
   return plan.say(
-      "not racing: this site may have been demoted, but the key `term` is damaged or missing. "
-      "Waiting for a member that has seen the demotion, or for a primary at the other site. If "
-      "such a member runs, name it: `spiloctl failover --candidate NAME`. Otherwise, to give this "
-      "site a primary, stop the other site and run `spiloctl edit-config {} -s "
+      "not taking the lock: this site may have been demoted, but the key `term` is damaged or "
+      "missing. Waiting for a member that has seen the demotion, or for a primary at the other "
+      "site. If such a member runs, name it: `spiloctl failover --candidate NAME`. Otherwise, to "
+      "give this site a primary, stop the other site and run `spiloctl edit-config {} -s "
       "standby_cluster=null`",
       plan.id.scope.str());
 }

@@ -328,7 +328,7 @@ scenario_last_one_lost() {
   a_while $((TTL + 2))
   check "no node leads" eval '! find_leader'
   check "the cluster is shown without a leader" ctl_says 0 list
-  check "the log says what to do" grep -q "not racing.*spiloctl failover" "$WORK/$REPLICA.log"
+  check "the log says what to do" grep -q "not taking the lock.*spiloctl failover" "$WORK/$REPLICA.log"
   check "an operator decides" ctl_says 0 failover --force --candidate "$REPLICA"
   need "the named one leads" soon leader_is "$REPLICA"
   since
