@@ -84,6 +84,7 @@ TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends w
       wakes_up_harmless(cluster, freeze(cluster, time));
     }
     if (!mode.empty()) CHECK(cluster.commits().lost_count() == 0);
+    cluster.world().run_for(ttl);  // until the leader has listed the woken node in `failsafe`
     old = freeze(cluster, 4 * ttl);
     cluster.request_switchover("", cluster.name((old + 1) % cluster.size()));
     REQUIRE(new_leader(cluster, old, ttl + 4s));
