@@ -1,15 +1,29 @@
 # Three nodes, their store, and one name for the cluster: localhost:5000 is the primary, localhost:5001 the replicas.
-name: spilo
+# This file needs .env and haproxy.cfg beside it.
+
+x-service: &service
+  restart: unless-stopped
+  logging: {driver: json-file, options: {max-size: 20m, max-file: "5"}}
 
 x-node: &node
+  <<: *service
   image: ${SPILO_IMAGE:-spilo-appliance}
   read_only: true
+  mem_limit: ${NODE_MEMORY:-1g} # PostgreSQL's shared_buffers are a quarter of this
   shm_size: 256m # for the shared memory of parallel queries
   # ulimits: {rtprio: 1} # lets the guard act in time on a busy machine; an engine without root may refuse this
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  restart: unless-stopped
+  stop_grace_period: 2m # a busy server needs time for its last checkpoint
   depends_on: [etcd]
+  # A node is healthy if its server is the primary or streams from it. `up --wait` waits for this.
+  healthcheck:
+    test: >-
+      psql -XAtq -U "$${PGUSER_SUPERUSER:-postgres}" -d postgres
+      -c "SELECT NOT pg_is_in_recovery() OR EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')" | grep -x t
+    interval: 5s
+    timeout: 5s
+    start_period: 5m
 
 x-environment: &environment
   SCOPE: demo
@@ -58,16 +72,25 @@ services:
     networks: {cluster: {ipv4_address: 10.77.0.14}}
   # One member is enough for a test. In production use three on different machines: then the store survives the loss of one.
   etcd:
-    image: quay.io/coreos/etcd:v3.5.17
-    command: [/usr/local/bin/etcd, --data-dir=/etcd-data, --listen-client-urls=http://0.0.0.0:2379, --advertise-client-urls=http://10.77.0.2:2379]
-    restart: unless-stopped
+    <<: *service
+    image: quay.io/coreos/etcd:v3.5.28
+    command:
+      - /usr/local/bin/etcd
+      - --data-dir=/etcd-data
+      - --listen-client-urls=http://0.0.0.0:2379
+      - --advertise-client-urls=http://10.77.0.2:2379
+      - --auto-compaction-retention=1h # otherwise etcd keeps every old value, until it is full and refuses writes
+    mem_limit: 1g
     volumes: ["etcd:/etcd-data"]
     networks: {cluster: {ipv4_address: 10.77.0.2}}
   haproxy:
+    <<: *service
     image: docker.io/library/haproxy:2.8
-    restart: unless-stopped
+    mem_limit: 256m
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
-    ports: ["5000:5000", "5001:5001"]
+    # Only this machine can connect, because the default passwords are public. To admit other machines, set PGPASSWORD_SUPERUSER and
+    # PGPASSWORD_STANDBY before the first start, and remove "127.0.0.1:" here.
+    ports: ["127.0.0.1:5000:5000", "127.0.0.1:5001:5001"]
     networks: {cluster: {ipv4_address: 10.77.0.3}}
 
 volumes: {n1: {}, n2: {}, n3: {}, backups: {}, etcd: {}}
