@@ -57,8 +57,9 @@ start_node() { # start_node NAME ADDRESS USER:GROUP
   start_container "$1" "$2" "$3" "$image" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 PGPASSWORD_SUPERUSER="$password" PGPASSWORD_STANDBY=b \
     PGPASSWORD_APP=c CRONTAB='["@reboot psql -Atc \"SELECT 6 * 7\""]' CALLBACK_SCRIPT='/bin/sh /home/postgres/pgdata/callback.sh'
 }
-start_node n1 10.77.0.11 1000730001:0
-start_node n2 10.77.0.12 4242:4242
+start_member() { if [ "$1" = n1 ]; then start_node n1 10.77.0.11 1000730001:0; else start_node n2 10.77.0.12 4242:4242; fi; }
+start_member n1
+start_member n2
 both() { { row n1 n1 "$1" && row n1 n2 "$2"; } || { row n1 n2 "$1" && row n1 n1 "$2"; }; }
 until_true 120 both 'Leader.*running' 'Replica.*streaming'
 PGPASSWORD=$password psql -h 10.77.0.11 -U postgres -Atc 'SHOW server_encoding' | grep >/dev/null -x UTF8 || die "the password does not work"
@@ -96,7 +97,7 @@ start_container site 10.77.0.42 0:0 "$image" SCOPE=site ETCD3_HOSTS=10.77.0.3:23
   STANDBY_HOST="$address"
 
 say "the stopped node starts again, and another node with the name of the leader gives up"
-if [ "$old" = n1 ]; then start_node n1 10.77.0.11 1000730001:0; else start_node n2 10.77.0.12 4242:4242; fi
+start_member "$old"
 start_container twin 10.77.0.21 101:103 "$image" HOSTNAME="$new" SCOPE=demo ETCD3_HOSTS=10.77.0.3:2379 PGPASSWORD_SUPERUSER="$password" \
   PGPASSWORD_STANDBY=b
 until_true 120 row "$new" "$old" 'Replica.*streaming'
@@ -107,6 +108,18 @@ until_true 120 row copy copy 'Leader.*running'
 until_true 120 row site site 'Standby Leader.*streaming'
 for node in copy site; do in_container "$node" psql -d app -Atc 'SELECT id FROM mine' | grep >/dev/null -x 1 || die "$node lacks the table"; done
 ! grep -v '^{.*}$' "$work/copy.log" || die "these lines are not JSON"
+
+say "a leader with a commit that its successor lacks is rewound"
+for node in copy site; do kill_container "$node"; done
+in_container "$new" kill -STOP "$(query "$new" "SELECT pid FROM pg_stat_replication WHERE application_name = '$old'")"
+query "$new" "CREATE TABLE lost AS SELECT 1 AS id"
+kill_container "$new"
+until_true 90 row "$old" "$old" 'Leader.*running'
+start_member "$new"
+until_true 120 row "$old" "$new" 'Replica.*streaming'
+answers "$new" "SELECT to_regclass('lost') IS NULL" t || die "$new still has its commit"
+grep -qs 'BACKUP METHOD: pg_rewind' "$work/$new.volume"/pgroot/data/backup_label* || die "$new was not rewound"
+! logged "$new" 'no copy is kept|: not found' || die "the files that undo the rewind were not kept"
 
 say "the volume of the Spilo image is a cluster"
 until_true 120 row old1 old2 'Replica.*streaming'
