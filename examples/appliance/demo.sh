@@ -1,15 +1,43 @@
 #!/usr/bin/env bash
 # demo.sh [docker|podman|namespaces]: builds the image and starts three nodes, etcd and HAProxy. Then it shows what clients see of a switchover,
-# a killed container, a node that lost its volume, and a dropped table. `namespaces` needs no container engine, but root or sudo, etcd and haproxy.
+# a killed container, a node that lost its volume, and a dropped table. docker and podman need Compose (the package docker-compose).
+# `namespaces` needs no container engine, but root or sudo, etcd and haproxy.
+#   SPILO_IMAGE=NAME an image that was made before, for docker and podman
 #   IMAGE_ROOT=DIR   files of an image that was made before (build.sh --root DIR), for `namespaces`
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 engine=${1:-}
-{ [ "$engine" != --help ] && [ "$engine" != -h ]; } || { sed -n '2,4s/^# //p' "$0"; exit 0; }
+{ [ "$engine" != --help ] && [ "$engine" != -h ]; } || { sed -n '2,/^set /s/^# //p' "$0"; exit 0; }
 if [ -z "$engine" ]; then
   for engine in docker podman namespaces; do ! "$engine" info >/dev/null 2>&1 || break; done
 fi
-[ "$engine" != namespaces ] || source "$here/namespaces.sh"
+refuse() { echo "demo.sh: $*" >&2; exit 1; }
+case $engine in
+  docker | podman)
+    answer=$("$engine" info 2>&1 >/dev/null) || refuse "$engine does not answer. Start its daemon, or run this script with sudo. $engine says: $answer"
+    compose=(docker compose)
+    "${compose[@]}" version >/dev/null 2>&1 || compose=(docker-compose)
+    "${compose[@]}" version >/dev/null 2>&1 || refuse "Compose is missing; install the package docker-compose"
+    compose+=(-p spilo-demo -f "$here/compose.yaml") # a project of its own, because the demonstration deletes its volumes
+    ;;
+  namespaces)
+    PATH=$PATH:/usr/sbin
+    for program in etcd haproxy ip pgrep; do
+      command -v "$program" >/dev/null ||
+        refuse "$program is missing; install the packages etcd-server, haproxy, iproute2 and procps, or docker.io and docker-compose"
+    done
+    # Make the image outside the namespaces, where build.sh can download packages.
+    if [ -z "${IMAGE_ROOT:-}" ]; then
+      made=$(mktemp -d "${TMPDIR:-/var/tmp}/spilo-image.XXXXXX")
+      trap 'rm -rf "$made"' EXIT
+      "$here/build.sh" --root "$made/image"
+      IMAGE_ROOT=$made/image "$0" namespaces
+      exit
+    fi
+    source "$here/namespaces.sh"
+    ;;
+  *) refuse "unknown argument '$engine'; see --help" ;;
+esac
 
 say() { step=$*; printf '\n== %s\n' "$*"; }
 work=$(mktemp -d "${TMPDIR:-/var/tmp}/spilo-demo.XXXXXX")
@@ -17,21 +45,35 @@ chmod 755 "$work"
 
 # ---- functions that start and end containers: with docker or podman
 if [ "$engine" != namespaces ]; then
-  compose() { "$engine" compose -f "$here/compose.yaml" "$@"; }
-  clean_up() { compose --profile rescue down -v >/dev/null 2>&1 || true; rm -rf "$work"; }
-  make_image() { "$here/build.sh" --engine "$engine"; }
-  start_all() { compose up -d; }
+  service=""
+  if [ "$engine" = podman ]; then # Compose needs a socket, and podman has none by default
+    export DOCKER_HOST=unix://$work/podman.sock
+    podman system service --time 0 "$DOCKER_HOST" &
+    service=$!
+  fi
+  compose() { "${compose[@]}" "$@"; }
+  clean_up() {
+    compose --profile rescue down -v >/dev/null 2>&1 || true
+    [ -z "$service" ] || kill "$service" || true
+    rm -rf "$work"
+  }
+  export SPILO_IMAGE=${SPILO_IMAGE:-}
+  make_image() { [ -n "$SPILO_IMAGE" ] || "$here/build.sh" --engine "$engine"; }
+  start_all() { [ -z "$service" ] || until_true 30 test -S "$work/podman.sock"; compose up -d; }
   start_node() { compose up -d "$1"; }
   start_rescue() { export COMPOSE_PROFILES=rescue MOMENT="$1" && compose up -d rescue; }
   kill_node() { compose kill "$1"; }
-  lose_volume() { compose rm -fsv "$1" && "$engine" volume rm "spilo_$1"; }
-  in_node() { timeout -k 5 60 "$engine" compose -f "$here/compose.yaml" exec -T "$@"; }
-  client() { timeout -k 5 "$limit" "$engine" run --rm -i --network spilo_cluster -e PGPASSWORD -e PGCONNECT_TIMEOUT -e PGHOST=10.77.0.3 --entrypoint "$1" spilo-appliance "${@:2}"; }
+  lose_volume() { compose rm -fsv "$1" && "$engine" volume rm "spilo-demo_$1"; }
+  in_node() { timeout -k 5 60 "${compose[@]}" exec -T "$@"; }
+  client() {
+    timeout -k 5 "$limit" "$engine" run --rm -i --network spilo-demo_cluster -e PGPASSWORD -e PGCONNECT_TIMEOUT -e PGHOST=10.77.0.3 \
+      --entrypoint "$1" "${SPILO_IMAGE:-spilo-appliance}" "${@:2}"
+  }
   logs() { compose logs --tail 20; }
 else # without a container engine, in namespaces
-  files=${IMAGE_ROOT:-$work/image}
+  files=$IMAGE_ROOT
   clean_up() { end_everything && umount -R "$work/client.root" && rm -rf --one-file-system "$work"; }
-  make_image() { [ -n "${IMAGE_ROOT:-}" ] || "$here/build.sh" --root "$files"; }
+  make_image() { echo "its files are in $files"; }
   export BACKUPS=$work/backups
   mkdir -m 777 "$BACKUPS"
   start_node() {
@@ -58,7 +100,7 @@ else # without a container engine, in namespaces
   logs() { tail -n 20 "$work"/n?.log; }
 fi
 
-export PGPASSWORD=change-me PGCONNECT_TIMEOUT=2
+export PGPASSWORD=change-me PGCONNECT_TIMEOUT=20
 limit=60 # seconds for each client and each command in a container
 step="" status=0
 failed() {
@@ -82,7 +124,7 @@ streaming() { [ "$(query 5000 "SELECT count(*) FROM pg_stat_replication WHERE st
 # Starts a client that inserts one row at a time through HAProxy, and logs the time at which each row was confirmed. The client needs a handler for
 # SIGTERM, because process 1 of a container ignores this signal without one.
 start_writer() {
-  { limit=600 client sh -c 'trap exit TERM; while :; do psql -p 5000 -U postgres -XqAt -c "INSERT INTO demo DEFAULT VALUES" 2>/dev/null && date +%s.%N; sleep 0.05; done' >"$work/confirmed"; } 2>/dev/null &
+  { limit=600 PGCONNECT_TIMEOUT=2 client sh -c 'trap exit TERM; while :; do psql -p 5000 -U postgres -XqAt -c "INSERT INTO demo DEFAULT VALUES" 2>/dev/null && date +%s.%N; sleep 0.05; done' >"$work/confirmed"; } 2>/dev/null &
   writer=$!
 }
 # outage LINE: prints the longest time between two confirmed rows. It reads the client's log from line LINE on.
