@@ -64,7 +64,10 @@ if [ "$engine" != namespaces ]; then
   start_rescue() { export COMPOSE_PROFILES=rescue MOMENT="$1" && compose up -d rescue; }
   kill_node() { compose kill "$1"; }
   lose_volume() { compose rm -fsv "$1" && "$engine" volume rm "spilo-demo_$1"; }
-  in_node() { timeout -k 5 60 "${compose[@]}" exec -T "$@"; }
+  in_node() {
+    local labels=(--filter label=com.docker.compose.project=spilo-demo --filter "label=com.docker.compose.service=$1")
+    timeout -k 5 60 "$engine" exec "$("$engine" ps -q "${labels[@]}")" "${@:2}"
+  }
   client() {
     timeout -k 5 "$limit" "$engine" run --rm -i --network spilo-demo_cluster -e PGPASSWORD -e PGCONNECT_TIMEOUT -e PGHOST=10.77.0.3 \
       --entrypoint "$1" "${SPILO_IMAGE:-spilo-appliance}" "${@:2}"

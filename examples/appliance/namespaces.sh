@@ -1,11 +1,12 @@
 # Functions that start containers without a container engine, for demo.sh and tests. As with an engine, each container has its own kernel namespaces,
 # a read-only root, one volume and no privileges. The script that sources this file restarts itself in new namespaces. So its mounts and network
-# interfaces do not appear on the host, and all its processes end with it.
+# interfaces do not appear on the host, and all its processes end with it. A script that sets `network=host` first keeps the host's network.
 if [ "${SPILO_INSIDE:-}" != yes ]; then
-  become_root=()
+  become_root=() own_network=(--net)
   [ "$(id -u)" = 0 ] || become_root=(sudo)
+  [ "${network:-}" != host ] || own_network=()
   exec "${become_root[@]}" env SPILO_INSIDE=yes "TMPDIR=${TMPDIR:-/var/tmp}" "IMAGE_ROOT=${IMAGE_ROOT:-}" \
-    unshare --net --mount --uts --ipc --pid --fork --kill-child --mount-proc "$0" "$@"
+    unshare "${own_network[@]}" --mount --uts --ipc --pid --fork --kill-child --mount-proc "$0" "$@"
 fi
 
 # start_network: creates the bridge through which the containers reach each other. This script has the address 10.77.0.3 on the bridge.

@@ -1,0 +1,65 @@
+# Sourced instead of containers.sh by the tests that use podman. podman gets a configuration, storage and sockets in `work`, and never pulls an image.
+# Ends the script with status 77 if podman can't run a container here. Sets these variables, too:
+#   archive     the file in which the test appliance_build leaves the image
+for program in podman runc; do
+  command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 77; }
+done
+# shellcheck source=containers.sh
+source "$1/tests/appliance/containers.sh"
+archive=$2/appliance-image.tar
+trap 'podman rm -af -t 0 >/dev/null 2>&1; end_everything; umount -Rq "$work/storage"; rm -rf --one-file-system "$work"' EXIT
+
+# podman has some fixed paths. /etc/resolv.conf can be a link into one of them.
+resolver=$(realpath -m /etc/resolv.conf)
+cat /etc/resolv.conf >"$work/resolv.conf" || true
+mkdir -p "$work/storage" /var/lib/containers
+mount --bind "$work/storage" "$work/storage" # so that one command removes all mounts below it
+mount -t tmpfs tmpfs /var/lib/containers
+mount -t tmpfs tmpfs /run
+[ -e "$resolver" ] || install -D -m 644 "$work/resolv.conf" "$resolver"
+
+export CONTAINERS_CONF=$work/containers.conf CONTAINERS_STORAGE_CONF=$work/storage.conf CONTAINERS_REGISTRIES_CONF=$work/registries.conf
+export BUILDAH_RUNTIME=runc DISABLE_HC_SYSTEMD=true
+cat >"$CONTAINERS_CONF" <<END
+[containers]
+default_ulimits = ["nofile=$(ulimit -Hn):$(ulimit -Hn)", "nproc=4096:4096"] # root may lack the right to raise limits
+log_driver = "k8s-file"
+[network]
+network_backend = "netavark"
+network_config_dir = "$work/networks"
+[engine]
+runtime = "runc" # crun refuses a mix of cgroup versions 1 and 2
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+lock_type = "file"
+pull_policy = "never"
+END
+printf '[[registry]]\nlocation = "%s"\nblocked = true\n' docker.io quay.io >"$CONTAINERS_REGISTRIES_CONF"
+for driver in overlay vfs none; do
+  [ "$driver" != none ] || { echo "skipped: podman refuses: $(cat "$work/info.txt")"; exit 77; }
+  printf '[storage]\ndriver = "%s"\ngraphroot = "%s"\nrunroot = "%s"\n' "$driver" "$work/storage/$driver" "$work/run" >"$CONTAINERS_STORAGE_CONF"
+  ! podman info >"$work/info.txt" 2>&1 || break
+done
+podman run --rm --network none --rootfs "$image:O" /usr/bin/true >"$work/info.txt" 2>&1 ||
+  { echo "skipped: podman can't run a container: $(cat "$work/info.txt")"; exit 77; }
+
+# stand_in NAME PROGRAM CONFIGURATION…: makes the image NAME, which can't be pulled, from a PROGRAM of this machine and its libraries.
+stand_in() {
+  local program files=$work/stand-in
+  program=$(command -v "$2")
+  install -D "$program" "$files/usr/local/bin/$2"
+  { ldd "$program" || true; } | { grep -oE '/[^ ]+' || true; } | xargs -r cp -L --parents -t "$files"
+  tar -C "$files" -c . | podman import -q "${@:3}" - "$1" >/dev/null
+  rm -rf "$files"
+}
+
+# Loads the images that the compose file names. Ends the script with status 77 without Compose, or if the test appliance_build was skipped.
+load_images() {
+  command -v docker-compose >/dev/null || { echo "skipped: docker-compose is not installed"; exit 77; }
+  [ -e "$archive" ] || { echo "skipped: the test appliance_build has not made $archive"; exit 77; }
+  ip link set lo up
+  podman load -q -i "$archive" >/dev/null
+  named() { sed -n "s,^ *image: \(.*/$1:.*\),\1,p" "$appliance/compose.yaml"; }
+  stand_in "$(named etcd)" etcd
+  stand_in "$(named haproxy)" haproxy -c 'USER 99' -c 'CMD ["/usr/local/bin/haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]'
+}
