@@ -108,7 +108,7 @@ say "the other variables of the page"
 for pattern in '^SCOPE=rescue' '^WAL_S3_BUCKET='; do
   mapfile -t more < <(variables "$pattern")
   [[ $pattern = *S3* ]] || more+=("${backups[@]}")
-  run 'print-config' '…' '--network none "${node[@]}" "${more[@]}"' >"$work/config.log"
+  run 'print-config' '…' '--network spilo_cluster "${node[@]}" "${more[@]}"' >"$work/config.log"
   logged config scope || die "no configuration is printed"
 done
 missed=$(grep -vxFf "$work/used" "$work/commands" | grep -vE '^([A-Z_0-9]+=[^ ]* *)+$' || true)
