@@ -97,5 +97,7 @@ volumes: {n1: {}, n2: {}, n3: {}, backups: {}, etcd: {}}
 
 networks:
   cluster:
-    # Other containers in this network get addresses from the second half, never that of a node that is stopped.
-    ipam: {config: [{subnet: 10.77.0.0/24, ip_range: 10.77.0.128/25, gateway: 10.77.0.1}]}
+    ipam:
+      # Other containers in this network get addresses from the second half, never that of a node that is stopped.
+      config: [{subnet: 10.77.0.0/24, ip_range: 10.77.0.128/25, gateway: 10.77.0.1}]
+      options: {driver: host-local} # podman adds this option, and Compose 1 refuses a network that differs from this file
