@@ -106,6 +106,15 @@ awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(NodeName member,
   co_return event;
 }
 
+namespace {
+// Whether a task has ended only because the server still starts, or still replays its WAL.
+bool only_waits_for_replay(const Error& failure, const std::optional<NodeView>& node) {
+  if (!node || !(failure.is(errc::timed_out) || failure.is(errc::unavailable))) return false;
+  if (node->process == NodeView::Process::starting) return !node->waits_for_primary;
+  return node->running() && node->replays && node->makes_progress;
+}
+}  // namespace
+
 void PostgresEffects::perform(const ha::StartTask& e) {
   task_id_ = e.id;
   const auto& facts = machine.facts();
@@ -126,6 +135,8 @@ awaitable<void> PostgresEffects::run_task(ha::TaskId id, ha::Task task) {
   const auto took = in_seconds(ports.clock.now() - began);
   if (failure && failure->is(errc::cancelled)) {
     logger.info("{} ended after {:.3f}s: {}", ha::to_text(kind), took, failure->text());
+  } else if (failure && only_waits_for_replay(*failure, machine.facts().node)) {
+    logger.info("{} is not complete after {:.3f}s: {}", ha::to_text(kind), took, failure->detail());
   } else if (failure) {
     logger.error("{} failed after {:.3f}s: {}", ha::to_text(kind), took, failure->text());
   } else {
