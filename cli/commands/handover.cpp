@@ -377,6 +377,10 @@ class Handover {
       const auto now = app_.wait(cluster_.read(app_.in(1s)));
       if (now.has_value()) {
         seen = now->view.index;
+        // A frozen leader never answers, and ignores the request once this connection is closed.
+        const bool lost = !request_.leader.empty() && !now->view.leader;
+        if (lost && !request_.switchover && !now->view.failover.requested())
+          return Error(errc::unavailable, "the leader has lost its lock without an answer");
         const bool visible =
             now->view.failover.requested() || holder(now->view) != holder(before_.view);
         if (options_.no_wait && visible) {

@@ -21,6 +21,7 @@ scenarios(lost etcd agent_killed agent_frozen agent_restarted agent_and_guard_ki
 scenarios(lost sqlite agent_killed agent_frozen agent_restarted node_killed)
 scenarios(lost consul agent_killed node_killed)
 scenarios(lost zookeeper agent_killed agent_restarted node_killed)
+scenarios(frozen etcd node_frozen node_frozen_named)
 scenarios(synchronous etcd synchronous)
 scenarios(guard_off etcd unguarded)
 set_tests_properties(integration_guard_off_etcd PROPERTIES ENVIRONMENT "SPILO_GUARD=off")

@@ -125,7 +125,19 @@ scenario_agent_frozen() {
 
 # Agent, guard and server of the leader are frozen together, as by `docker pause`. The kernel still accepts connections for them. When they
 # continue, the old server may answer a client before its guard has ended it. With synchronous replication it can't acknowledge a commit then.
-scenario_node_frozen() {
+scenario_node_frozen() { node_frozen waits_for_frozen_leader $((LEASE + TTL + 20)); }
+waits_for_frozen_leader() {
+  check "the standby leads" soon leader_is "$STANDBY"
+  check "it has said why it waited" grep -q "seems frozen" "$WORK/$STANDBY.log"
+}
+# An operator names a candidate while the frozen leader still has the lock.
+scenario_node_frozen_named() { node_frozen names_candidate $((LEASE + 20)); }
+names_candidate() {
+  check "the command succeeds" ctl_says 0 failover --candidate "$STANDBY" --force
+  check "the standby leads" soon leader_is "$STANDBY"
+  check "because it was named" grep -q "race-by-request" <(ctl why)
+}
+node_frozen() { # node_frozen FUNCTION SECONDS: FUNCTION runs while the leader is frozen; SECONDS limits the outage
   local before frozen
   shared_cluster
   set_config '{"synchronous_mode": true}'
@@ -135,8 +147,7 @@ scenario_node_frozen() {
   kill -STOP "$(guard_pid "$OLD")" "$(postmaster "$OLD")"
   mapfile -t frozen < <(guard_pid "$OLD" && server_pids "$OLD")
   kill -STOP "${frozen[@]}" 2>/dev/null
-  check "the standby leads" soon leader_is "$STANDBY"
-  check "it has said why it waited" grep -q "seems frozen" "$WORK/$STANDBY.log"
+  "$1"
   before=$(acks)
   check "the client writes to the new leader" soon acks_grow "$before"
   # The backends continue before the guard, which is the worst order.
@@ -145,7 +156,7 @@ scenario_node_frozen() {
   check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
   judge
   lost_none
-  outage_below $((LEASE + TTL + 20))
+  outage_below "$2"
   set_config '{"synchronous_mode": false}'
 }
 
