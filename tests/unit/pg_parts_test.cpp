@@ -420,4 +420,7 @@ TEST_CASE("a standby's next record is complete, invalid, or only begun") {
   CHECK(has_next(3 * page));
   set(8008, std::uint64_t{0x4141414141414141});  // no record begins here
   CHECK(has_next(page));
+  wal.assign(wal.size(), '\0');  // the upstream has switched segments before this position
+  CHECK(has_next(page));
+  CHECK_FALSE(has_next(8000));
 }

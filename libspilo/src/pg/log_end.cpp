@@ -234,13 +234,21 @@ bool has_next_record(const std::string& data_dir,
   const std::uint64_t page = control.wal_block_size;
   if (size == 0 || page == 0 || received <= replayed) return false;
   const auto segments = segments_of(data_dir + "/pg_wal", control, true);
+  // An invalid page reads as zeros. The upstream sends such pages after a segment switch.
   const auto read = [&](std::uint64_t position, std::size_t length) {
-    const Segment* newest = nullptr;
-    for (const auto& segment : segments)
-      if (segment.begin == position / size * size && segment.has_page(position % size / page) &&
-          (newest == nullptr || segment.timeline > newest->timeline))
-        newest = &segment;
-    return newest != nullptr ? read_at(newest->path, position % size, length) : std::string();
+    std::string bytes;
+    TimelineId newest{};
+    for (const auto& segment : segments) {
+      if (segment.begin != position / size * size || segment.timeline < newest) continue;
+      auto found = read_at(segment.path, position % size, length);
+      if (segment.has_page(position % size / page)) {
+        bytes = std::move(found);
+        newest = segment.timeline;
+      } else if (bytes.empty()) {
+        bytes.assign(found.size(), '\0');
+      }
+    }
+    return bytes;
   };
   const auto after_header = [&](std::uint64_t position) {
     if (position % page != 0) return position;
