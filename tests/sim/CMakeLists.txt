@@ -20,7 +20,7 @@ function(spilo_seeds name first all)
   spilo_long(${name}_long)
 endfunction()
 spilo_seeds(sim_seeds 200 2000)
-set_tests_properties(sim_seeds sim_seeds_long PROPERTIES COST 200)
+set_tests_properties(sim_seeds sim_seeds_long PROPERTIES PROCESSORS 2 COST 200)
 # These faults happen only with the option --fault.
 foreach(fault replay noreads nowrites badkey)
   spilo_seeds(sim_seeds_${fault} 20 200 --fault ${fault})

@@ -27,9 +27,13 @@ show_steps() { # show_steps LOG
   done
 }
 
-# Prints how many compilers can run at a time: one for each processor, if each one gets 2 GiB of memory.
+# Prints how many compilers can run at a time: one for each processor, if each one gets 2 GiB of memory, also within a container's limit.
 compile_jobs() {
-  local jobs fit
-  jobs=$(nproc) fit=$(awk '/^MemAvailable:/ { print int($2 / 2097152) }' /proc/meminfo)
-  echo $((fit < 1 ? 1 : fit < jobs ? fit : jobs))
+  local jobs bytes
+  jobs=$(nproc)
+  for bytes in "$(awk '/^MemAvailable:/ { printf "%.0f", $2 * 1024 }' /proc/meminfo)" \
+    "$(cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null)"; do
+    [[ ! $bytes =~ ^[0-9]+$ ]] || [ $((bytes >> 31)) -ge "$jobs" ] || jobs=$((bytes >> 31))
+  done
+  echo $((jobs < 1 ? 1 : jobs))
 }
