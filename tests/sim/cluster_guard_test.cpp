@@ -92,6 +92,31 @@ TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends w
   }
 }
 
+TEST_CASE("cluster: a frozen server does not hide the idle primary that a replica follows") {
+  auto chosen = options(11);
+  chosen.failsafe = false;
+  chosen.commit_interval = {};
+  HealthyCluster cluster(chosen);
+  const auto old = *cluster.leader();
+  const auto next = (old + 1) % 3;
+  const auto replica = (old + 2) % 3;
+  cluster.restart_after = 1h;
+  for (const auto host : {next, replica}) cluster.crash_agent(host);
+  cluster.server(old).hang(1h);
+  cluster.suspend_host(old, 1h);
+  // A primary that `term` does not record, as after an election that a Patroni node has won.
+  cluster.server(next).promote(
+      {}, std::make_shared<SimAnswer<Result<void>>>(cluster.world(), cluster.node(next)));
+  cluster.world().run_for(2 * chosen.timing.ttl);
+  cluster.server(replica).follow(&cluster.server(next));
+  REQUIRE(cluster.world().run_until([&] { return cluster.server(replica).streaming(); }, 10s));
+  cluster.world().run_for(5s);
+  cluster.start_agent(replica);
+  cluster.world().run_for(4 * chosen.timing.ttl);
+  CHECK(cluster.server(next).writable());
+  CHECK(cluster.server(replica).in_recovery());
+}
+
 TEST_CASE("cluster: a primary that answers its agent slowly is not replaced") {
   HealthyCluster cluster(options(29));
   const auto old = *cluster.leader();

@@ -66,7 +66,9 @@ awaitable<void> PostgresEffects::ask_last_primary(ha::AskLastPrimary question) {
   const auto may_lead = [](const ha::LastPrimaryAnswered& one) {
     return one.leads == true || !one.refusal.empty();
   };
-  if (question.followed && !may_lead(answer)) {
+  // The wait for a frozen server ends, so that server must not hide a primary at the other address.
+  const bool frozen = answer.refusal == ha::LastPrimaryAnswered::frozen;
+  if (question.followed && (frozen || !may_lead(answer))) {
     auto other = co_await ask_role(NodeName(), std::string(), within(question.patience), false);
     if (may_lead(other)) answer = std::move(other);
   }
