@@ -35,8 +35,11 @@ struct WaitingReplica {
   }
   bool waits_after(Duration time, ha::LastPrimaryAnswered answer) {
     while (machine.facts().now < t0 + time) look(machine, c, machine.facts().now + 1s);
-    return machine.step(t0 + time, {}, std::move(answer)).rule == "race-outlived";
+    const auto decision = machine.step(t0 + time, {}, std::move(answer));
+    summary = decision.summary;
+    return decision.rule == "race-outlived";
   }
+  std::string summary;
   Case c = healthy();
   ha::Machine machine{c.id};
 };
@@ -132,7 +135,10 @@ TEST_CASE("machine: the wait for a frozen server") {
   SUBCASE("does not end while WAL arrives") {
     CHECK(replica.waits_after(2s, nothing));
     replica.c.node().received = Lsn{to_int(replica.c.node().received) + 100};
-    for (const auto time : {4s, 11s, 120s}) CHECK(replica.waits_after(time, nothing));
+    for (const auto time : {4s, 11s, 120s}) {
+      CHECK(replica.waits_after(time, nothing));
+      CHECK(replica.summary.find("no longer answers") != std::string::npos);
+    }
   }
   SUBCASE("lasts a minute if the server has answered without its lease") {
     replica.c.node().streaming = false;

@@ -330,7 +330,7 @@ bool race_outlived(Plan& plan) {
         "belong to the other site. Start the agents of this site's other members",
         plan.node->upstream,
         last_leader(plan).str());
-  const bool silent = plan.f.last_primary_led_at < plan.f.last_primary_undenied_at;
+  const bool silent = plan.f.last_primary_affirmed_at < plan.f.last_primary_undenied_at;
   return plan.say(
       "not taking the lock: the PostgreSQL of {}, the last leader, {}. If its agent does not come "
       "back, start the agent, or stop that server",
@@ -468,7 +468,7 @@ bool doubts_failsafe_list(Plan& plan) {
 
 bool last_primary_may_answer(Plan& plan) {
   if (!last_primary(plan) || plan.busy(InFlight::acquire)) return false;
-  // One question to a frozen server follows the other, so do not wait for the open one.
+  // A question to a frozen server is open most of the time, so rely on the previous result.
   const bool just_found = seems_frozen(plan) && plan.now < plan.f.last_primary_answered_at + 3s;
   if (last_primary_asked(plan) && (just_found || !plan.busy(InFlight::ask_last_primary)))
     return false;
