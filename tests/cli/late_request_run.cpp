@@ -10,7 +10,7 @@ namespace {
 StubApi::Handler waits_by(std::string rule) {
   return [rule = std::move(rule)](const StubApi::Request& request) -> std::pair<int, std::string> {
     if (request.path == "/patroni")
-      return {200, R"({"spilo":{"rule":")" + rule + R"(","summary":"not racing"}})"};
+      return {200, R"({"spilo":{"rule":")" + rule + R"(","summary":"not taking the lock"}})"};
     if (request.method == "GET") return {404, "{}"};
     return {503, "Failover status unknown after 20 seconds; operation may still be in progress"};
   };
@@ -33,7 +33,7 @@ TEST_CASE("a failover is withdrawn if the old primary still runs, so that it is 
   world.put("failover", R"({"member":"n2"})");  // as the node writes it
   const auto ran = world.ctl({"failover", "--candidate", "n2", "--force"});
   CHECK(ran.code == 3);
-  CHECK(has(ran.out, "Failover refused\nn2 says: not racing. The request was withdrawn."));
+  CHECK(has(ran.out, "Failover refused\nn2 says: not taking the lock. The request was withdrawn."));
   CHECK(*world.get("failover") == "{}");
 }
 
@@ -44,9 +44,9 @@ TEST_CASE("the list of members says that a leader without the lock still leads")
   CHECK_FALSE(has(world.ctl({"list"}).out, "n2 says"));
   world.erase("leader");
   const auto ran = world.ctl({"list"});
-  CHECK(has(ran.out, " n2 says: not racing\n"));
+  CHECK(has(ran.out, " n2 says: not taking the lock\n"));
   CHECK_FALSE(has(ran.out, "No member leads"));
-  CHECK(has(world.ctl({"remove", "demo"}, "other\n").out, " n2 says: not racing\n"));
+  CHECK(has(world.ctl({"remove", "demo"}, "other\n").out, " n2 says: not taking the lock\n"));
 }
 
 TEST_CASE("the list of members prefers what the agent of a primary without the lock says") {
@@ -88,7 +88,7 @@ TEST_CASE("a failover that may still be carried out stays, and can be flushed") 
   world.put("failover", R"({"member":"n2"})");
   const auto ran = world.ctl({"failover", "--candidate", "n2", "--force"});
   CHECK(ran.code == 5);
-  CHECK(has(ran.out, "n2 says: not racing. The request is still in the store"));
+  CHECK(has(ran.out, "n2 says: not taking the lock. The request is still in the store"));
   CHECK(has(ran.out, "`spiloctl flush demo switchover`"));
   CHECK(*world.get("failover") == R"({"member":"n2"})");
   CHECK(has(world.ctl({"--compat", "flush", "demo", "switchover"}).out, "No pending scheduled"));

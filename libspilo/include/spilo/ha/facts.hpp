@@ -248,6 +248,7 @@ struct LastPrimaryFacts {
   TimePoint last_primary_late_at{};
   // When we sent the last question to which the server answered "I am a primary". Zero: since then
   // it has answered that it is no primary, or it no longer answers.
+  // If the server seems frozen, this is the time when its silence began.
   TimePoint last_primary_led_at{};
   // The answer of the last leader's server if it was reached but did not tell its role. Empty:
   // there was no such answer.
