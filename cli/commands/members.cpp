@@ -342,12 +342,21 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
       const bool is_new = it->copies || (!started.empty() && started != it->started);
       const bool copied =
           app.options().compat ? !state.empty() && state != "creating replica" : state == "running";
+      const auto* own = status.find("spilo");
       if (copied && is_new) {
-        app.say("Reinitialize is completed on: " + name);
+        // An agent reports each copy that has ended, until it restarts. Patroni reports none.
+        if (own == nullptr || app.options().compat || (copy != 0 && copy != it->copy)) {
+          app.say("Reinitialize is completed on: " + name);
+        } else {
+          app.say(fmt::format(
+              "{} runs again, but may still have its old data: its agent reports no new copy, as "
+              "after a restart during the copy. Read its log, or repeat this command.",
+              name));
+          code = worse(code, Exit::unknown);
+        }
         it = waiting.erase(it);
         continue;
       }
-      const auto* own = status.find("spilo");
       auto task = own ? own->get_string("task") : std::string();
       if (status.is_null() && now.has_value() && now->view.member(it->member.name) == nullptr)
         task = "its agent has left the cluster. Read its log, and start it again";

@@ -313,6 +313,24 @@ TEST_CASE("reinit says that the member's agent has left") {
   CHECK(has(result.out, "n2: its agent has left the cluster"));
 }
 
+TEST_CASE("reinit is completed only if the agent reports a new copy") {
+  const auto reinit = [](const std::string& afterwards) {
+    CliWorld world;
+    std::string rest = R"("postmaster_start_time":"1","spilo":{"reinitialize":{"id":7}})";
+    StubApi api([&](const StubApi::Request& request) -> std::pair<int, std::string> {
+      if (request.path == "/reinitialize") rest = R"("postmaster_start_time":"2")" + afterwards;
+      return {200, R"({"state":"running",)" + rest + "}"};
+    });
+    world.put_cluster("http://127.0.0.1:1", api.url());
+    return world.ctl({"reinit", "demo", "n2", "--force"});
+  };
+  CHECK(reinit(R"(,"spilo":{"reinitialize":{"id":8}})").code == 0);
+  CHECK(reinit("").code == 0);  // Patroni
+  const auto restarted = reinit(R"(,"spilo":{})");
+  CHECK(restarted.code == 5);
+  CHECK(has(restarted.out, "n2 runs again, but may still have its old data"));
+}
+
 TEST_CASE("restart stops before the next member if a replica does not come back") {
   CliWorld world;
   std::string answer = "restart failed: it does not start";
