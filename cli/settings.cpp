@@ -111,7 +111,8 @@ Settings load_settings(const App& app) {
     out.store = std::move(*store);
   }
   out.node_url = options.node_url;
-  out.own_node_url = loaded.config->node_url;
+  // The file's node may use another store than the URL names, with a cluster of the same name.
+  if (url.empty()) out.own_node_url = loaded.config->node_url;
   const auto& ctl = loaded.config->ctl;
   out.user = ctl.username;
   out.password = ctl.password;

@@ -54,6 +54,11 @@ TEST_CASE("without the store, list and why ask the node of the file, and say tha
   const auto json = outage.world.ctl({"list", "-f", "json"});
   CHECK(json.out.ends_with("}]\n"));
   CHECK(has(json.err, "Writes go on"));
+  // The node does not answer for another store.
+  const auto other = "sqlite://" + (outage.world.directory / "missing.db");
+  const auto elsewhere = outage.world.ctl({"-d", other, "list"});
+  CHECK(elsewhere.code == 1);
+  CHECK(has(elsewhere.err, "missing.db"));
 }
 
 TEST_CASE("without the store, list does not promise writes that it has not seen") {
