@@ -190,7 +190,8 @@ class Cluster:
         listed = set(self.last_leader.status('failsafe')) == {node.name for node in self.nodes}
         if not listed and 'no-failsafe' not in self.settings.setups:
             return False
-        members = self.ctl('list', '-o', 'json', seconds=20)[1]
+        # Without --compat, a node would answer for a store that is away.
+        members = self.ctl('--compat', 'list', '-o', 'json', seconds=20)[1]
         return '"Role": "Leader"' in members and (self.settings.mode == 'async' or ' Standby"' in members)
 
     def in_short(self, all_status: dict[str, dict[str, Any]]) -> str:
