@@ -16,6 +16,7 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <boost/asio/write.hpp>
 #include <cstdlib>
+#include <ctime>
 #include <filesystem>
 #include <functional>
 #include <string>
@@ -152,6 +153,20 @@ TEST_CASE("rest server: HTTP/1.0 ends with its answer; HEAD has no body") {
   const auto head = f.talk("HEAD /x HTTP/1.1\r\nConnection: close\r\n\r\n");
   CHECK(has(head, "HTTP/1.1 200 OK\r\n"));
   CHECK(head.substr(head.size() - 4) == "\r\n\r\n");
+}
+
+TEST_CASE("rest server: an answer has the date") {
+  ServerFixture f;
+  const std::time_t before = std::chrono::system_clock::to_time_t(f.clock.wall_now());
+  const auto answer = f.talk("GET / HTTP/1.0\r\n\r\n");
+  bool found = false;
+  const std::time_t after = std::chrono::system_clock::to_time_t(f.clock.wall_now());
+  for (std::time_t second = before; second <= after; ++second) {
+    char line[64];
+    std::strftime(line, sizeof line, "Date: %a, %d %b %Y %T GMT\r\n", std::gmtime(&second));
+    found = found || has(answer, line);
+  }
+  CHECK_MESSAGE(found, answer);
 }
 
 TEST_CASE("rest server: invalid requests are refused") {
