@@ -157,8 +157,9 @@ class Keeper {
 
   // Returns the members as `spiloctl list` prints them, or null if they cannot be read.
   json::Value members() const {
-    const auto listed =
-        run({"spiloctl", "-c", configuration_file(server_.run_dir), "list", "-f", "json"}, 20s);
+    const auto listed = run(
+        {"spiloctl", "--compat", "-c", configuration_file(server_.run_dir), "list", "-f", "json"},
+        20s);
     auto out = json::parse(listed.output);
     return listed.ok() && out.has_value() && out->as_array() != nullptr ? std::move(*out)
                                                                         : json::Value();
