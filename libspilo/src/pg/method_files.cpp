@@ -58,7 +58,7 @@ std::string with_final_name(std::string text, const Places& places) {
     if (name.empty()) continue;
     for (auto at = text.find(name); at != text.npos; at = text.find(name, at + 1)) {
       const auto next = static_cast<unsigned char>(text[at + name.size()]);
-      if (std::isalnum(next) == 0 && next != '_' && next != '-')
+      if (std::isalnum(next) == 0 && next != '_' && next != '-' && next != '.')
         text.replace(at, name.size(), places.data_dir());
     }
   }
