@@ -57,13 +57,14 @@ bool includes_sync_names(const ConfLines& file) {
   });
 }
 
-// Admits the agent's accounts. The method md5 also accepts SCRAM passwords.
+// Admits the agent's accounts, but only from this machine: other machines need a rule of the user.
+// The method md5 also accepts SCRAM passwords.
 std::string first_hba(const PgOptions& options) {
   std::string out;
   for (const auto& line : options.bootstrap_pg_hba) out += line + "\n";
   const auto add = [&out](std::string_view database, const Credentials& account) {
     const auto user = account.username.empty() ? "all" : sql_identifier(account.username);
-    out += fmt::format("local {0} {1} {2}\nhost {0} {1} samenet md5\n",
+    out += fmt::format("local {0} {1} {2}\nhost {0} {1} samehost md5\n",
                        database,
                        user,
                        account.password.empty() ? "peer" : "md5");
@@ -215,7 +216,7 @@ Result<void> Configuration::add_missing_hba(std::vector<NewFile>& out, mode_t mo
   } else if (is_new_copy) {
     log_.warning(
         "the copy has no pg_hba.conf, so {} gets the lines of bootstrap.pg_hba, and admits the "
-        "agent's accounts from this machine's networks. For other clients, set postgresql.pg_hba",
+        "agent's accounts from this machine. For other members and clients, set postgresql.pg_hba",
         hba);
     out.push_back({hba, first_hba(options_), mode});
   }
