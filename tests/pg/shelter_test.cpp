@@ -35,7 +35,7 @@ if [ -e fails ]; then
   while [ -e fails ]; do sleep 0.02; done; exit 1
 fi
 pg_basebackup -D $datadir -d "$connstring" -c fast -N -T {0}/space={0}/own_space
-ln -sfn $datadir/PG_VERSION $datadir/version)sh",
+ln -sfn $datadir/PG_VERSION $datadir/version; ln -sfn $datadir.wal $datadir/sibling)sh",
         bench.directory.path(),
         can_rename ? data : "");
     b.options.data_dir = data;
@@ -73,6 +73,7 @@ ln -sfn $datadir/PG_VERSION $datadir/version)sh",
     CHECK(slurp(etc + "/postgresql.base.conf").starts_with("data_directory = '" + data + "'\n"));
     for (const auto& folder : {etc, data})
       CHECK(fs::read_symlink(folder + "/version") == data + "/PG_VERSION");
+    CHECK(fs::read_symlink(data + "/sibling").string().ends_with(".new.wal"));
   }
 
   Bench bench;
@@ -125,12 +126,14 @@ TEST_CASE("shelter: the old data survive a method that deletes the cluster") {
   if (!can_rename) return;
 
   // An agent is killed while it moves the WAL, or after the program has written a segment.
-  for (const bool all_moved : {false, true}) {
+  for (const std::string_view moment : {"moving", "moved", "no room"}) {
     REQUIRE_OK(b.stop());
     Parts killed(pair.bench, b.options);
     pg::Shelter shelter(killed.places, killed.data, killed.copy, killed.configuration, killed.log);
     REQUIRE_OK(shelter.prepare(killed.places.new_dir()));
-    if (all_moved) {
+    // As on a full volume, the directory for the program's files can't be created.
+    if (moment == "no room") write_text(pg::link_text(pair.data + "/pg_wal") + "9", "");
+    if (moment != "moving") {
       write_text(pair.wal + "/000000090000000000000001", "");
     } else {
       fs::rename(pair.data + "/pg_wal/archive_status", pair.wal + "/archive_status");
@@ -188,6 +191,7 @@ echo "data_directory = '$datadir'" >> {0}/postgresql.conf)sh",
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   CHECK(b.observe_until(Node::streams));
   CHECK(b.value("SELECT count(*) FROM pg_hba_file_rules WHERE error IS NOT NULL") == "0");
+  CHECK(b.value("SELECT count(*) FROM pg_hba_file_rules WHERE address <> 'samehost'") == "0");
 }
 
 TEST_CASE("shelter: old files stay if another server has a link to them") {

@@ -17,6 +17,22 @@
 
 namespace spilo::pg {
 
+namespace {
+
+Result<void> remove_server_files(const LinkedPlace& place, const std::string& data_dir) {
+  for (const auto& name : server_files_in(place, data_dir)) {
+    const auto file = fmt::format("{}/{}", place.path, name);
+    std::error_code error;
+    std::filesystem::remove_all(file, error);
+    if (error)
+      return Error(errc::command_failed, fmt::format("remove {}: {}", file, error.message()));
+  }
+  sync_directory(place.path);
+  return {};
+}
+
+}  // namespace
+
 // Each field ends with a zero byte, which neither a path nor a text file contains.
 std::string Shelter::text_of(const Record& record) {
   std::string out;
@@ -141,7 +157,8 @@ Result<void> Shelter::restore_places(const Record& record) {
   std::vector<std::string> discarded;
   discarded.reserve(record.moved.size());
   for (const auto& moved : record.moved) discarded.push_back(moved.to + "9");
-  auto done = copy_.mark_building(discarded);
+  const auto marked = copy_.mark_building(discarded);
+  Result<void> done;
   for (std::size_t i = 0; i < record.moved.size() && done.has_value(); ++i) {
     const auto& [from, to] = record.moved[i];
     if (const auto volume = missing_mount_of(to); !volume.empty())
@@ -151,7 +168,9 @@ Result<void> Shelter::restore_places(const Record& record) {
     // The link changes first. So if it leads to the usual place, no file there is the program's.
     if (const auto link = fmt::format("{}/{}", places_.data_dir(), from.link);
         link_text(link) == to) {
-      done = move_files(from, discarded[i]);
+      // The program may have filled the volume. Then its files can't move, and are removed at once.
+      if (marked.has_error() || move_files(from, discarded[i]).has_error())
+        done = remove_server_files(from, places_.data_dir());
       if (done.has_value()) done = write_link(link, from.target);
     }
     if (done.has_value()) done = move_files({from.link, to, to}, from.path);
@@ -175,7 +194,7 @@ Result<void> Shelter::restore_configuration(const Record& record) const {
       // A person may have edited the file meanwhile.
       const auto kept = file.path + ".discarded";
       if (::rename(file.path.c_str(), kept.c_str()) != 0) return file_error("rename", file.path);
-      log_.info("{} was written during the failed attempt, and is kept as {}", file.path, kept);
+      log_.warning("{} was written during the failed attempt, and is kept as {}", file.path, kept);
     }
     if (auto written = write_files({file}); written.has_error()) return written;
   }
