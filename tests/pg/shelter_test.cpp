@@ -150,6 +150,13 @@ TEST_CASE("shelter: the old data survive a method that deletes the cluster") {
   plain.from_leader = true;
   REQUIRE_OK(b.perform(plain));
   CHECK(fs::read_symlink(pair.data + "/pg_wal").string().starts_with(pair.wal + ".spilo-"));
+  // No file is removed while a further copy can write to the same places.
+  Parts next(pair.bench, b.options);
+  REQUIRE_OK(next.copy.mark_building());
+  for (const auto& name : pg::names_in(pair.home))
+    if (name.starts_with("main.old-spilo-"))
+      CHECK(run(pair.bench.io, next.data.remove_linked_files(pair.home + "/" + name)).has_error());
+  CHECK_FALSE(fs::is_empty(pair.wal));
   CHECK(b.observe_until([&](const NodeView&) { return !pair.has_name("old-spilo"); }));
   CHECK(fs::is_empty(pair.wal));
   CHECK(fs::is_empty(pair.space));

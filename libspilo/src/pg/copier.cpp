@@ -102,6 +102,7 @@ Async<void> Copier::run(DirectoryMethod method,
   command.argv = *words;
   for (const auto& [name, value] : arguments) command.arg(fmt::format("--{}={}", name, value));
   command.env("PGPASSFILE", places_.passfile()).env(writes_to, directory);
+  end_writers_of(places_.new_dir());  // see DataDirectory::remove_linked_files()
   say_("running " + method.name);
   Patience patience(clock_, first, stall_limit, restore_limit);
   Patience quiet(clock_, quiet_limit, quiet_limit, 2 * restore_limit);
@@ -300,7 +301,8 @@ Async<void> Copier::move_wal_to_volume(std::string directory) {
   const auto wal = directory + "/pg_wal";
   if (place.path.empty() || !exists(wal) || !link_text(wal).empty()) co_return Result<void>{};
   // pg_createcluster can leave the WAL of its own initdb there.
-  for (const auto& name : server_files_in(place, directory)) {
+  const auto leftovers = server_files_in(place, directory);
+  for (const auto& name : leftovers) {
     const auto removed = co_await data_.remove_tree(place.path + "/" + name);
     if (removed.has_error()) co_return removed.error();
   }

@@ -3,13 +3,18 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <boost/asio/this_coro.hpp>
 #include <chrono>
 #include <cstdio>
+#include <future>
+#include <memory>
 #include <utility>
 
+#include "disk_work.hpp"
 #include "files.hpp"
 #include "linked_places.hpp"
 #include "spilo/pg/command.hpp"
+#include "writers.hpp"
 
 namespace spilo::pg {
 
@@ -77,30 +82,69 @@ Async<void> DataDirectory::remove_places(std::vector<std::string> places) {
   co_return Result<void>{};
 }
 
-Async<void> DataDirectory::remove_linked_files(std::string path) {
+namespace {
+
+// Returns the WAL and tablespace files of the replaced directory `path` that no other server uses.
+Result<std::vector<std::string>> unshared_files_of(const std::string& path,
+                                                   const std::string& data_dir) {
+  std::vector<std::string> out;
   // A backup that was never started can have the links of another server.
-  if (exists(path + "/backup_label") || tablespace_folder(path).empty()) co_return Result<void>{};
-  auto in_use = linked_places(places_.data_dir());
-  if (in_use.has_error()) co_return in_use.error();
-  const auto parent = parent_of(places_.beside());
+  if (exists(path + "/backup_label") || tablespace_folder(path).empty()) return out;
+  auto in_use = linked_places(data_dir);
+  if (in_use.has_error()) return in_use.error();
+  const auto parent = parent_of(path);
   for (const auto& name : names_in(parent)) {
     const auto neighbour = fmt::format("{}/{}", parent, name);
     if (const auto its = linked_places(neighbour); its.has_value() && neighbour != path)
       in_use->insert(in_use->end(), its->begin(), its->end());
   }
   const auto found = linked_places(path);
-  if (found.has_error()) co_return found.error();
+  if (found.has_error()) return found.error();
   for (const auto& place : *found) {
-    if (own_place(place.target) || lies_in(place, places_.data_dir()) ||
-        leads_to(*in_use, place.path) || running_server_uses(place.path))
+    if (own_place(place.target) || lies_in(place, data_dir) || leads_to(*in_use, place.path) ||
+        running_server_uses(place.path))
       continue;
-    const auto names = server_files_in(place, path);
-    if (names.empty()) continue;
-    log_.info("removing the files of {} in {}", path, place.path);
-    for (const auto& name : names) {
-      const auto removed = co_await remove_tree(fmt::format("{}/{}", place.path, name));
-      if (removed.has_error()) co_return removed.error();
+    for (const auto& name : server_files_in(place, path))
+      out.push_back(fmt::format("{}/{}", place.path, name));
+  }
+  return out;
+}
+
+}  // namespace
+
+Async<void> DataDirectory::remove_linked_files(std::string path) {
+  // The running server may not need the old volumes, so their hang must not stop the agent.
+  const auto listed = std::make_shared<std::promise<Result<std::vector<std::string>>>>();
+  const auto work = [listed, path, data_dir = places_.data_dir()] {
+    listed->set_value(unshared_files_of(path, data_dir));
+  };
+  const auto version = replaced_;
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto listing = start_disk_work(executor, work);
+  if (!listing) co_return Error(errc::unavailable, "no thread or file descriptor is left");
+  const auto ended = co_await wait_for(listing);
+  if (ended.has_error()) co_return ended.error();
+  auto files = listed->get_future().get();
+  if (files.has_error()) co_return files.error();
+  if (!files->empty()) log_.info("removing the WAL and the tablespaces of {}", path);
+  while (!files->empty()) {
+    // A new copy can write files with the same names. So no `rm` starts during a copy, and the start
+    // of a copy ends a running `rm`, even one of a killed agent: see end_writers_of().
+    if (version != replaced_ || exists(places_.copying_marker()) || mixed_files())
+      co_return Error(errc::conflict, "a new copy has begun");
+    Command command("rm");
+    command.arg("-rf").arg("--").env(writes_to, places_.new_dir());
+    // The length of a command line is limited.
+    for (int count = 0; count < 500 && !files->empty(); ++count) {
+      command.arg(files->back());
+      files->pop_back();
     }
+    const auto limit = clock_.now() + std::chrono::hours(1);
+    const auto outcome = co_await run_program(clock_, command, limit);
+    if (outcome.has_error()) co_return outcome.error();
+    if (!outcome->ok())
+      co_return Error(errc::command_failed,
+                      fmt::format("rm ended with {}: {}", outcome->how(), outcome->last_words()));
   }
   co_return Result<void>{};
 }
