@@ -1,5 +1,5 @@
-# Sourced instead of containers.sh by the tests that use podman. podman gets a configuration, storage and sockets in `work`, and never pulls an image.
-# Ends the script with status 77 if podman can't run a container here. Sets these variables, too:
+# Sourced instead of containers.sh by the tests that use podman. podman gets its own configuration, storage and sockets, and never pulls an image.
+# Ends the script with status 77 if podman can't run a container here. Sets this variable, too:
 #   archive     the file in which the test appliance_build leaves the image
 for program in podman runc; do
   command -v "$program" >/dev/null || { echo "skipped: $program is not installed"; exit 77; }
@@ -7,7 +7,9 @@ done
 # shellcheck source=containers.sh
 source "$1/tests/appliance/containers.sh"
 archive=$2/appliance-image.tar
-trap 'podman rm -af -t 0 >/dev/null 2>&1; end_everything; umount -Rq "$work/storage"; rm -rf --one-file-system "$work"' EXIT
+remove_work() { end_everything; umount -Rq "$work/storage" || true; rm -rf --one-file-system "$work"; }
+trap remove_work EXIT
+unset CONTAINER_HOST CONTAINER_CONNECTION DOCKER_CONTEXT # they would lead to the user's own engine
 
 # podman has some fixed paths. /etc/resolv.conf can be a link into one of them.
 resolver=$(realpath -m /etc/resolv.conf)
@@ -35,11 +37,14 @@ lock_type = "file"
 pull_policy = "never"
 END
 printf '[[registry]]\nlocation = "%s"\nblocked = true\n' docker.io quay.io >"$CONTAINERS_REGISTRIES_CONF"
+# The run root is not in `work`, because podman refuses a path of more than 50 characters for it.
 for driver in overlay vfs none; do
   [ "$driver" != none ] || { echo "skipped: podman refuses: $(cat "$work/info.txt")"; exit 77; }
-  printf '[storage]\ndriver = "%s"\ngraphroot = "%s"\nrunroot = "%s"\n' "$driver" "$work/storage/$driver" "$work/run" >"$CONTAINERS_STORAGE_CONF"
+  printf '[storage]\ndriver = "%s"\ngraphroot = "%s"\nrunroot = "/run/storage"\n' "$driver" "$work/storage/$driver" >"$CONTAINERS_STORAGE_CONF"
   ! podman info >"$work/info.txt" 2>&1 || break
 done
+# Only from here on does podman use the test's storage. Before, this command would remove the user's containers.
+trap 'podman rm -af -t 0 >/dev/null 2>&1 || true; remove_work' EXIT
 podman run --rm --network none --rootfs "$image:O" /usr/bin/true >"$work/info.txt" 2>&1 ||
   { echo "skipped: podman can't run a container: $(cat "$work/info.txt")"; exit 77; }
 
