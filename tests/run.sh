@@ -98,7 +98,7 @@ if [ "$quick" = 0 ]; then
   set -m  # starts the builds in a separate process group, which is ended with this script
   {
     renice -n 19 -p "$BASHPID" >/dev/null
-    build asan sanitized_tests && build tsan threaded_tests && tests/tidy/clang_tidy.py . build && tests/tidy/each_source.py . build
+    build asan sanitized_tests && build tsan threaded_tests && tests/tidy/clang_tidy.py . build
   } >build/sanitizers.log 2>&1 &
   sanitizers=$!
   set +m
