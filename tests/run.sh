@@ -114,7 +114,7 @@ if [ "$quick" = 0 ]; then
   sanitizers=""
   # The sanitizers run all tests that need no server.
   stage "tests: AddressSanitizer and UBSan"
-  run_tests asan -j $((jobs + 2)) -L sanitized
+  run_tests asan -j $((jobs + 2)) -L sanitized -LE '^long$'
   # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
   stage "tests: ThreadSanitizer, the supervisor and its simulator"
   run_tests tsan -j "$jobs" -L threaded
@@ -122,6 +122,7 @@ fi
 if [ "$long" = 1 ] && [ -z "$only" ]; then
   stage "tests: further stores and versions, long random runs"
   run_tests default -j $((jobs + 2)) -L '^long$'
+  [ "$quick" = 1 ] || run_tests asan -j $((jobs + 2)) -L sanitized -L '^long$'
   # The scenarios have now run on every store. Their results become the page tests/integration/README.md.
   tests/integration/report.sh build/integration-results >build/scenarios.md
   cp build/scenarios.md tests/integration/README.md

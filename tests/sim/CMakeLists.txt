@@ -1,5 +1,11 @@
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cpp)
 spilo_test(sim_tests BY_FILE SOURCES ${sources} LIBS spilo_testing LABELS sim sanitized TIMEOUT 600 COST 40)
+# Every run has these tests without a sanitizer. With one, each of them takes minutes.
+if(SPILO_SANITIZE)
+  foreach(part cluster_election cluster_guard cluster_outage cluster_snapshot cluster_timeline swarm)
+    spilo_long(sim_tests_${part})
+  endforeach()
+endif()
 
 # The simulated store must pass the conformance suite, like every real store.
 spilo_test(conformance_sim SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/../conformance/conformance_sim.cpp
