@@ -14,7 +14,7 @@ bool adopt_paused(Plan& plan) {
   const bool named = plan.named_in_failover();
   const auto probes = probe(plan, other_members(plan), since);
   for (const auto* peer : probes.answers)
-    if (peer->reachable && !peer->in_recovery)
+    if (runs_as_primary(*peer))
       return plan.say(
           "paused when last seen: PostgreSQL continues as a primary without the lock, because {} "
           "runs as a primary, too. Stop one of the two",
@@ -229,7 +229,7 @@ bool adopt_primary(Plan& plan) {
   if (!plan.cluster->term.has_grant() && !plan.timeline_too_old()) {
     const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
     for (const auto* peer : probes.answers)
-      if (peer->reachable && !peer->in_recovery) {
+      if (runs_as_primary(*peer)) {
         plan.kill("another primary runs");
         return plan.say("ending PostgreSQL: {} runs as a primary too", peer->node.str());
       }

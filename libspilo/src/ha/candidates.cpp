@@ -100,9 +100,8 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
                        spilo::to_text(peer.lsn),
                        to_int(required) - to_int(peer.lsn));
   // The store might not yet know the timeline of a primary that was just promoted.
-  const auto newest = plan.node->role == NodeView::Role::primary
-                          ? std::max(plan.cluster_timeline(), plan.node->timeline)
-                          : plan.cluster_timeline();
+  const auto newest = plan.is_primary() ? std::max(plan.cluster_timeline(), plan.node->timeline)
+                                        : plan.cluster_timeline();
   if (plan.timelines_count() && peer.timeline < newest)
     return fmt::format("{} is on timeline {}, the cluster on {}",
                        peer.node.str(),

@@ -56,18 +56,16 @@ std::string state_of(const Plan& plan) {
 }
 
 std::string role_of(const Plan& plan) {
-  if (plan.node == nullptr || plan.node->data_dir != NodeView::DataDir::initialized)
-    return "uninitialized";
+  if (plan.node == nullptr || !plan.is_initialized()) return "uninitialized";
   // A new cluster exists only once its creator has the lock. Until then another node can create the
   // cluster instead, if this node fails. So this node's data do not count yet.
   if (plan.mem.bootstrapped_here && !plan.lock_mine && !plan.leader_other) return "uninitialized";
   if (plan.node->alive()) {
-    if (plan.node->role == NodeView::Role::primary)
-      return plan.lock_mine || plan.paused ? "primary" : "demoted";
+    if (plan.is_primary()) return plan.lock_mine || plan.paused ? "primary" : "demoted";
     if (plan.task_running(TaskKind::promote)) return "promoted";
     return plan.leads_standby || plan.promotes_after_pause() ? "standby_leader" : "replica";
   }
-  return plan.node->role == NodeView::Role::primary ? "demoted" : "replica";
+  return plan.is_primary() ? "demoted" : "replica";
 }
 
 Member member_of(const Plan& plan) {
@@ -358,7 +356,7 @@ Duration look_again_after(const Plan& plan) {
   if (starting || (plan.node != nullptr && plan.node->replays_own_log))
     return std::min(plan.t.loop_wait, times::observe_recovery);
   // A person or a service can start a stopped primary beside the present leader.
-  if (plan.node != nullptr && plan.node->down() && plan.node->role == NodeView::Role::primary)
+  if (plan.node != nullptr && plan.node->down() && plan.is_primary())
     return std::min(plan.t.loop_wait, times::observe_stopped);
   // During a stop, observe the server often. As soon as it has written its shutdown checkpoint, the
   // lock can be released, even if its process still runs.
@@ -408,7 +406,7 @@ void gather(Plan& plan) {
   const auto every = look_again_after(plan);
   if (!f.node_current() || f.node->observed_at < f.observation_asked_at ||
       plan.now >= f.node->observed_at + every) {
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+    plan.observe();
   } else {
     plan.wake_at(f.node->observed_at + every);
   }
@@ -416,7 +414,7 @@ void gather(Plan& plan) {
   const bool old = !f.cluster || plan.now >= f.cluster->read_started + read_period;
   const auto retry = f.read_failed_at + times::read_retry(plan.t.loop_wait);
   if ((f.cluster_stale || old) && (f.read_failed_at == TimePoint{} || plan.now >= retry)) {
-    plan.emit_once(InFlight::read_cluster, ReadCluster{});
+    plan.read_store();
   } else if (f.cluster_stale || old) {
     plan.wake_at(retry);
   } else {

@@ -24,15 +24,6 @@ bool is_late(TimePoint asked_at, TimePoint now) {
   return now >= asked_at + std::chrono::milliseconds(1500);
 }
 
-// Sets `since` to the time at which a state was first seen, or to zero while it does not last.
-void note_since(TimePoint& since, bool lasts, TimePoint now) {
-  if (!lasts) {
-    since = TimePoint{};
-  } else if (since == TimePoint{}) {
-    since = now;
-  }
-}
-
 void note_state(ServerMemory& memory, const NodeView& view, bool has_task, TimePoint now) {
   // An observation that began before the crash says nothing about the time after it.
   if (view.running() && view.observed_at >= memory.crashed_at) memory.crashed_at = TimePoint{};

@@ -209,10 +209,7 @@ bool release_shut_down(Plan& plan) {
     needed = std::min(needed, std::max(since, last_received(plan)) + 10s);
   // If the other site gets WAL only from the archive, it needs everything that is archived now.
   if (demotes && outside.conn_url.empty()) return false;
-  if (plan.now < needed) {
-    plan.wake_at(needed);
-    return false;
-  }
+  if (plan.waits_until(needed)) return false;
   constexpr auto archives = "it has shut down, but still waits for its archiver";
   if (demotes) {
     // The task goes on: it asks the external server whether it has the whole log.

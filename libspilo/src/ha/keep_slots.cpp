@@ -21,7 +21,7 @@ bool reads_here(const Plan& plan, const Member& member) {
   if (from == plan.id.node && !opens_circle(*plan.cluster, member.name, member.tags))
     return leader_of_slots(plan) != member.name;
   return source_of(*plan.cluster, member.name, member.tags) == nullptr &&
-         (plan.node->role == NodeView::Role::primary || plan.leads_standby);
+         (plan.is_primary() || plan.leads_standby);
 }
 
 class Wanted {
@@ -145,7 +145,7 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
     }
   }
   if (!may_lead) return wanted.take();
-  const bool primary = plan.node->role == NodeView::Role::primary || plan.leads_standby;
+  const bool primary = plan.is_primary() || plan.leads_standby;
   for (const auto& name : plan.config.permanent_slots) wanted.add(name, primary);
   // Keep these slots until the demotion is complete, because it can be refused.
   if (plan.standby == nullptr)

@@ -101,8 +101,7 @@ void keep_status(Plan& plan) {
   if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
       !plan.node->replay_paused)
     status.optime = plan.node->replayed;
-  const bool timeline_matters =
-      plan.node->role == NodeView::Role::replica || !plan.config.logical_slots.empty();
+  const bool timeline_matters = plan.is_replica() || !plan.config.logical_slots.empty();
   status.timeline = timeline_matters ? plan.node->timeline : TimelineId{};
   status.retain_slots.clear();
   status.slots = slot_positions(plan);

@@ -602,16 +602,15 @@ void tell_restored(Plan& plan) {
 
 bool leave_sync(Plan& plan) {
   const bool waited_for = plan.synchronous && plan.leader_other &&
-                          plan.cluster->sync.names(plan.id.node) &&
-                          plan.node->role == NodeView::Role::replica && plan.node->running();
+                          plan.cluster->sync.names(plan.id.node) && plan.is_replica() &&
+                          plan.node->running();
   if (!waited_for || !plan.f.store_answers) return false;
   const auto patience = times::leave_sync(plan.t.loop_wait);
   if (plan.mem.leaving_sync_since == TimePoint{} ||
       plan.now >= plan.mem.leaving_sync_since + 2 * patience)
     plan.mem.leaving_sync_since = plan.now;
   const auto until = plan.mem.leaving_sync_since + patience;
-  if (plan.now >= until) return false;
-  plan.wake_at(until);
+  if (!plan.waits_until(until)) return false;
   return true;
 }
 

@@ -16,11 +16,10 @@ LogPosition last_led(const Plan& plan) {
   // an earlier leader.
   // No promotion begins timeline 1, so a primary on it has written `status` itself.
   const auto& history = cluster.history;
-  const bool first = cluster.term.lsn == Lsn{} || plan.node->role == NodeView::Role::primary;
+  const bool first = cluster.term.lsn == Lsn{} || plan.is_primary();
   // The name in `history` is outdated if the leader was renamed. But a primary on the last timeline in
   // `history` has written `status`, too.
-  const bool on_last =
-      plan.node->role == NodeView::Role::primary && plan.node->timeline == cluster.timeline();
+  const bool on_last = plan.is_primary() && plan.node->timeline == cluster.timeline();
   const bool was_promoted = history && !history->empty()
                                 ? history->back().new_leader == plan.id.node.str() || on_last
                                 : plan.node->timeline == TimelineId{1} && first;
@@ -48,8 +47,8 @@ bool age_matters(const Plan& plan) {
 // True if the present data are from a time when this node was a replica. They are then on an older
 // timeline than the one on which this node has led. A demoted site may have discarded that timeline.
 bool was_set_back_to_replica(const Plan& plan) {
-  return plan.node->role == NodeView::Role::replica && plan.outside == nullptr &&
-         !plan.cluster->term.follows_outside && plan.node->timeline < plan.mem.led_until.timeline;
+  return plan.is_replica() && plan.outside == nullptr && !plan.cluster->term.follows_outside &&
+         plan.node->timeline < plan.mem.led_until.timeline;
 }
 
 // True if a person has put a copy in place of the data with which this server led. The copy has all

@@ -646,8 +646,7 @@ ClusterStatus status_after(const Plan& plan) {
   status.optime = std::max(status.optime, plan.node->checkpoint_end);
   // In pause a person can start this server as a primary again, and nothing ends it. So `status` goes on
   // naming this node, unless the agent has stopped the server for a handover or it is a replica now.
-  const bool may_return =
-      plan.paused && !plan.mem.handover && plan.node->role == NodeView::Role::primary;
+  const bool may_return = plan.paused && !plan.mem.handover && plan.is_primary();
   status.paused = may_return ? plan.id.node : NodeName();
   return status;
 }

@@ -107,6 +107,25 @@ struct Plan {
     return !expects(kind) && (failed == f.failed_writes.end() || now >= failed->second.not_before);
   }
   bool task_running(TaskKind kind) const { return f.task && f.task->task.kind == kind; }
+  // The last task, if it was of this kind; otherwise null.
+  const FinishedTask* last_task(TaskKind kind) const {
+    return f.last_task && f.last_task->task.kind == kind ? &*f.last_task : nullptr;
+  }
+  // The last task, if it was of this kind and has failed; otherwise null.
+  const FinishedTask* failed_task(TaskKind kind) const {
+    return f.last_task && f.last_task->failure ? last_task(kind) : nullptr;
+  }
+  bool is_primary() const { return node->role == NodeView::Role::primary; }
+  bool is_replica() const { return node->role == NodeView::Role::replica; }
+  bool is_initialized() const { return node->data_dir == NodeView::DataDir::initialized; }
+  // Whether the server runs and answers the agent's queries.
+  bool server_answers() const { return node->running() && node->problem.empty(); }
+  bool leads_as_primary() const { return lock_held && node->accepts_writes(); }
+  // Whether `sync` names this node as a synchronous standby.
+  bool is_voter() const { return synchronous && cluster->sync.names(id.node); }
+  // Whether the store answers both renewals and reads. If it answers renewals only, it might have
+  // lost its keys.
+  bool store_speaks() const { return f.store_answers && f.read_failed_at == TimePoint{}; }
   const Member* leader_member() const {
     return cluster != nullptr && cluster->leader ? cluster->member(cluster->leader->holder)
                                                  : nullptr;
@@ -307,6 +326,13 @@ struct Plan {
   void wake_at(TimePoint at) {
     if (at > now) wake = std::min(wake, at);
   }
+  // Whether `end` is still to come. If so, the next decision is made then at the latest.
+  bool waits_until(TimePoint end) {
+    wake_at(end);
+    return now < end;
+  }
+  void observe() { emit_once(InFlight::observe, ObservePostgres{}); }
+  void read_store() { emit_once(InFlight::read_cluster, ReadCluster{}); }
   // Whether a failed task must wait before its next attempt. If so, the next decision is made when
   // the wait is over. If the task failed while another node had the lock, and the lock is free now,
   // there is no wait, because the task might be successful now.
@@ -356,6 +382,13 @@ struct Plan {
   }
 };
 
+inline bool runs_as_primary(const PeerStatus& peer) noexcept {
+  return peer.reachable && !peer.in_recovery;
+}
+// Sets `since` to the time at which a state was first seen, or to zero while it does not last.
+inline void note_since(TimePoint& since, bool lasts, TimePoint now) noexcept {
+  if (!lasts || since == TimePoint{}) since = lasts ? now : TimePoint{};
+}
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen none.
 const NodeName& last_leader(const ClusterView& cluster, const LockMemory& memory) noexcept;
 // Whether the agent of `member` has a key that shows no pause.

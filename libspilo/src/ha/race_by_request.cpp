@@ -223,7 +223,7 @@ bool race_by_request(Plan& plan) {
       const auto probes =
           unlisted ? probe_now(plan, others) : probe(plan, other_members(plan), round_began(plan));
       for (const auto* peer : probes.answers)
-        if (peer->reachable && !peer->in_recovery)
+        if (runs_as_primary(*peer))
           return plan.say(
               "named to lead, but {} answers that it runs as the primary: it leads without the "
               "lock. Stop it first",

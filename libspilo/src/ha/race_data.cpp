@@ -57,7 +57,7 @@ void note_newer_sync(Plan& plan, const PeerStatus& peer) {
 
 bool doubts_sync(Plan& plan) {
   if (!plan.synchronous || !is_newer(plan.mem.newer_sync, plan.cluster->sync.version)) return false;
-  plan.emit_once(InFlight::read_cluster, ReadCluster{});
+  plan.read_store();
   // Only a read that began after the member's answer shows that the store has gone back.
   if (plan.cluster->read_started <= plan.mem.newer_sync_at)
     return plan.say("reading the store again: another member has read newer data from it");
@@ -239,8 +239,7 @@ bool race_excluded(Plan& plan) {
 bool race_restored(Plan& plan) {
   if (!plan.unlocked || !plan.restored || plan.standby != nullptr) return false;
   const auto until = plan.mem.restored_at + plan.longest_lease();
-  if (plan.now >= until) return false;
-  plan.wake_at(until);
+  if (!plan.waits_until(until)) return false;
   return plan.say(
       "not taking the lock yet: the store was restored from a backup, and a leader that it has "
       "forgotten may have a lease for another {:.1f}s",
@@ -254,8 +253,7 @@ bool race_unknown(Plan& plan) {
   // The leader of a standby cluster accepts no writes, so it can take the lock immediately.
   if (plan.standby != nullptr) return false;
   const auto until = plan.mem.unlocked_since + plan.longest_lease();
-  if (plan.now >= until) return false;
-  plan.wake_at(until);
+  if (!plan.waits_until(until)) return false;
   return plan.say(
       "not taking the lock yet: the store has no record of a leader, and members with more data "
       "than this node may report within {:.1f}s",

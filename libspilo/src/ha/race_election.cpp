@@ -267,7 +267,7 @@ bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyles
 // Waits for a primary that has not got its role from this store.
 bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   for (const auto* peer : of_keyless.answers)
-    if (peer->reachable && !peer->in_recovery) {
+    if (runs_as_primary(*peer)) {
       plan.mem.compared_since = plan.now;
       return plan.say(
           "not taking the lock: {} runs as a primary, but has no key in this store. Check that all "
@@ -286,7 +286,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
 
 // Waits if the answer of `peer` shows that a primary may still write, or has written since its release.
 bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
-  if (peer.reachable && !peer.in_recovery) {
+  if (runs_as_primary(peer)) {
     plan.mem.compared_since = plan.now;
     return plan.say("not taking the lock: Primary ({}) is still alive", peer.node.str());
   }
@@ -521,11 +521,11 @@ std::vector<Member> keyless_members(const Plan& plan) {
 }
 
 bool acquire_lock(Plan& plan) {
-  if (!plan.unlocked || plan.node->role != NodeView::Role::replica) return false;
+  if (!plan.unlocked || !plan.is_replica()) return false;
   auto& count_from = plan.mem.positions_count_from;
   count_from = std::min(count_from, plan.now);
   if (plan.node->observed_at < count_from) {
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+    plan.observe();
     return plan.say("no node leads; checking PostgreSQL before the election");
   }
   election_began(plan);  // starts the time limits of the waits below

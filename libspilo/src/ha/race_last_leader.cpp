@@ -230,7 +230,7 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
   // The task compares the histories, and needs the end of this server's log for that.
   const bool knows_end = node.running() && node.problem.empty() && !node.replays;
   // A synchronous standby ignores its tag replicatefrom: the leader can't choose another standby now.
-  const bool is_voter = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  const bool is_voter = plan.is_voter();
   const bool has_source = !is_voter && !upstream_of(plan).conn_url.empty();
   if (node.role != NodeView::Role::replica || !knows_end || node.streaming || has_source ||
       follows(plan, upstream))
@@ -239,10 +239,7 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
   const auto again = last && last->task.unchanged && last->failure
                          ? last->finished + plan.t.loop_wait
                          : TimePoint{};
-  if (plan.now < again) {
-    plan.wake_at(again);
-    return false;
-  }
+  if (plan.waits_until(again)) return false;
   plan.start(Task{.kind = TaskKind::rejoin,
                   .upstream = upstream,
                   .unchanged = true,
@@ -655,7 +652,7 @@ bool others_have_promised(Plan& plan) {
 }
 
 bool race_elsewhere(Plan& plan) {
-  return plan.unlocked && plan.standby == nullptr && plan.node->role == NodeView::Role::replica &&
+  return plan.unlocked && plan.standby == nullptr && plan.is_replica() &&
          !plan.id.tags.nofailover && (may_live_elsewhere(plan) || keeps_forgotten_promise(plan));
 }
 

@@ -30,8 +30,7 @@ bool lock_of_before(Plan& plan) {
   // A standby leader accepts no writes, so it uses the lock at once. But this node may have got the tag
   // `nofailover` since the backup.
   if (plan.standby != nullptr && !(plan.restored && plan.id.tags.nofailover)) return false;
-  if (plan.node->data_dir != NodeView::DataDir::initialized || plan.busy(InFlight::acquire))
-    return false;
+  if (!plan.is_initialized() || plan.busy(InFlight::acquire)) return false;
   const auto& held = *plan.cluster->leader;
   // The time from which on another node may have led without our knowledge. Older answers of the
   // other members prove nothing: one of them may have taken the lock after it had answered.
@@ -55,13 +54,13 @@ bool lock_of_before(Plan& plan) {
   plan.wake_at(expired);
   // In a restored store, a replica needs an election. It may have missed the demotion of this site, or
   // have got the tag `nofailover` since the backup.
-  if (plan.node->role != NodeView::Role::primary && (!bound || plan.restored))
+  if (!plan.is_primary() && (!bound || plan.restored))
     return plan.say(
         "the lock names this node, but was not granted to this run of the agent: waiting until it "
         "expires");
   // The files of a stopped standby show only its last restartpoint, not the end of its WAL. So they
   // can't prove that its data are older.
-  if (plan.node->role == NodeView::Role::primary || plan.node->has_started())
+  if (plan.is_primary() || plan.node->has_started())
     if (const auto old = older_than_led(plan); !old.empty()) return give_lock_up(plan, old);
   if (race_after_pause(plan) || race_promoted_by_hand(plan)) return true;
   // This server was a primary before. Ask the other members whether another node has led since.
@@ -75,8 +74,7 @@ bool lock_of_before(Plan& plan) {
     // The server of this member was down when the agent answered. Once the server runs, the answer
     // shows how new its data are.
     if (!told_its_data(*peer)) ask_again(plan, peer->node, times::observe_recovery);
-    if ((peer->reachable && !peer->in_recovery) ||
-        timeline_of_data(plan, *peer) > plan.node->timeline)
+    if ((runs_as_primary(*peer)) || timeline_of_data(plan, *peer) > plan.node->timeline)
       return plan.say("the lock names this node, but {} has led or followed another leader since",
                       peer->node.str());
     // A primary sends only WAL that it has flushed. So if a replica has more WAL than this former
@@ -85,7 +83,7 @@ bool lock_of_before(Plan& plan) {
     if (!peer->reachable || peer->timeline != plan.node->timeline || end == Lsn{} ||
         peer->lsn <= end)
       continue;
-    if (plan.node->role == NodeView::Role::primary)
+    if (plan.is_primary())
       return give_lock_up(plan,
                           fmt::format("the data of this node end at {}, but {} has received WAL "
                                       "from it up to {}, so they come from a backup or a snapshot",
@@ -123,8 +121,7 @@ bool lock_of_before(Plan& plan) {
     const bool counts = !plan.synchronous || plan.cluster->sync.names(peer->node);
     return counts && !told_its_data(*peer) && (peer->starting || peer->has_more);
   });
-  if (plan.node->role == NodeView::Role::primary && starts != probes.answers.end() &&
-      plan.standby == nullptr) {
+  if (plan.is_primary() && starts != probes.answers.end() && plan.standby == nullptr) {
     const auto why = (*starts)->node.str() + " has not told its WAL position yet";
     const auto until = since + times::own_log / 2;
     plan.wake_at(until);
@@ -178,11 +175,9 @@ bool leader_of_before(Plan& plan) {
   // If the store does not answer at that time, the last read does not tell whether the old leader has
   // renewed its lease.
   const auto until = plan.mem.restored_at + plan.longest_lease();
-  if (plan.cluster->read_started >= until || plan.node->data_dir != NodeView::DataDir::initialized)
-    return false;
+  if (plan.cluster->read_started >= until || !plan.is_initialized()) return false;
   plan.wake_at(until);
-  if (plan.now >= until && plan.f.read_failed_at == TimePoint{})
-    plan.emit_once(InFlight::read_cluster, ReadCluster{});
+  if (plan.now >= until && plan.f.read_failed_at == TimePoint{}) plan.read_store();
   if (plan.node->down() && !plan.paused && !plan.backing_off())
     plan.start(Task{.kind = TaskKind::start, .reason = "the store does not know which node leads"});
   return plan.say(

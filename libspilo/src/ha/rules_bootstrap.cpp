@@ -240,7 +240,7 @@ bool claim_for_data(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool ours = cluster.initialize && cluster.initialize->empty() && !plan.f.session.empty() &&
                     cluster.initialize_session == plan.f.session;
-  if (plan.node->role != NodeView::Role::primary) {
+  if (!plan.is_primary()) {
     // The store was restored from a backup that was made while this node created the cluster. This
     // agent renews the session of its old claim, so the claim would never expire.
     if (!ours || plan.mem.bootstrapped_here || plan.f.task) return false;

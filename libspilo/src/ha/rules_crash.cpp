@@ -56,7 +56,7 @@ bool releasing(Plan& plan) {
 // timeline than ours. From then on, a member on a lower timeline can lead, too. Our timeline number
 // stays reserved, so a later promotion begins a higher one.
 bool note_following(Plan& plan) {
-  const bool was_primary = plan.standby != nullptr && plan.node->role == NodeView::Role::primary;
+  const bool was_primary = plan.standby != nullptr && plan.is_primary();
   if (!plan.lock_mine || !plan.node->down() || !(plan.stopped_to_follow() || was_primary))
     return false;
   const auto& term = plan.cluster->term;
@@ -194,10 +194,8 @@ bool restart_in_place(Plan& plan) {
   if (!(plan.lock_held || promised) || !plan.node->down() || !was_in_production(*plan.node) ||
       plan.standby != nullptr)
     return false;
-  if (plan.now < plan.mem.attempt_not_before) {
-    plan.wake_at(plan.mem.attempt_not_before);
+  if (plan.waits_until(plan.mem.attempt_not_before))
     return plan.say("waiting before starting PostgreSQL again");
-  }
   if (!plan.f.guard_ready) return plan.say("waiting for the guard: {}", plan.f.guard_problem);
   if (!promised && !plan.may_open_for_writes())
     return plan.say("not starting as the primary before the lease is renewed");
@@ -244,8 +242,7 @@ bool waits_with_backup(Plan& plan) {
         plan.id.node.str());
   // The store may have lost everything. Then the other members report their data within this time.
   const auto until = plan.mem.unlocked_since + plan.longest_lease();
-  if (plan.now >= until) return false;
-  plan.wake_at(until);
+  if (!plan.waits_until(until)) return false;
   return plan.say(
       "not recovering the backup yet: the store has no record of a leader, and members with newer "
       "data may report within {:.1f}s",
@@ -278,8 +275,7 @@ bool start_server(Plan& plan) {
     const auto& last = plan.f.last_task;
     // The data can be damaged, for example by a copy that was interrupted. The agent does not
     // replace them by itself, because most other causes have a better cure.
-    const bool lasts = plan.mem.attempt_failures > 3 && plan.leader_other &&
-                       plan.node->role == NodeView::Role::replica;
+    const bool lasts = plan.mem.attempt_failures > 3 && plan.leader_other && plan.is_replica();
     return plan.say(
         "waiting before the next attempt: {}{}",
         last && last->failure ? last->failure->text() : "the last one failed",
@@ -291,12 +287,11 @@ bool start_server(Plan& plan) {
   }
   // A former primary first compares its history with the history of the leader. This also applies
   // if the node will follow another member.
-  const bool was_primary =
-      (plan.node->role == NodeView::Role::primary || has_own_wal(plan)) && plan.leader_other;
+  const bool was_primary = (plan.is_primary() || has_own_wal(plan)) && plan.leader_other;
   // A comparison with the external server can need a crash recovery, which writes WAL. Older data
   // would then look complete in the election. So start such a server without an upstream.
-  const bool older = plan.unlocked && plan.cluster->term.own_history &&
-                     plan.node->role == NodeView::Role::primary && may_lack_wal_of_site(plan);
+  const bool older = plan.unlocked && plan.cluster->term.own_history && plan.is_primary() &&
+                     may_lack_wal_of_site(plan);
   const auto tagged = older ? Upstream{} : upstream_of(plan);
   const auto upstream =
       was_primary && !tagged.remote && !tagged.conn_url.empty() ? leader_of(plan) : tagged;
@@ -341,8 +336,7 @@ bool start_server(Plan& plan) {
   // The store does not know the cluster yet, and a replica can't register it there. So do not start
   // a former primary as a replica.
   const auto& initialize = plan.cluster->initialize;
-  if (plan.unlocked && plan.node->role == NodeView::Role::primary &&
-      (!initialize || !is_valid(SystemId(*initialize))))
+  if (plan.unlocked && plan.is_primary() && (!initialize || !is_valid(SystemId(*initialize))))
     return plan.say(
         "waiting: this server was a primary, and the store does not know its cluster yet{}",
         initialize ? ": a node has claimed to create one" : "");
@@ -355,8 +349,7 @@ bool start_server(Plan& plan) {
                             : plan.leader_other ? "it was down, and is tagged nostream"
                                                 : "no node leads yet",
                   .hands_over_by_archive = plan.lock_mine && plan.standby != nullptr &&
-                                           plan.cluster->term.follows_outside &&
-                                           plan.node->role == NodeView::Role::primary,
+                                           plan.cluster->term.follows_outside && plan.is_primary(),
                   .keeps_log_end = !plan.mem.older_data.empty() ||
                                    plan.node->last_lsn() < plan.cluster->status.optime});
   return plan.say("{}",
@@ -400,10 +393,7 @@ bool stop_stuck(Plan& plan) {
   if (plan.node->process != NodeView::Process::stopping || plan.paused) return false;
   if (plan.mem.stopping_since == TimePoint{}) return false;
   const auto patience = plan.mem.stopping_since + plan.t.retry_timeout;
-  if (plan.now < patience) {
-    plan.wake_at(patience);
-    return false;
-  }
+  if (plan.waits_until(patience)) return false;
   plan.kill("its stop does not end");
   plan.mem.killed_to_restart = true;
   return plan.say("ending PostgreSQL at once: it has been stopping for {:.0f}s",
@@ -444,10 +434,7 @@ bool start_lacks_wal(Plan& plan) {
   if (upstream.conn_url.empty() || !follows(plan, upstream)) return false;
   const auto& last = plan.f.last_task;
   const auto at = (last ? last->finished : plan.mem.started_at) + pause;
-  if (plan.now < at) {
-    plan.wake_at(at);
-    return false;
-  }
+  if (plan.waits_until(at)) return false;
   plan.start(
       Task{.kind = TaskKind::rejoin, .upstream = upstream, .reason = "its start waits for WAL"});
   return plan.say("checking whether {} has the WAL that PostgreSQL needs to start",
@@ -536,7 +523,7 @@ bool makes_room(Plan& plan) {
   // writes WAL the next time. But new clients can't even connect to it.
   const bool disk_failed = plan.node->disk_failed;
   if (!(starting || hung)) return false;
-  if (plan.node->data_dir != NodeView::DataDir::initialized && !disk_failed) return false;
+  if (!plan.is_initialized() && !disk_failed) return false;
   const bool on_promises = plan.lock_on_promises();
   if (!plan.lock_held && !on_promises) return false;
   // If the disk hangs, the orderly stop of a handover does not end.
@@ -558,16 +545,13 @@ bool makes_room(Plan& plan) {
   // Even if a failover was requested, a hung server gets retry_timeout: one slow answer is no
   // reason to end it.
   const auto patience = !asked ? over : hung ? since + plan.t.retry_timeout : since;
-  if (plan.now < patience) {
-    plan.wake_at(patience);
-    return false;
-  }
+  if (plan.waits_until(patience)) return false;
   // If the latest observation is older than a heartbeat, the agent has not run since, and the
   // server might be ready by now.
   const bool stale = plan.now >= plan.node->observed_at + plan.t.loop_wait;
   // The disk may have worked again since the last observation.
   if (disk_hangs && plan.node->observed_at < patience) {
-    if (!stale) plan.emit_once(InFlight::observe, ObservePostgres{});
+    if (!stale) plan.observe();
     return false;
   }
   // At each heartbeat, repeat the question to members that could not lead before.

@@ -33,10 +33,7 @@ bool lease_over(Plan& plan) {
   // guard has died since.
   const auto end = plan.deadline.value_or(plan.f.guard_deadline);
   if (!plan.writable || end == TimePoint{}) return false;
-  if (plan.now < end) {
-    plan.wake_at(end);
-    return false;
-  }
+  if (plan.waits_until(end)) return false;
   plan.note_lost_lease();
   plan.kill("the lease has expired");
   return plan.say("ending PostgreSQL at once: the lease has expired and was not renewed ({})",
@@ -59,10 +56,7 @@ bool lease_expiring(Plan& plan) {
   const bool vanished = !plan.lock_mine || plan.cluster->leader->session != plan.f.session;
   if (vanished && plan.mem.reclaim_until != TimePoint{}) return false;
   const auto orderly_stop = times::orderly_stop(plan.lease_length - plan.f.watchdog_margin);
-  if (plan.now < *plan.deadline - orderly_stop) {
-    plan.wake_at(*plan.deadline - orderly_stop);
-    return false;
-  }
+  if (plan.waits_until(*plan.deadline - orderly_stop)) return false;
   const auto& last = plan.f.last_task;
   if (!plan.f.task && last && last->task.kind == TaskKind::stop && !last->failure &&
       plan.node != nullptr && plan.node->observed_at < last->finished)
@@ -97,10 +91,7 @@ bool lease_unknown(Plan& plan) {
                                 ? plan.mem.started_at
                                 : std::max(plan.mem.started_at, plan.f.store_answered_at);
   const auto until = std::max(silent_since + plan.t.retry_timeout, plan.f.guard_deadline);
-  if (plan.now < until) {
-    plan.wake_at(until);
-    return false;
-  }
+  if (plan.waits_until(until)) return false;
   plan.kill("no lease is known and the store does not answer");
   return plan.say(
       "ending PostgreSQL: it is a primary, no lease is known, and the store does not answer ({})",
@@ -181,7 +172,7 @@ bool stop_server(Plan& plan) {
     stop_or_kill(plan, "the agent stops, and knows no lease");
     return plan.say("stopping PostgreSQL without a checkpoint: this primary has no known lease");
   }
-  const bool primary = plan.node->role == NodeView::Role::primary;
+  const bool primary = plan.is_primary();
   // Give a replica two minutes to stop. No other node waits for this, and the restartpoint that the
   // replica writes at shutdown makes its next start faster.
   plan.start(Task{.kind = TaskKind::stop,
@@ -286,7 +277,7 @@ bool rebind_lock(Plan& plan) {
   // The new grant tells the other members that the store names the right leader again.
   const bool known = !plan.lock_is_old() && !plan.restored;
   if (held.session == plan.f.session && known && !release_may_follow) return false;
-  if (plan.node->data_dir != NodeView::DataDir::initialized) return false;
+  if (!plan.is_initialized()) return false;
   // The grant writes to `sync` that this node has every commit. A node that led at the time of the
   // backup may lack later ones. In pause it gives the lock back, unless it still runs as a primary.
   if (plan.paused && plan.restored && plan.lock_is_old() && !plan.writable) return false;

@@ -43,9 +43,9 @@ bool copies_outside(const Plan& plan, bool force) {
   if (!force && plan.node != nullptr && !plan.node->streaming &&
       plan.node->upstream_end < plan.node->end_of_wal_files())
     return false;
-  return plan.standby != nullptr && plan.lock_held && plan.node != nullptr &&
-         plan.node->role == NodeView::Role::replica && plan.cluster->term.follows_outside &&
-         (force || !plan.cluster->term.own_history) && upstream_of(plan).remote;
+  return plan.standby != nullptr && plan.lock_held && plan.node != nullptr && plan.is_replica() &&
+         plan.cluster->term.follows_outside && (force || !plan.cluster->term.own_history) &&
+         upstream_of(plan).remote;
 }
 
 // Whether this replica has WAL that the leader of its standby cluster has not received.
@@ -73,7 +73,7 @@ std::optional<Refusal> keeps_data(const Plan& plan, const OperatorRequest& reque
         503,
         "this standby cluster may have commits that the external server lacks. To delete "
         "them, repeat the command with --force"};
-  const bool whole = plan.node != nullptr && plan.node->data_dir == NodeView::DataDir::initialized;
+  const bool whole = plan.node != nullptr && plan.is_initialized();
   if (plan.leader_other && whole && is_ahead_of_standby_leader(plan))
     return Refusal{
         503,
@@ -297,8 +297,8 @@ bool task_running(Plan& plan) {
   // If the cluster has lost its leader, cancel the restart of a replica, because this replica might
   // be the next leader. This is possible as long as the server still runs, while it writes the
   // checkpoint before the restart.
-  const bool serves = plan.node->running() && plan.node->role == NodeView::Role::replica &&
-                      plan.node->observed_at > running.started;
+  const bool serves =
+      plan.node->running() && plan.is_replica() && plan.node->observed_at > running.started;
   if (running.task.kind == TaskKind::restart && serves && plan.unlocked && !plan.paused &&
       plan.promised_leader() == nullptr) {
     if (!running.task.copy_slots.empty()) plan.mem.copied_slots_at = TimePoint{};
@@ -372,15 +372,12 @@ bool restart(Plan& plan) {
 // its own. Then commits wait for no standby, because the server does not read the agent's file.
 bool other_file(Plan& plan) {
   if (!plan.config.synchronous_mode || plan.paused || plan.mem.handover) return false;
-  if (!plan.lock_held || !plan.node->accepts_writes() || !plan.has_other_file()) return false;
+  if (!plan.leads_as_primary() || !plan.has_other_file()) return false;
   const auto& last = plan.f.last_task;
   // The service may start the server again before the agent does. Then do not restart it at once.
   const bool tried = last && last->task.kind == TaskKind::restart;
   const auto again = tried ? last->finished + plan.t.loop_wait : TimePoint{};
-  if (plan.now < again) {
-    plan.wake_at(again);
-    return false;
-  }
+  if (plan.waits_until(again)) return false;
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = plan.config.primary_start_timeout,
                   .reason = "another program has started it with other settings"});

@@ -5,12 +5,6 @@
 namespace spilo::ha {
 namespace {
 
-// Whether the store answers both renewals and reads. If it answers renewals only, it might have
-// lost its keys.
-bool store_speaks(const Plan& plan) {
-  return plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
-}
-
 // Returns the members whose promises the leader needs: those in the list that we last read from the
 // key `failsafe`, and those in the lists that we have written to this key since.
 std::map<NodeName, std::string> promisers(const Plan& plan) {
@@ -51,7 +45,7 @@ bool may_ask(Plan& plan) {
   const bool granted_to_us = plan.mem.last_term.number == plan.cluster->term.number ||
                              plan.cluster->leader->session == plan.f.session;
   if (!granted_to_us) return false;
-  if (store_speaks(plan) && !has_lost_session(plan)) {
+  if (plan.store_speaks() && !has_lost_session(plan)) {
     // While the store answers, ask the other members for promises only if a renewal of the lease is
     // overdue.
     const auto overdue = plan.f.session_valid_until - plan.f.watchdog_margin -
@@ -94,7 +88,7 @@ void ask_failsafe(Plan& plan) {
   if (!may_ask(plan)) {
     // While the store does not answer, still accept late answers to the last round of questions.
     // Once the store answers, the lease applies again, and the promises are no longer needed.
-    if (store_speaks(plan)) plan.mem.failsafe_asked_at = TimePoint{};
+    if (plan.store_speaks()) plan.mem.failsafe_asked_at = TimePoint{};
     return;
   }
   if (plan.mem.failsafe_asked_at != TimePoint{}) evaluate(plan);
@@ -103,10 +97,7 @@ void ask_failsafe(Plan& plan) {
   plan.deadline = guard_deadline(plan.id, plan.f, plan.mem);
   const auto begin =
       safe - plan.f.watchdog_margin - times::promises_left(ttl - plan.f.watchdog_margin);
-  if (plan.now < begin) {
-    plan.wake_at(begin);
-    return;
-  }
+  if (plan.waits_until(begin)) return;
   // If a member has not promised, ask all members again.
   const auto again = plan.mem.failsafe_asked_at + times::promise_retry(ttl);
   if (plan.mem.failsafe_asked_at != TimePoint{} && plan.now < again) {

@@ -41,7 +41,7 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
                     plan.f.store_problem);
   // A slow read can take retry_timeout.
   if (plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
-    plan.emit_once(InFlight::read_cluster, ReadCluster{});
+    plan.read_store();
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
   const auto& mem = plan.mem;
@@ -86,7 +86,7 @@ bool hand_standby_over(Plan& plan) {
   // Use only a WAL position that was observed after the request and after its scheduled time.
   const auto begun = due_since(plan);
   if (plan.node->observed_at < begun) {
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+    plan.observe();
     return plan.say("switchover: reading PostgreSQL's WAL position before giving the lock away");
   }
   const auto candidates = find_candidate(plan,
@@ -105,8 +105,7 @@ bool hand_standby_over(Plan& plan) {
   // Observe PostgreSQL again after a while. After each observation, the members are asked again.
   const auto again = plan.node->observed_at + times::observe_changes;
   plan.wake_at(again);
-  if (candidates.waiting_for.empty() && plan.now >= again)
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+  if (candidates.waiting_for.empty() && plan.now >= again) plan.observe();
   return plan.say(
       "switchover: waiting for a member that has received everything: {}",
       candidates.waiting_for.empty() ? candidates.problems : candidates.waiting_for.str());
@@ -230,7 +229,7 @@ bool retries_demotion(const Plan& plan) {
 // continues without a guard.
 bool unguarded(Plan& plan) {
   if (!plan.guard_missing() || plan.paused || plan.mem.handover) return false;
-  if (!plan.lock_held || !plan.node->accepts_writes() || demotion_comes_first(plan)) return false;
+  if (!plan.leads_as_primary() || demotion_comes_first(plan)) return false;
   const auto round = plan.unguarded_round();
   plan.wake_at(round + plan.t.loop_wait);
   // Without a guard this server can't start again if the handover fails. So the candidate must
@@ -285,7 +284,7 @@ void ask_whether_outside_leads(Plan& plan) {
 // `standby_cluster` changes: each attempt interrupts the service.
 bool demotion_refused(Plan& plan) {
   if (plan.outside == nullptr || plan.mem.demotion_refused.empty()) return false;
-  if (plan.paused || !plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (plan.paused || !plan.leads_as_primary()) return false;
   const bool is_member = member_as_outside(plan) != nullptr;
   if (!is_member) ask_whether_outside_leads(plan);
   note_going_on(plan, is_member || (outside_was_asked(plan) && plan.f.outside_leads));
@@ -297,8 +296,7 @@ bool demotion_refused(Plan& plan) {
 // the primary is stopped only after the external server has answered and has this cluster's
 // history.
 bool demote_cluster(Plan& plan) {
-  if (plan.outside == nullptr || plan.paused || !plan.lock_held || !plan.node->accepts_writes())
-    return false;
+  if (plan.outside == nullptr || plan.paused || !plan.leads_as_primary()) return false;
   if (const auto* member = member_as_outside(plan)) {
     plan.mem.demotion_refused =
         fmt::format("it names {}, a member of this cluster", member->name.str());
@@ -346,7 +344,7 @@ bool skipped_numbers(const Plan& plan) {
 // The other members would take a member key with another address than the grant's for the key of a new
 // machine.
 bool note_timeline(Plan& plan) {
-  if (!plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (!plan.leads_as_primary()) return false;
   // An operator may have set `standby_cluster` again during the promotion. This primary has commits of
   // its own all the same.
   const auto& term = plan.cluster->term;
@@ -374,15 +372,12 @@ bool note_timeline(Plan& plan) {
 // but most writes fail.
 bool disk_full(Plan& plan) {
   const auto since = plan.mem.disk_full_since;
-  if (since == TimePoint{} || !plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (since == TimePoint{} || !plan.leads_as_primary()) return false;
   if (plan.paused || plan.mem.handover || demotion_comes_first(plan)) return false;
   // The temporary files of one query can fill the disk for a moment, so wait before handing over.
   const auto patience =
       std::max(since + times::lasting_problem(plan.t.loop_wait), plan.mem.disk_full_left_at + 1min);
-  if (plan.now < patience) {
-    plan.wake_at(patience);
-    return false;
-  }
+  if (plan.waits_until(patience)) return false;
   NodeName asked;
   for (const auto& member : plan.cluster->members) {
     // Skip Patroni's nodes, because they do not report their free disk space. Their `home` is
@@ -468,7 +463,7 @@ bool unconfirmed(Plan& plan) {
 }
 
 bool keep_lock(Plan& plan) {
-  if (!plan.lock_held || !plan.node->accepts_writes()) return false;
+  if (!plan.leads_as_primary()) return false;
   const bool commits_wait =
       plan.mem.too_few_standbys_since != TimePoint{} || !plan.node->problem.empty() ||
       std::ranges::any_of(plan.node->wal_senders,
@@ -499,13 +494,12 @@ bool keep_without_store(Plan& plan) {
 
 // Keeps the lock, because another member may not know the other site's restore_command.
 bool promotion_paused(Plan& plan) {
-  if (!plan.promotes_after_pause() || plan.node->role != NodeView::Role::replica) return false;
+  if (!plan.promotes_after_pause() || !plan.is_replica()) return false;
   return plan.say("paused: this standby leader is promoted after `spiloctl resume`");
 }
 
 bool give_back(Plan& plan) {
-  if (!plan.lock_mine || plan.leads_standby || plan.node->role != NodeView::Role::replica)
-    return false;
+  if (!plan.lock_mine || plan.leads_standby || !plan.is_replica()) return false;
   if (plan.paused && plan.request.candidate != plan.id.node) {
     // A person has made the paused primary a replica, so `status` must not name it any longer.
     const bool named = plan.cluster->status.paused == plan.id.node;
@@ -529,8 +523,7 @@ bool give_back(Plan& plan) {
 }
 
 bool promote(Plan& plan) {
-  if (!plan.lock_held || plan.leads_standby || plan.node->role != NodeView::Role::replica)
-    return false;
+  if (!plan.lock_held || plan.leads_standby || !plan.is_replica()) return false;
   if (!plan.f.guard_ready)
     return plan.say("not promoting yet, the guard is not ready: {}", plan.f.guard_problem);
   if (!plan.may_open_for_writes()) return plan.say("not promoting before the lease is renewed");
@@ -539,7 +532,7 @@ bool promote(Plan& plan) {
   const auto& node = *plan.node;
   if (restores_other_site(plan)) {
     plan.wake_at(node.observed_at + 200ms);
-    if (plan.now >= node.observed_at + 200ms) plan.emit_once(InFlight::observe, ObservePostgres{});
+    if (plan.now >= node.observed_at + 200ms) plan.observe();
     return plan.say("not promoting yet: this server still restores WAL from the archive, now at {}",
                     spilo::to_text(node.replayed));
   }

@@ -74,7 +74,7 @@ bool race_evidence(Plan& plan) {
   // The observation of PostgreSQL must be newer than the loss of the leader. Otherwise this node
   // would compare an outdated WAL position with the positions of the other members.
   if (plan.node->observed_at < plan.mem.unlocked_since) {
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+    plan.observe();
     return plan.say("no node leads; checking PostgreSQL before the election");
   }
   // The rule race-promised needs no store, and does not take the lock.
@@ -94,8 +94,7 @@ bool race_evidence(Plan& plan) {
 
 // Without a guard this node would not be promoted, so it does not take the lock.
 bool race_unguarded(Plan& plan) {
-  if (!plan.unlocked || plan.f.guard_ready || plan.node->role != NodeView::Role::replica ||
-      plan.standby != nullptr)
+  if (!plan.unlocked || plan.f.guard_ready || !plan.is_replica() || plan.standby != nullptr)
     return false;
   return plan.say("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
 }

@@ -51,7 +51,7 @@ bool note_standby(Plan& plan) {
 }
 
 bool has_upstream(const Plan& plan) {
-  return (plan.leader_other && plan.node->role == NodeView::Role::replica) ||
+  return (plan.leader_other && plan.is_replica()) ||
          (plan.leads_standby && plan.cluster->term.follows_outside);
 }
 
@@ -90,7 +90,7 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (!plan.synchronous && (plan.cluster->losses.empty() || plan.standby != nullptr)) return false;
   // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
   // hold back a standby that commits wait for.
-  const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  const bool waited_for = plan.is_voter();
   if (!node.problem.empty()) return waited_for;
   // During a pause, also hold back an asynchronous replica that may have WAL which the leader lacks. The
   // leader could choose this replica as a synchronous standby.
@@ -129,7 +129,7 @@ bool match_history(Plan& plan) {
   // Observe PostgreSQL again: since the last observation it may have received more WAL from the
   // last primary.
   if (plan.node->observed_at < plan.cluster->read_started) {
-    plan.emit_once(InFlight::observe, ObservePostgres{});
+    plan.observe();
     return plan.say("checking PostgreSQL before it follows {}", plan.cluster->leader->holder.str());
   }
   const auto* leader = plan.leader_member();
@@ -148,8 +148,7 @@ bool match_history(Plan& plan) {
                        stands != TimePoint{} && plan.now >= stands + streaming_patience;
   if ((plan.node->replays_own_log || plan.node->replays) && !held_up) {
     plan.wake_at(plan.node->observed_at + 200ms);
-    if (plan.now >= plan.node->observed_at + 200ms)
-      plan.emit_once(InFlight::observe, ObservePostgres{});
+    if (plan.now >= plan.node->observed_at + 200ms) plan.observe();
     return plan.say("replaying the WAL that this server has, before following {}",
                     leader->name.str());
   }
@@ -248,10 +247,7 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto tried = last ? last->finished : plan.mem.started_at;
   const auto at =
       tried + (to_standby ? std::clamp<Duration>(tried - since, 5s, follow_pause) : follow_pause);
-  if (plan.now < at) {
-    plan.wake_at(at);
-    return false;
-  }
+  if (plan.waits_until(at)) return false;
   plan.start(Task{.kind = TaskKind::follow,
                   .upstream = upstream,
                   .reason = to_standby ? "no host there accepted writes"
@@ -284,7 +280,7 @@ Upstream next_upstream(Plan& plan) {
   auto leader = leader_of(plan);
   const auto* source = plan.cluster->member(wanted.name);
   auto& since = plan.mem.source_lags_since;
-  const bool waited_for = plan.synchronous && plan.cluster->sync.names(plan.id.node);
+  const bool waited_for = plan.is_voter();
   const bool at_leader = follows(plan, leader) || (since != TimePoint{} && hides_upstream(plan));
   // A synchronous standby can confirm commits only at the leader, so it returns there.
   if (source == nullptr || leader.conn_url.empty() || wanted.name == leader.name ||
@@ -412,10 +408,7 @@ bool rejoin(Plan& plan) {
       !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
   const auto since =
       plan.mem.not_streaming_since + (restores ? archive_patience : streaming_patience);
-  if (plan.now < since) {
-    plan.wake_at(since);
-    return false;
-  }
+  if (plan.waits_until(since)) return false;
   auto upstream = next_upstream(plan);
   auto name = plan.leads_standby ? upstream.name.str() : plan.cluster->leader->holder.str();
   const auto& last = plan.f.last_task;
@@ -554,7 +547,7 @@ bool secondary(Plan& plan) {
   if (!plan.leader_other) return false;
   // A primary without the lock continues to run only while the cluster is paused. Otherwise the
   // rule lock-taken has already killed it.
-  if (plan.node->role == NodeView::Role::primary)
+  if (plan.is_primary())
     return plan.say("continue to run as primary without lock: {} has it",
                     plan.cluster->leader->holder.str());
   if (!plan.f.store_answers)
@@ -590,8 +583,7 @@ bool secondary(Plan& plan) {
 bool own_history(Plan& plan) {
   const auto& own = plan.mem.own_history;
   if (!own || !plan.leader_other) return false;
-  if (plan.paused && (own->promoted_by_hand() || plan.node->role != NodeView::Role::replica))
-    return false;
+  if (plan.paused && (own->promoted_by_hand() || !plan.is_replica())) return false;
   const auto again = own->compared_at + compare_pause;
   if (!plan.paused && (own->term != plan.cluster->term.number || plan.now >= again)) {
     const auto leader = leader_of(plan);

@@ -30,8 +30,8 @@ void note_status(Plan& plan, const ClusterMemory& last, bool forgotten) {
   // Without synchronous mode, only `status` shows that a backup is older than a new member.
   const bool written_anyway = next.newest_grant != last.newest_grant || next.sync != last.sync ||
                               (!forgotten && next.members != last.members);
-  const bool voter_due = plan.synchronous && plan.cluster->sync.names(plan.id.node) &&
-                         plan.now >= plan.mem.status_noted_at + status_noted_every;
+  const bool voter_due =
+      plan.is_voter() && plan.now >= plan.mem.status_noted_at + status_noted_every;
   // A leader has written `status` together with the release of its lock.
   const bool due = voter_due || plan.cluster->term.released_by(plan.id.node);
   next.status = written_anyway || due ? plan.cluster->status_version : last.status;
@@ -61,10 +61,10 @@ bool shares_history(const Plan& plan) {
 
 // Notes that these data are a replica's: see waits_with_own_wal().
 void note_followed(Plan& plan, const ClusterMemory& last) {
-  if (plan.lock_held && plan.node->accepts_writes()) return;
+  if (plan.leads_as_primary()) return;
   // A replica can also get all its WAL from an archive, so it need not stream.
-  const bool follows = (plan.leader_other || plan.standby != nullptr) && plan.node->running() &&
-                       plan.node->role == NodeView::Role::replica;
+  const bool follows =
+      (plan.leader_other || plan.standby != nullptr) && plan.node->running() && plan.is_replica();
   plan.mem.remembered.followed = follows ? plan.node->timeline : last.followed;
   plan.mem.remembered.followed_home = follows ? plan.node->home : last.followed_home;
   // A cascading replica can also stream a timeline that a person has begun on its upstream.
@@ -84,7 +84,7 @@ bool has_left_leader(Plan& plan) {
     return false;
   // An older read may lack the grant of a new leader, whose timeline this replica already has.
   if (plan.cluster->read_started >= plan.mem.on_timeline_since) return true;
-  if (!plan.f.cluster_stale) plan.emit_once(InFlight::read_cluster, ReadCluster{});
+  if (!plan.f.cluster_stale) plan.read_store();
   return false;
 }
 
@@ -131,7 +131,7 @@ bool has_timeline_by_hand(Plan& plan) {
   const bool second = plan.paused && plan.node->accepts_writes() &&
                       (outlived || (leader != nullptr && leader->role == "primary"));
   return (second || plan.node->remembered.newest_grant != 0) &&
-         (plan.node->role == NodeView::Role::primary || has_left_leader(plan));
+         (plan.is_primary() || has_left_leader(plan));
 }
 
 }  // namespace
@@ -159,8 +159,8 @@ void remember_cluster(Plan& plan) {
     plan.mem.shared_history = false;
     if (!plan.f.task) plan.mem.own_history.reset();
   }
-  if (plan.node->data_dir != NodeView::DataDir::initialized) return;
-  if (plan.node->role == NodeView::Role::primary) {
+  if (!plan.is_initialized()) return;
+  if (plan.is_primary()) {
     plan.mem.had_primary_data = true;
     plan.mem.primary_data_timeline = plan.node->timeline;
   }

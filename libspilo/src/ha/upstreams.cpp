@@ -74,7 +74,7 @@ bool answers_as_primary(Plan& plan, const Member& leader) {
 CopySource copy_source(Plan& plan) {
   // `sync` says that this node has every acknowledged commit. This must still be true after the
   // copy. So copy from the leader, the only node that surely has every commit.
-  if (plan.synchronous && plan.cluster->sync.names(plan.id.node)) return {leader_of(plan), {}};
+  if (plan.is_voter()) return {leader_of(plan), {}};
   const auto& last = plan.f.last_task;
   const auto refused = last && last->failure && last->task.kind == TaskKind::clone
                            ? last->task.upstream.name
@@ -143,7 +143,7 @@ Upstream upstream_of(const Plan& plan) {
   // A synchronous standby starts with the leader as its upstream. The member in its tag may be promoted
   // next, and would count this standby's confirmations before is_unmatched() has checked its WAL.
   const bool runs = plan.node != nullptr && plan.node->running();
-  if (!runs && plan.synchronous && plan.cluster->sync.names(plan.id.node)) return leader_of(plan);
+  if (!runs && plan.is_voter()) return leader_of(plan);
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags))
     return at(plan, source);
   return leader_of(plan);
