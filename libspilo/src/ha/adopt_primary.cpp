@@ -45,15 +45,14 @@ bool is_new_server(const Plan& plan) {
          (plan.node->remembered.led_server.empty() && !has_granted_address(plan));
 }
 
-// Returns true if this primary must not take the lock of a paused leader, because it may be a copy of
-// that leader. A service starts such a server when a clone of the leader's machine boots.
+// Returns true if this primary must not take the lock of a paused leader, because it may be a copy
+// of that leader. A service starts such a server when a clone of the leader's machine boots.
 bool may_be_clone(Plan& plan) {
   const auto& grant = plan.cluster->term;
   if (plan.paused && plan.node->process == NodeView::Process::starting)
     return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
   // A server that hangs or refuses the agent's login does not tell whether it has led.
-  const bool unproven =
-      is_new_server(plan) || !plan.node->accepts_writes() || !plan.node->problem.empty();
+  const bool unproven = is_new_server(plan) || !plan.server_answers() || !plan.is_primary();
   const bool by_name = grant.holder == plan.id.node && !grant.released &&
                        (plan.paused ? unproven : is_new_server(plan));
   const bool here = has_granted_address(plan);
@@ -65,8 +64,9 @@ bool may_be_clone(Plan& plan) {
         plan.id.node.str());
   // A promotion by hand begins a new timeline. A primary on the last leader's timeline is a copy,
   // unless that leader was only renamed.
-  const bool copy = !grant.holder.empty() && grant.holder != plan.id.node && !grant.released &&
-                    (unproven || !here) && plan.node->timeline == plan.cluster->newest_timeline();
+  const bool other_led = !grant.holder.empty() && grant.holder != plan.id.node && !grant.released;
+  const bool copy =
+      other_led && (unproven || !here) && plan.node->timeline == plan.cluster->newest_timeline();
   if (copy && plan.paused && !named)
     return plan.say(
         "not taking the lock: this server may be a copy of {}, the last leader. If so, stop its "
@@ -75,14 +75,13 @@ bool may_be_clone(Plan& plan) {
         plan.id.node.str());
   const bool may_wait = plan.paused || (plan.cluster->status.paused == plan.id.node &&
                                         plan.now < plan.mem.started_at + plan.t.retry_timeout);
-  if (by_name && may_wait && !plan.busy(InFlight::acquire) && others_stream_elsewhere(plan)) {
-    ask_again(plan, NodeName(), times::observe_changes);
-    return plan.say(
-        "not taking the lock: a member may stream from another server with the name {}. If this "
-        "machine is a clone, stop its PostgreSQL",
-        plan.id.node.str());
-  }
-  return false;
+  if (!by_name || !may_wait || plan.busy(InFlight::acquire) || !others_stream_elsewhere(plan))
+    return false;
+  ask_again(plan, NodeName(), times::observe_changes);
+  return plan.say(
+      "not taking the lock: a member may stream from another server with the name {}. If this "
+      "machine is a clone, stop its PostgreSQL",
+      plan.id.node.str());
 }
 
 // Returns the position at which this primary has left the last leader's timeline. Returns zero if
@@ -94,13 +93,13 @@ Lsn left_leader_at(const Plan& plan) {
 }
 
 // Whether this primary had the last leader's commits when it was promoted. That leader continues
-// without its lock during a pause, but then writes no `status`. So only the members show its position.
+// without its lock during a pause, but then writes no `status`. So only members show its position.
 bool had_commits_of_leader(const Plan& plan, const Probes& probes) {
   const auto left_at = left_leader_at(plan);
   const auto& sync = plan.cluster->sync;
   auto end = plan.cluster->status.optime;
-  // A leader that released the lock has recorded the end of its log. A switchover must lose nothing,
-  // so no lag is allowed.
+  // A leader that released the lock has recorded the end of its log. A switchover must lose
+  // nothing, so no lag is allowed.
   const auto& term = plan.cluster->term;
   if (term.released && term.end != Lsn{}) return left_at >= std::max(end, term.end);
   const bool own_vote =
@@ -153,8 +152,10 @@ bool leaves_lock_to_paused(Plan& plan) {
   const auto& sync = plan.cluster->sync;
   const bool complete = plan.synchronous && sync.quorum == 0 && sync.names(plan.id.node) &&
                         has_all_commits(plan, plan.id.node);
-  if (!complete && !plan.mem.own_history && !plan.restored && !plan.mem.store_went_back &&
-      !plan.node->history.empty() && plan.is_forgotten(plan.node->timeline))
+  const bool store_is_intact = !plan.restored && !plan.mem.store_went_back;
+  const bool by_hand =
+      store_is_intact && !plan.node->history.empty() && plan.is_forgotten(plan.node->timeline);
+  if (by_hand && !complete && !plan.mem.own_history)
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
   return plan.say(
       "not taking the lock: this primary may lack commits of {}, the last leader. To keep them "
@@ -164,14 +165,13 @@ bool leaves_lock_to_paused(Plan& plan) {
       plan.id.node.str());
 }
 
-// Ends a primary that a person or a service has started while this node joins another leader. A copy can
-// take hours, and that leader may continue in failsafe mode without a key.
+// Ends a primary that a person or a service has started while this node joins another leader. A
+// copy can take hours, and that leader may continue in failsafe mode without a key.
 bool ends_primary_beside_task(Plan& plan) {
   const auto& running = *plan.f.task;
   const bool joins = plan.task_running(TaskKind::rejoin) || plan.task_running(TaskKind::clone);
-  if (!joins || running.leader.empty() || running.leader == plan.id.node || plan.paused ||
-      was_paused(plan))
-    return false;
+  const bool other_leads = !running.leader.empty() && running.leader != plan.id.node;
+  if (!joins || !other_leads || plan.paused || was_paused(plan)) return false;
   // pg_rewind and restore programs also run in the data directory.
   if (plan.node->postmaster_pid == 0 && !plan.node->running()) return false;
   plan.kill("it runs as a primary without the lock");
@@ -179,24 +179,65 @@ bool ends_primary_beside_task(Plan& plan) {
                   running.leader.str());
 }
 
+// Decides for a primary in a store that has no grant. If this returns false, the caller decides.
+bool adopt_without_grant(Plan& plan) {
+  const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
+  for (const auto* peer : probes.answers)
+    if (runs_as_primary(*peer)) {
+      plan.kill("another primary runs");
+      return plan.say("ending PostgreSQL: {} runs as a primary too", peer->node.str());
+    }
+  if (!probes.waiting_for.empty())
+    return plan.say("asking {} before taking the lock", probes.waiting_for.str());
+  // All members must first report to this store. This server may be an old primary that was started
+  // by hand or at boot, and a member may have newer data. The members may also still use another
+  // store or `scope`, and elect a leader there.
+  if (!others_may_have_more(plan, plan.mem.started_at)) {
+    plan.take_lock();
+    return plan.say("taking the lock for the primary that runs here already");
+  }
+  // The lease of the agent's previous run still protects this server.
+  if (!plan.waits_until(plan.f.guard_deadline - times::orderly_stop(plan.t.ttl))) return false;
+  // A member whose server was still starting has not told its position.
+  ask_again(plan, NodeName(), times::observe_changes);
+  return plan.say(
+      "not taking the lock: the store does not know this cluster, and a member has not "
+      "reported, or has newer data. Check `scope`, `namespace` and the store's address");
+}
+
+// Whether this primary has the data with which this node has led under the last grant.
+bool has_data_of_own_grant(const Plan& plan) {
+  const auto& status = plan.cluster->status;
+  const bool led_in_pause = status.paused == plan.id.node;
+  // During a pause a person may have restarted the leader's server, and the others have waited.
+  // A server at another address may be a clone of a leader that is cut off.
+  const bool has_led = !is_new_server(plan) || (led_in_pause && has_granted_address(plan));
+  // The recovery of a backup begins a new timeline. A position on that timeline does not show that
+  // this server has the last leader's WAL. During a pause the operator has chosen these data.
+  const bool recovered =
+      (may_be_backup(plan) || is_outdated_backup(plan)) && !led_in_pause &&
+      plan.node->timeline > std::max(plan.cluster->newest_timeline(), TimelineId{1});
+  return plan.node->last_lsn() >= status.optime && !plan.timeline_too_old() && has_led &&
+         !recovered;
+}
+
 }  // namespace
 
-// Whether this server only counts as a primary because the disk has told a new agent nothing about it
-// yet. If the server led before, its lease ends it: see lease_over().
+// Whether this server only counts as a primary because the disk has told a new agent nothing about
+// it yet. If the server led before, its lease ends it: see lease_over().
 bool role_is_assumed(const Plan& plan) {
   return !plan.f.task && plan.node != nullptr && plan.node->postmaster_pid == 0 &&
          plan.node->data_dir == NodeView::DataDir::unusable;
 }
 
-// Whether the store has no configuration, and the cluster was paused when this node last saw it. The
-// store was emptied, or the agents were configured to use another one.
+// Whether the store has no configuration, and the cluster was paused when this node last saw it.
+// The store was emptied, or the agents were configured to use another one.
 bool was_paused(const Plan& plan) {
   return (plan.cluster == nullptr || !plan.cluster->config) && plan.paused_when_last_seen();
 }
 
-// Decides what happens to a primary that the agent finds without a lock at its start: the node
-// takes the lock, or the server is stopped. Either the lease of that primary has expired, or the
-// store does not know the cluster yet.
+// Takes the lock for a primary that the agent finds without one at its start, or stops that server.
+// Either its lease has expired, or the store does not know the cluster yet.
 bool adopt_primary(Plan& plan) {
   if (!plan.unlocked || !plan.writable || plan.mem.was_primary) return false;
   if (plan.f.task) return ends_primary_beside_task(plan);
@@ -226,55 +267,17 @@ bool adopt_primary(Plan& plan) {
     return plan.say("taking the lock for the primary that runs here, paused");
   }
   if (was_paused(plan)) return adopt_paused(plan);
-  if (!plan.cluster->term.has_grant() && !plan.timeline_too_old()) {
-    const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
-    for (const auto* peer : probes.answers)
-      if (runs_as_primary(*peer)) {
-        plan.kill("another primary runs");
-        return plan.say("ending PostgreSQL: {} runs as a primary too", peer->node.str());
-      }
-    if (!probes.waiting_for.empty())
-      return plan.say("asking {} before taking the lock", probes.waiting_for.str());
-    // All members must first report to this store. This server may be an old primary that was started
-    // by hand or at boot, and a member may have newer data. The members may also still use another store
-    // or `scope`, and elect a leader there.
-    if (!others_may_have_more(plan, plan.mem.started_at)) {
-      plan.take_lock();
-      return plan.say("taking the lock for the primary that runs here already");
-    }
-    // The lease of the agent's previous run still protects this server.
-    if (const auto until = plan.f.guard_deadline - times::orderly_stop(plan.t.ttl);
-        plan.now < until) {
-      plan.wake_at(until);
-      // A member whose server was still starting has not told its position.
-      ask_again(plan, NodeName(), times::observe_changes);
-      return plan.say(
-          "not taking the lock: the store does not know this cluster, and a member has not "
-          "reported, or has newer data. Check `scope`, `namespace` and the store's address");
-    }
-  }
-  // If the last grant of the lock was ours, no other node has led since, so this server should have
-  // the newest data. Once its WAL position confirms this, take the lock again instead of stopping
-  // the server.
   const auto& term = plan.cluster->term;
+  if (!term.has_grant() && !plan.timeline_too_old() && adopt_without_grant(plan)) return true;
+  // If the last grant was ours, no other node has led since, so this server should have the newest
+  // data. Once its WAL position confirms this, take the lock again instead of stopping the server.
   const auto patience = plan.mem.started_at + plan.t.retry_timeout;
   const bool in_time = plan.now < patience || plan.busy(InFlight::acquire);
   if (term.holder == plan.id.node && !term.released && !term.follows_outside && in_time) {
     plan.wake_at(patience);
     if (!plan.node->accepts_writes())
       return plan.say("waiting for PostgreSQL's WAL position before taking the lock again");
-    // During a pause a person may have restarted the leader's server, and the others have waited.
-    // A server at another address may be a clone of a leader that is cut off.
-    const bool has_led = !is_new_server(plan) ||
-                         (plan.cluster->status.paused == plan.id.node && has_granted_address(plan));
-    // The recovery of a backup begins a new timeline. A position on that timeline does not show that
-    // this server has the last leader's WAL. During a pause the operator has chosen these data.
-    const bool recovered =
-        (may_be_backup(plan) || is_outdated_backup(plan)) &&
-        plan.cluster->status.paused != plan.id.node &&
-        plan.node->timeline > std::max(plan.cluster->newest_timeline(), TimelineId{1});
-    if (plan.node->last_lsn() >= plan.cluster->status.optime && !plan.timeline_too_old() &&
-        has_led && !recovered) {
+    if (has_data_of_own_grant(plan)) {
       plan.take_lock();
       return plan.say("taking the lock for the primary that runs here; no other node has held it");
     }

@@ -1,5 +1,4 @@
-// Which other members can take over from this node: the questions to them, and what their answers
-// mean.
+// Which other members can take over from this node: the questions, and what the answers mean.
 #include "plan.hpp"
 
 namespace spilo::ha {
@@ -35,12 +34,10 @@ Probes probe(Plan& plan, const std::vector<const Member*>& who, TimePoint since)
   for (const auto* member : who) {
     const auto open = plan.f.asked.find(member->name);
     const auto answered = plan.f.peers.find(member->name);
-    // The last leader has probably lost the lock because of a failure, and can't answer either. So
-    // wait for its answer only briefly.
+    // Wait only briefly for the last leader: it has probably failed, and can't answer.
     const Duration patience = member->name == plan.mem.last_leader ? 200ms : 1s;
     const bool told = answered != plan.f.peers.end() && answered->second.asked_at >= since;
-    // On a busy machine, the agent might answer before its server has told its position. So ask
-    // again for a short time.
+    // Ask again briefly: a busy agent might answer before its server has told its position.
     const bool may_tell_more = told && answered->second.late && plan.now < since + patience;
     if (told && !may_tell_more) {
       probes.answers.push_back(&answered->second);
@@ -49,10 +46,7 @@ Probes probe(Plan& plan, const std::vector<const Member*>& who, TimePoint since)
     ask_once(plan, *member);
     const auto asked = open == plan.f.asked.end() ? plan.now : open->second;
     const auto until = told ? since + patience : std::max(asked, since) + patience;
-    if (plan.now < until) {
-      probes.waiting_for = member->name;
-      plan.wake_at(until);
-    }
+    if (plan.waits_until(until)) probes.waiting_for = member->name;
   }
   return probes;
 }
@@ -91,8 +85,8 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
   const bool branched_early = member != nullptr && member->branched_early;
   if (!named && (branched_early || plan.lacks_kept_commits(peer.node, peer.timeline)))
     return fmt::format("{} lacks commits that only this site has", peer.node.str());
-  // A restarted candidate can't stream before it has replayed its WAL files. So these files count only if
-  // the standby leader receives nothing either.
+  // A restarted candidate can't stream before it has replayed its WAL files. So these files count
+  // only if the standby leader receives nothing either.
   const bool files_count = plan.leads_standby && !plan.node->streaming;
   if (peer.lsn < required && !(files_count && peer.wal_end >= required))
     return fmt::format("{} has WAL up to {}, and needs {} more bytes to lead",
@@ -112,8 +106,7 @@ std::string cannot_lead(const Plan& plan, const PeerStatus& peer, Lsn required) 
 
 Candidates find_candidate(Plan& plan, const NodeName& only, Lsn required, TimePoint since) {
   std::vector<const Member*> who;
-  // If this primary has shut down, a member that has the primary's whole log has every commit,
-  // whatever `sync` says.
+  // A member with the whole log of this stopped primary has every commit, whatever `sync` says.
   const bool whole_log = plan.log_is_complete() && required == plan.node->checkpoint_end;
   const auto may_lead = [&](const Member& member) {
     const bool by_hand = plan.request.leader.empty() && plan.request.candidate == member.name;
@@ -129,20 +122,15 @@ Candidates find_candidate(Plan& plan, const NodeName& only, Lsn required, TimePo
   };
   for (const auto* peer : probes.answers) {
     const auto problem = cannot_lead(plan, *peer, required);
-    if (!problem.empty()) {
+    if (!problem.empty())
       candidates.problems += (candidates.problems.empty() ? "" : "; ") + problem;
-    } else if (candidates.best == nullptr || rank(*peer) > rank(*candidates.best)) {
+    else if (candidates.best == nullptr || rank(*peer) > rank(*candidates.best))
       candidates.best = peer;
-    }
   }
-  // Wait briefly for the answer of a synchronous standby, because it can lead without another write
-  // to `sync`.
-  const auto patience = since + times::better_candidate;
-  if (candidates.best != nullptr && !std::get<0>(rank(*candidates.best)) &&
-      !candidates.waiting_for.empty() && plan.now < patience) {
-    plan.wake_at(patience);
+  // Wait briefly for a synchronous standby, because it can lead without another write to `sync`.
+  if (candidates.best != nullptr && !has_all_commits(plan, candidates.best->node) &&
+      !candidates.waiting_for.empty() && plan.waits_until(since + times::better_candidate))
     candidates.best = nullptr;
-  }
   if (candidates.best == nullptr && candidates.waiting_for.empty() && candidates.problems.empty())
     candidates.problems = !who.empty()   ? who.front()->name.str() + " has not answered in time"
                           : only.empty() ? "no other member may lead"

@@ -1,51 +1,48 @@
-// If the data of a former leader were replaced by older ones, from a backup or a snapshot of its
-// disk, another member might still have the newer log. So this node must not lead with the older
-// data.
+// A former leader must not lead after its data were replaced by older ones, from a backup or a
+// snapshot of its disk. Another member might still have the newer log.
 #include "plan.hpp"
 
 namespace spilo::ha {
 namespace {
 
-// Returns the end of the log with which this node last led, as this agent saw it or as the store
-// shows it. Zero: unknown.
+// The end of the log with which this node last led, from memory or from the store. Zero: unknown.
 LogPosition last_led(const Plan& plan) {
   const auto& cluster = *plan.cluster;
   const auto& seen = plan.mem.led_until;
   if (cluster.term.holder != plan.id.node) return seen;
-  // If `history` does not show this node's promotion yet, the position in `status` is still that of
-  // an earlier leader.
+  // Until `history` shows this node's promotion, the position in `status` is an earlier leader's.
   // No promotion begins timeline 1, so a primary on it has written `status` itself.
   const auto& history = cluster.history;
   const bool first = cluster.term.lsn == Lsn{} || plan.is_primary();
-  // The name in `history` is outdated if the leader was renamed. But a primary on the last timeline in
-  // `history` has written `status`, too.
+  // The name in `history` is outdated if the leader was renamed. But a primary on the last timeline
+  // in `history` has written `status`, too.
   const bool on_last = plan.is_primary() && plan.node->timeline == cluster.timeline();
   const bool was_promoted = history && !history->empty()
                                 ? history->back().new_leader == plan.id.node.str() || on_last
                                 : plan.node->timeline == TimelineId{1} && first;
   LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}), cluster.status.optime};
-  // In failsafe mode this node has told its position only to the members. A stopped primary is started
-  // without an election, so has_its_commits() does not check that position.
+  // In failsafe mode this node has told its position only to the members. A stopped primary is
+  // started without an election, so has_its_commits() does not check that position.
   std::map<NodeName, Lsn> told;
   plan.mem.unrecorded.raise(told, cluster.term.number);
   if (plan.node->down()) stored.lsn = std::max(stored.lsn, told[plan.id.node]);
-  // After a restore of the store, a new grant can name a timeline that `history` lacks. The position
-  // in `status` is then from an earlier timeline, and a failover may have lost that WAL.
+  // After a restore of the store, a new grant can name a timeline that `history` lacks. The
+  // position in `status` is then from an earlier timeline, and a failover may have lost that WAL.
   if (stored.timeline > std::max(cluster.timeline(), TimelineId{1})) stored.lsn = Lsn{};
   return was_promoted && is_older(seen, stored, false) ? stored : seen;
 }
 
 // Whether this node's data must be compared with last_led().
 bool age_matters(const Plan& plan) {
-  // The key `failsafe` also lists members that are away for longer, but exists only in failsafe mode.
+  if (plan.restored || plan.mem.bootstrapped_here || plan.id.plant.no_age_check) return false;
+  // The key `failsafe` also lists long-absent members, but exists only in failsafe mode.
   const bool has_others = !plan.mem.remembered.members.empty() ||
                           (plan.cluster->failsafe && plan.cluster->failsafe->size() > 1);
-  return has_others && !plan.cluster->term.follows_outside && !plan.restored &&
-         plan.standby == nullptr && !plan.mem.bootstrapped_here && !plan.id.plant.no_age_check;
+  return has_others && !plan.cluster->term.follows_outside && plan.standby == nullptr;
 }
 
-// True if the present data are from a time when this node was a replica. They are then on an older
-// timeline than the one on which this node has led. A demoted site may have discarded that timeline.
+// True if the present data are from a time when this node was a replica. Their timeline is then
+// older than the one on which this node has led. A demoted site may have discarded that timeline.
 bool was_set_back_to_replica(const Plan& plan) {
   return plan.is_replica() && plan.outside == nullptr && !plan.cluster->term.follows_outside &&
          plan.node->timeline < plan.mem.led_until.timeline;
@@ -56,36 +53,43 @@ bool was_set_back_to_replica(const Plan& plan) {
 bool was_replaced_by_copy(const Plan& plan) {
   const auto& node = *plan.node;
   const auto& before = plan.mem.led_home;
-  return node.down() && node.role == NodeView::Role::primary && !before.empty() &&
-         !node.home.empty() && !same_data(before, node.home);
+  if (!node.down() || !plan.is_primary()) return false;
+  return !before.empty() && !node.home.empty() && !same_data(before, node.home);
 }
 
 // Returns a member that has more WAL than this leader of a standby cluster, which is to be
-// promoted. The leader keeps the lock during `reinit`, and its new copy can be an old backup. A former
-// standby leader can also return with WAL that the present one never got.
+// promoted. The leader keeps the lock during `reinit`, and its new copy can be an old backup. A
+// former standby leader can also return with WAL that the present one never got.
 const Member* ahead_of_standby_leader(const Plan& plan) {
   const auto& node = *plan.node;
-  if (plan.standby != nullptr || !plan.cluster->term.follows_outside ||
-      node.role != NodeView::Role::replica || !node.running() || node.last_lsn() == Lsn{})
-    return nullptr;
+  if (plan.standby != nullptr || !plan.cluster->term.follows_outside) return nullptr;
+  if (!plan.is_replica() || !node.running() || node.last_lsn() == Lsn{}) return nullptr;
   // While our position advances, a member's key can be newer than our observation. Otherwise every
-  // record that the member has replayed counts. The member's received WAL can end with an incomplete record.
+  // record that the member has replayed counts. Its received WAL can end inside a record.
   const bool at_end = !node.streaming && !node.replays_own_log;
   const auto has_more = [&](const Member& member) {
-    if (member.branched_early || plan.lacks_kept_commits(member.name, member.timeline))
+    if (!member.own_history.empty() || member.branched_early) return false;
+    if (member.timeline < node.timeline || plan.lacks_kept_commits(member.name, member.timeline) ||
+        plan.is_given_up(member.name, member.timeline, member.xlog_location))
       return false;
-    // A restored store may have forgotten a promotion of this site. This leader can then have a higher
-    // position from the other site, and still lack the commits on the member's timeline.
+    // A restored store may have forgotten a promotion of this site. This leader can then have a
+    // higher position from the other site, and still lack the commits on the member's timeline.
     if (member.timeline > node.timeline && !plan.cluster->term.own_history) return true;
     return node.end_of_wal_files() < plan.within_lag_of(member.xlog_location) ||
            (at_end && node.last_lsn() < member.replay_lsn);
   };
   for (const auto& member : plan.cluster->members)
     if (member.name != plan.id.node && member.state == "running" && !member.tags.nofailover &&
-        member.own_history.empty() && member.timeline >= node.timeline &&
-        !plan.is_given_up(member.name, member.timeline, member.xlog_location) && has_more(member))
+        has_more(member))
       return &member;
   return nullptr;
+}
+
+// Like give_lock_up(), but this node's data may still win the election.
+bool leave_lock_to_election(Plan& plan, const std::string& why) {
+  give_lock_up(plan, why);
+  plan.mem.older_data.clear();
+  return true;
 }
 
 }  // namespace
@@ -102,9 +106,9 @@ bool may_lack_wal_of_site(const Plan& plan) {
   const auto& node = *plan.node;
   // After a rewind to the other site's timeline, `status` still has a position in the removed WAL.
   if (node.timeline > plan.cluster->term.timeline) return false;
+  if (!node.down() || node.from_backup || node.last_lsn() == Lsn{}) return false;
   return plan.cluster->term.follows_outside && !plan.restored &&
-         !plan.mem.remembered.members.empty() && node.down() && !node.from_backup &&
-         node.last_lsn() != Lsn{} && node.last_lsn() < plan.cluster->status.optime;
+         !plan.mem.remembered.members.empty() && node.last_lsn() < plan.cluster->status.optime;
 }
 
 bool leader_may_have_missed_failover(const Plan& plan) {
@@ -114,7 +118,7 @@ bool leader_may_have_missed_failover(const Plan& plan) {
   // from a standby leader.
   if (node.timeline > node.remembered.streamed) return false;
   // In these cases this replica's timeline is not the other site's, or an operator has given it up.
-  if (node.role != NodeView::Role::replica || plan.mem.own_history ||
+  if (!plan.is_replica() || plan.mem.own_history ||
       plan.is_given_up(plan.id.node, node.timeline, node.last_lsn()))
     return false;
   const auto* leader = plan.leader_member();
@@ -138,8 +142,7 @@ std::string older_than_led(const Plan& plan) {
   if (!age_matters(plan)) return {};
   // A primary that starts, hangs or refuses the agent's login does not tell its position. So it is
   // unknown yet whether its data are older.
-  const bool untold = node.alive() && node.role == NodeView::Role::primary &&
-                      !(node.running() && node.problem.empty());
+  const bool untold = node.alive() && plan.is_primary() && !plan.server_answers();
   if (untold || node.replays_own_log || node.replays || node.last_lsn() == Lsn{}) return {};
   if (was_replaced_by_copy(plan))
     return "this node has led with other data than those that are in its data directory now";
@@ -154,15 +157,16 @@ std::string older_than_led(const Plan& plan) {
       to_int(led.timeline));
 }
 
-// With archive_mode, an orderly stop begins a new WAL segment. The log then ends up to 16 MB later, and
-// older data would no longer look older.
+// With archive_mode, an orderly stop begins a new WAL segment. The log then ends up to 16 MB later,
+// and older data would no longer look older.
 void stop_or_kill(Plan& plan, std::string why, bool older) {
   // The orderly stop of a server that does not answer may never end, and the replicas wait for it.
   const bool silent = !plan.node->running() && !plan.task_running(TaskKind::stop);
   // `status` lacks the WAL since the last heartbeat. So it does not prove that a server which was
   // started without the agent has the newest data.
-  if (older || silent || plan.node->never_led ||
-      (plan.cluster != nullptr && plan.node->last_lsn() < plan.cluster->status.optime))
+  const bool behind =
+      plan.cluster != nullptr && plan.node->last_lsn() < plan.cluster->status.optime;
+  if (older || silent || plan.node->never_led || behind)
     plan.kill(std::move(why));
   else
     plan.start(Task{.kind = TaskKind::stop, .reason = std::move(why)});
@@ -176,28 +180,24 @@ bool give_lock_up(Plan& plan, const std::string& why) {
   return plan.say("giving the lock away: {}", why);
 }
 
-// This rule does nothing while the cluster is paused, because an operator may replace the data on
-// purpose.
+// This rule does nothing during a pause, because an operator may replace the data on purpose.
 bool older_data(Plan& plan) {
   const auto& node = *plan.node;
   auto& given_up_at = plan.mem.behind_member_since;
   if (plan.standby != nullptr) given_up_at = TimePoint{};
   if (!plan.lock_mine && given_up_at == TimePoint::max()) given_up_at = plan.now;
   if (!plan.lock_mine || plan.paused || plan.f.task) return false;
-  if (node.down() && node.from_backup) {
-    give_lock_up(plan, "the data of this node are from a backup");
-    plan.mem.older_data.clear();  // an operator can choose these data: see waits_with_backup()
-    return true;
-  }
-  // With older data, this leader would follow the external server, and the members with this site's own
-  // commits would be rewound. A former primary would also start as a primary after `promote-cluster`.
-  const bool risks_commits = plan.cluster->term.own_history || node.role == NodeView::Role::primary;
+  // An operator can choose these data: see waits_with_backup().
+  if (node.down() && node.from_backup)
+    return leave_lock_to_election(plan, "the data of this node are from a backup");
+  // With older data, this leader would follow the external server, and the members with this site's
+  // own commits would be rewound. A former primary would also start as a primary after
+  // `promote-cluster`. The election compares the positions: see race_behind().
+  const bool risks_commits = plan.cluster->term.own_history || plan.is_primary();
   if (risks_commits && plan.lock_is_old() && !plan.busy(InFlight::acquire) &&
-      may_lack_wal_of_site(plan)) {
-    give_lock_up(plan, "the data of this node may lack WAL that other members have");
-    plan.mem.older_data.clear();  // the election compares the positions: see race_behind()
-    return true;
-  }
+      may_lack_wal_of_site(plan))
+    return leave_lock_to_election(plan,
+                                  "the data of this node may lack WAL that other members have");
   if (const auto* member = ahead_of_standby_leader(plan)) {
     const auto& named = plan.request.candidate;
     if (node.replays_own_log && named == plan.id.node) return false;
@@ -212,13 +212,11 @@ bool older_data(Plan& plan) {
     if (given_up_at == TimePoint{}) given_up_at = TimePoint::max();
     if (given_up_at > plan.now - plan.t.retry_timeout) {
       if (given_up_at != TimePoint::max()) plan.wake_at(given_up_at + plan.t.retry_timeout);
-      give_lock_up(plan, member->name.str() + " has more WAL than this server");
-      plan.mem.older_data.clear();
-      return true;
+      return leave_lock_to_election(plan, member->name.str() + " has more WAL than this server");
     }
   }
   const bool replica = was_set_back_to_replica(plan);
-  if (node.role != NodeView::Role::primary && !replica) return false;
+  if (!plan.is_primary() && !replica) return false;
   if (plan.busy(InFlight::acquire) || plan.busy(InFlight::release)) return false;
   const auto why = older_than_led(plan);
   if (why.empty()) {

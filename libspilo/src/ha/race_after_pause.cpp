@@ -1,7 +1,5 @@
 // The race rules for a replica that a person has promoted during a pause. Its agent may be down, so
 // that only its PostgreSQL can tell.
-#include <algorithm>
-
 #include "race.hpp"
 
 namespace spilo::ha {
@@ -9,8 +7,8 @@ namespace {
 
 // Whether these rules ask the server of `member`. The rule race-outlived asks the last leader.
 bool is_checked(const Plan& plan, const NodeName& member) {
-  return (plan.unlocked || plan.lock_is_old()) && !plan.paused && plan.standby == nullptr &&
-         member != plan.id.node && member != last_leader(*plan.cluster, plan.mem);
+  if (plan.paused || plan.standby != nullptr || member == plan.id.node) return false;
+  return (plan.unlocked || plan.lock_is_old()) && member != last_leader(*plan.cluster, plan.mem);
 }
 
 // Asks once a second, because no event reports the start or the end of a server without an agent.
@@ -23,14 +21,14 @@ void ask_for_role(Plan& plan, const NodeName& member, ServerOfPause& server) {
       .conn_url = server.conn_url, .patience = 300ms, .member = member, .after_pause = true});
 }
 
-// Whether this node must learn the role of `member` from its server, because its agent has not reported
-// since the pause. If this node is a primary, it does not wait, because it needs its lock.
+// Whether this node must learn the role of `member` from its server, because its agent has not
+// reported since the pause. If this node is a primary, it does not wait, because it needs its lock.
 bool needs_answer(const Plan& plan, const NodeName& member) {
   return !has_resumed(*plan.cluster, member) && !plan.node->accepts_writes();
 }
 
-// Whether the election must wait for the result of another question. One lost packet must not hide a
-// primary, and an answer counts only for 5 s after its arrival.
+// Whether the election must wait for the result of another question. One lost packet must not hide
+// a primary, and an answer counts only for 5 s after its arrival.
 bool is_unsettled(const Plan& plan, const NodeName& member, const ServerOfPause& server) {
   constexpr int silences_of_lost_machine = 3;
   if (server.answered_at == TimePoint{}) return true;
@@ -59,12 +57,10 @@ bool has_resumed(const ClusterView& cluster, const NodeName& member) {
 
 void ask_servers_of_pause(Plan& plan) {
   if (plan.cluster == nullptr || plan.node == nullptr) return;
-  for (auto& [member, server] : plan.mem.servers_of_pause) {
-    if (!is_checked(plan, member)) continue;
-    if (server.answered_at == TimePoint{} || needs_answer(plan, member) ||
-        server.led_at != TimePoint{})
+  for (auto& [member, server] : plan.mem.servers_of_pause)
+    if (is_checked(plan, member) && (server.answered_at == TimePoint{} ||
+                                     needs_answer(plan, member) || server.led_at != TimePoint{}))
       ask_for_role(plan, member, server);
-  }
 }
 
 bool race_after_pause(Plan& plan) {

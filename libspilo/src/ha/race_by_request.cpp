@@ -22,8 +22,8 @@ Probes probe_all(Plan& plan, TimePoint since) {
 // An operator can name a member with old data, because this may be the only copy that is left. But
 // this node refuses to lead while another member has newer data.
 bool newer_copy_left(Plan& plan) {
-  // If this server may have a history of its own since a loss of the store, a higher timeline number
-  // does not mean newer data. All members keep their data until an operator decides.
+  // If this server may have a history of its own since a loss of the store, a higher timeline
+  // number does not mean newer data. All members keep their data until an operator decides.
   if (parted_before_loss(plan)) return false;
   // An emptied or restored store does not know the newest timeline, so ask the members. An agent
   // may not recognise a restore, so ask before a failover, unless the leader has just handed over.
@@ -33,8 +33,7 @@ bool newer_copy_left(Plan& plan) {
   const bool forgotten =
       (plan.store_is_blank() || plan.restored || unsure) && plan.timelines_count();
   if (!plan.on_old_timeline() && !forgotten) return false;
-  // Ignore answers from before the request: a member whose server was still starting then might not
-  // have told its timeline.
+  // Ignore answers from before the request: a starting server might not have told its timeline.
   const auto since = std::max(round_began(plan), plan.mem.request_seen_at);
   const auto probes = probe_all(plan, since);
   for (const auto* peer : probes.answers) {
@@ -81,6 +80,11 @@ bool asks_about_restore(Plan& plan) {
                   probes.waiting_for.str());
 }
 
+// Whether this node keeps data that the last leader lacks, and no person has promoted it.
+bool keeps_data_beside_leader(const Plan& plan) {
+  return plan.mem.own_history && !plan.mem.own_history->promoted_by_hand();
+}
+
 // Returns the position that the log of the requested candidate must have reached:
 // - Switchover: the end of the last leader's log. That leader stored it when it released the lock.
 // - Failover without a leader: none, because the operator accepts any loss.
@@ -93,8 +97,7 @@ Lsn handed_over_at(const Plan& plan) {
   // The log of a standby leader has no end, because its server goes on receiving WAL.
   if (!plan.request.leader.empty()) return plan.standby == nullptr ? end : Lsn{};
   // The operator chooses data that the last leader lacks, so the two positions can't be compared.
-  const auto& own = plan.mem.own_history;
-  if (own && !own->promoted_by_hand()) return Lsn{};
+  if (keeps_data_beside_leader(plan)) return Lsn{};
   // The same applies to a newer timeline of the other site: see cannot_lead().
   if (plan.is_missed_by_leader(plan.id.node, plan.node->timeline, plan.node->last_lsn()))
     return Lsn{};
@@ -106,8 +109,8 @@ Lsn handed_over_at(const Plan& plan) {
   return led_then ? plan.within_lag_of(std::max({end, term.end, plan.mem.optime_heard})) : Lsn{};
 }
 
-// Applies maximum_lag_on_failover to a candidate that was named while a leader held the lock. A lost
-// leader has recorded its position only at its last heartbeat, and other members may have later WAL.
+// Applies maximum_lag_on_failover to a candidate that was named while a leader held the lock. A
+// lost leader last recorded its position at a heartbeat, and other members may have later WAL.
 bool may_lag_behind_others(Plan& plan) {
   if (plan.request.led_by.empty() || plan.cluster->term.end != Lsn{} || plan.standby != nullptr ||
       plan.confirmed_every_commit())
@@ -138,8 +141,8 @@ bool may_lag_behind_others(Plan& plan) {
          plan.say("named to lead; asking {} how much WAL it has", probes.waiting_for.str());
 }
 
-// Whether the leader has handed over in a switchover, and the candidate has not told its state since.
-// The candidate answered that leader a moment ago, so it is probably only slow.
+// Whether the leader has handed over in a switchover, and the candidate has not told its state
+// since. The candidate answered that leader a moment ago, so it is probably only slow.
 bool candidate_is_slow(Plan& plan) {
   const auto& request = plan.request;
   const auto* member = plan.cluster->member(request.candidate);
@@ -150,6 +153,68 @@ bool candidate_is_slow(Plan& plan) {
   return std::ranges::none_of(probes.answers, [](const PeerStatus* peer) {
     return peer->reachable || peer->no_data || (peer->answered && !peer->late);
   });
+}
+
+// Returns true if the named node must wait, because the last leader may still lead. That leader
+// might rely on failsafe promises, or the pause might have kept its server running.
+bool named_beside_leader(Plan& plan) {
+  const bool unlisted = overrides_failsafe(plan);
+  if (!unlisted && (!plan.paused || plan.cluster->term.released)) return false;
+  const auto others = unlisted ? listed_in_failsafe(plan) : std::vector<Member>();
+  const auto probes =
+      unlisted ? probe_now(plan, others) : probe(plan, other_members(plan), round_began(plan));
+  for (const auto* peer : probes.answers)
+    if (runs_as_primary(*peer))
+      return plan.say(
+          "named to lead, but {} answers that it runs as the primary: it leads without the "
+          "lock. Stop it first",
+          peer->node.str());
+  // The leader relies on a promise even after the member that gave it has failed or restarted.
+  const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
+  if (promised != probes.answers.end()) plan.mem.promise_reported_at = plan.now;
+  if (!probes.waiting_for.empty())
+    return plan.say("named to lead; asking {} whether it still leads", probes.waiting_for.str());
+  const auto* silent = silent_one(others, probes);
+  if (silent == nullptr) return false;
+  // The operator may be wrong: perhaps only this node does not reach the leader.
+  if (promised != probes.answers.end())
+    return plan.say(
+        "named to lead, but a leader that does not reach the store relies on the failsafe "
+        "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
+        (*promised)->node.str(),
+        silent->name.str());
+  const auto over = last_promise_over(plan);
+  if (!plan.waits_until(over)) return false;
+  return plan.say("named to lead; {} does not answer, and may lead without the store for {:.1f}s",
+                  silent->name.str(),
+                  in_seconds(over - plan.now));
+}
+
+// Decides for the node that the request names. If this returns false, later rules decide.
+bool race_as_candidate(Plan& plan) {
+  const auto& request = plan.request;
+  // After a failed promotion this node waits, unless the request is newer than the failure.
+  const bool tried = plan.mem.promote_failed_at >= plan.mem.request_seen_at;
+  if (plan.id.tags.nofailover || (tried && stands_back(plan))) return false;
+  // The log may be too short, for example if a shutdown, not the request, has released the lock.
+  if (plan.node->last_lsn() < handed_over_at(plan) || lacks_handover(plan)) return false;
+  // In a restored store, handed_over_at() is as old as the backup, so it proves nothing. The later
+  // rules compare this node with the other members. An operator can still choose kept data.
+  const bool had_leader = !request.leader.empty() || !request.led_by.empty();
+  const bool keeps_data = keeps_data_beside_leader(plan);
+  if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
+  if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
+  if (!keeps_data && may_lag_behind_others(plan)) return true;
+  if (plan.timeline_too_old())
+    return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
+                    to_int(plan.node->timeline),
+                    to_int(plan.cluster_timeline()));
+  if (newer_copy_left(plan)) return true;
+  // With quorum commit, only the answers of the synchronous standbys show whether this node has
+  // every commit. A later rule, acquire-lock, asks them. A manual failover does not wait for
+  // these answers, because the operator accepts a loss of commits.
+  if (plan.synchronous && plan.cluster->sync.quorum > 0 && !request.leader.empty()) return false;
+  return named_beside_leader(plan) || take(plan, "this node was named to lead");
 }
 
 }  // namespace
@@ -167,19 +232,16 @@ bool lacks_handover(const Plan& plan) {
   return leader == nullptr || leader->state != "running";
 }
 
-// Patroni's nodes leave the lock to the named candidate without a time limit. So a candidate
-// deletes the request if it still has no lock 2 s after it could have taken the lock. Then all
-// nodes can take it.
+// Patroni's nodes wait for the named candidate without a limit. So a candidate that still has no
+// lock 2 s after it could have taken it deletes the request, and all nodes can race again.
 bool race_named(Plan& plan) {
   const auto& stored = plan.cluster->failover;
   if (!plan.unlocked || plan.paused || stored.candidate != plan.id.node) return false;
-  // After a failed promotion the candidate waits before it tries again. Keep the request that names
-  // it for that time.
+  // Keep the request while the candidate waits after a failed promotion.
   if (stored.leader.empty() || stands_back(plan)) return false;
   auto& since = plan.mem.could_race_since;
   if (since < plan.mem.unlocked_since) since = plan.now;
-  plan.wake_at(since + 2s);
-  plan.withdraws_request = plan.now >= since + 2s;
+  plan.withdraws_request = !plan.waits_until(since + 2s);
   return false;
 }
 
@@ -188,71 +250,7 @@ bool race_named(Plan& plan) {
 bool race_by_request(Plan& plan) {
   if (!plan.unlocked || !plan.request.requested()) return false;
   const auto& request = plan.request;
-  if (request.candidate == plan.id.node) {
-    // After a failed promotion this node waits before it tries again, unless the request is newer
-    // than the failure.
-    const bool tried = plan.mem.promote_failed_at >= plan.mem.request_seen_at;
-    if (plan.id.tags.nofailover || (tried && stands_back(plan))) return false;
-    // This node is the requested candidate, but its log does not reach far enough. For example, the
-    // leader may have released the lock because it was shut down, and not because of the request.
-    // Then the request does not give this node the lock, and later rules decide.
-    if (plan.node->last_lsn() < handed_over_at(plan)) return false;
-    if (lacks_handover(plan)) return false;
-    // In a restored store, handed_over_at() is as old as the backup, so it proves nothing. The later rules
-    // compare this node with the other members. An operator can still choose a member with kept data.
-    const auto& own = plan.mem.own_history;
-    const bool had_leader = !request.leader.empty() || !request.led_by.empty();
-    const bool keeps_data = own && !own->promoted_by_hand();
-    if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
-    if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
-    if (!keeps_data && may_lag_behind_others(plan)) return true;
-    if (plan.timeline_too_old())
-      return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
-                      to_int(plan.node->timeline),
-                      to_int(plan.cluster_timeline()));
-    if (newer_copy_left(plan)) return true;
-    // With quorum commit, only the answers of the synchronous standbys show whether this node has
-    // every commit. A later rule, acquire-lock, asks them. A manual failover does not wait for
-    // these answers, because the operator accepts a loss of commits.
-    if (plan.synchronous && plan.cluster->sync.quorum > 0 && !request.leader.empty()) return false;
-    // First ask whether the last leader still leads. It might rely on failsafe promises, or the
-    // pause might have kept its server running.
-    const bool unlisted = overrides_failsafe(plan);
-    if (unlisted || (plan.paused && !plan.cluster->term.released)) {
-      const auto others = unlisted ? listed_in_failsafe(plan) : std::vector<Member>();
-      const auto probes =
-          unlisted ? probe_now(plan, others) : probe(plan, other_members(plan), round_began(plan));
-      for (const auto* peer : probes.answers)
-        if (runs_as_primary(*peer))
-          return plan.say(
-              "named to lead, but {} answers that it runs as the primary: it leads without the "
-              "lock. Stop it first",
-              peer->node.str());
-      // The leader relies on a promise even after the member that gave it has failed or restarted.
-      const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
-      if (promised != probes.answers.end()) plan.mem.promise_reported_at = plan.now;
-      if (!probes.waiting_for.empty())
-        return plan.say("named to lead; asking {} whether it still leads",
-                        probes.waiting_for.str());
-      const auto* silent = silent_one(others, probes);
-      // The operator may be wrong: perhaps only this node does not reach the leader.
-      if (silent != nullptr && promised != probes.answers.end())
-        return plan.say(
-            "named to lead, but a leader that does not reach the store relies on the failsafe "
-            "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
-            (*promised)->node.str(),
-            silent->name.str());
-      const auto over = last_promise_over(plan);
-      if (silent != nullptr && plan.now < over) {
-        plan.wake_at(over);
-        return plan.say(
-            "named to lead; {} does not answer, and may lead without the store for {:.1f}s",
-            silent->name.str(),
-            in_seconds(over - plan.now));
-      }
-    }
-    return take(plan, "this node was named to lead");
-  }
+  if (request.candidate == plan.id.node) return race_as_candidate(plan);
   if (plan.paused) return plan.say("paused: only the named candidate may take the lock");
   if (!request.candidate.empty()) {
     // Leave the lock to the candidate for a limited time. If the candidate must first wait for the
@@ -275,10 +273,9 @@ bool race_by_request(Plan& plan) {
   if (request.leader == plan.id.node) {
     const auto candidates = find_candidate(plan, {}, Lsn{}, plan.mem.unlocked_since);
     const auto patience = plan.mem.unlocked_since + times::candidate(plan.t.loop_wait);
-    if (plan.now < patience && (candidates.best != nullptr || !candidates.waiting_for.empty())) {
-      plan.wake_at(patience);
+    if ((candidates.best != nullptr || !candidates.waiting_for.empty()) &&
+        plan.waits_until(patience))
       return plan.say("leaving the lock to the others, as requested");
-    }
   }
   return false;
 }

@@ -1,5 +1,4 @@
-// Race rules for a node that might not have the newest data: it leaves the free lock to other
-// nodes.
+// Race rules for a node that might not have the newest data: it leaves the free lock to others.
 #include "race.hpp"
 
 namespace spilo::ha {
@@ -27,8 +26,8 @@ bool is_newer(const dcs::Version& one, const dcs::Version& other) {
   return std::tie(one.era, one.count) > std::tie(other.era, other.count);
 }
 
-// Names a synchronous standby that only its tag keeps from leading. Empty: there is none, or another
-// synchronous standby may lead.
+// Names a synchronous standby that only its tag keeps from leading. Empty: there is none, or
+// another synchronous standby may lead.
 std::string advice_for_tagged_voter(const Plan& plan) {
   const auto& sync = plan.cluster->sync;
   std::string advice;
@@ -43,6 +42,193 @@ std::string advice_for_tagged_voter(const Plan& plan) {
         member.name.str());
   }
   return advice;
+}
+
+bool pause_forbids_election(Plan& plan) {
+  if (plan.paused && plan.request.candidate != plan.id.node) {
+    // The store can have a request that no longer applies: see request_in_force().
+    const auto& stored = plan.cluster->failover;
+    if (stored.candidate == plan.id.node && !stored.led_by.empty())
+      return plan.say(
+          "paused: the failover request applies only if {0} leads again, because it was made while "
+          "{0} held the lock. If the PostgreSQL of {0} certainly does not run, repeat the request: "
+          "`spiloctl failover --candidate {1}`",
+          stored.led_by.str(),
+          plan.id.node.str());
+    return plan.say(
+        "paused: no node takes the lock automatically. If the last leader's PostgreSQL certainly "
+        "does not run, choose a leader: `spiloctl failover --candidate NAME`");
+  }
+  if (!plan.store_is_blank() || plan.cluster->config || !plan.paused_when_last_seen()) return false;
+  return plan.say(
+      "the store has lost everything, and the cluster was paused when last seen, so no node "
+      "takes the lock automatically. To choose a leader: `spiloctl failover --candidate NAME`");
+}
+
+bool has_doubtful_data(Plan& plan) {
+  if (plan.on_other_branch() && !plan.confirmed_every_commit())
+    return plan.say(
+        "not taking the lock: timeline {} of this server began at {}, but the cluster's began at "
+        "{}. A person may have promoted this server, or this server has followed the other site. "
+        "Stop this agent until another member leads. To continue with the data of this node "
+        "instead: `spiloctl failover --candidate {}`",
+        to_int(plan.node->timeline),
+        spilo::to_text(plan.node->history.back().switch_lsn),
+        spilo::to_text(plan.cluster->history->back().switch_lsn),
+        plan.id.node.str());
+  if (joined_since(plan))
+    return plan.say(
+        "not taking the lock: the last leader did not list this node as a member, so it may lack "
+        "commits that the members have. If none of them comes back, let this node lead: `spiloctl "
+        "failover --candidate {}`",
+        plan.id.node.str());
+  const auto old = plan.mem.older_data.empty() ? older_than_led(plan) : plan.mem.older_data;
+  if (!old.empty())
+    return plan.say(
+        "not taking the lock: {}. If no member with newer data comes back, `spiloctl failover "
+        "--candidate {}` continues with the data of this node",
+        old,
+        plan.id.node.str());
+  if (replays_older_data(plan))
+    return plan.say(
+        "not taking the lock yet: this node's data may come from a backup, and PostgreSQL still "
+        "replays its WAL");
+  if (!plan.has_outside_timeline()) return false;
+  return plan.say(
+      "not taking the lock: this server has followed the other site since the promotion of this "
+      "site, and lacks this site's later commits. If no other member comes back: `spiloctl "
+      "failover --candidate {}`",
+      plan.id.node.str());
+}
+
+// If this server was promoted too early, the other members may have commits that it lacks. So they
+// can take the lock first.
+bool yields_with_own_history(Plan& plan, const OwnHistory& own, TimePoint began) {
+  const bool waits = plan.waits_until(began + times::candidate(plan.t.loop_wait));
+  if (!waits && own.promoted_by_hand()) return false;
+  return plan.say(
+      "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
+      "--candidate {}`",
+      own.what,
+      plan.id.node.str());
+}
+
+// Whether this node has created the cluster, and its claim on `initialize` is still valid.
+bool has_claim_of_creator(const Plan& plan) {
+  return plan.mem.bootstrapped_here && plan.f.session == plan.mem.claim_session;
+}
+
+// Members alone do not count: they may all be standbys of a primary that has no agent yet.
+bool remembers_a_leader(const Plan& plan) {
+  const auto& memory = plan.mem.remembered;
+  return memory.newest_grant != 0 || (plan.mem.shared_history && !memory.members.empty());
+}
+
+// If the store does not know the cluster, a replica does not take the lock.
+bool store_lacks_cluster(Plan& plan) {
+  // In a standby cluster a new leader can do no harm: all data come from the same external server.
+  // The claim matters if a cluster that was created as a standby is to have a primary now.
+  if (plan.standby != nullptr || has_claim_of_creator(plan)) return false;
+  const auto& initialize = plan.cluster->initialize;
+  // If the first leader failed before it wrote `initialize`, `term` has the system identifier.
+  const bool led_before = !initialize && is_valid(plan.node->system_id) &&
+                          plan.cluster->term.system_id == plan.node->system_id;
+  const bool known = led_before || (initialize && is_valid(SystemId(*initialize)));
+  // If this node remembers the cluster, race_missing() asks every other member of it.
+  if (known || (!initialize && plan.store_is_blank() && remembers_a_leader(plan))) return false;
+  return plan.say(
+      "waiting: the store does not know this cluster (initialize is {}), and this server is a "
+      "replica. A running primary writes the keys again by itself. If there is none, choose a "
+      "leader: `spiloctl failover --candidate NAME`",
+      initialize ? "claimed by a node that creates one" : "missing");
+}
+
+// A former primary writes `initialize`, too. So if a member is on an older timeline, this key does
+// not show that the primary of our timeline has an agent.
+bool primary_may_lack_agent(Plan& plan) {
+  if (!plan.store_is_blank() || plan.standby != nullptr) return false;
+  if (remembers_a_leader(plan) || has_claim_of_creator(plan) || plan.mem.had_primary_data)
+    return false;
+  for (const auto& [name, peer] : plan.f.peers)
+    if (peer.timeline != TimelineId{} && peer.timeline < plan.node->timeline)
+      return plan.say(
+          "not taking the lock: the primary of timeline {} may run without an agent, and {} is on "
+          "an older timeline. Start the agent of that primary. If that primary no longer exists, "
+          "choose a leader: `spiloctl failover --candidate NAME`",
+          to_int(plan.node->timeline),
+          name.str());
+  return false;
+}
+
+// Whether this node has missed a promotion of this site. Its timeline is then the other site's, so
+// a higher number does not show newer data.
+bool member_repeats_promotion(Plan& plan) {
+  if (plan.standby == nullptr && plan.cluster->term.follows_outside && !plan.mem.repeats_promotion)
+    for (const auto& member : plan.cluster->members)
+      if (member.repeats_promotion && member.name != plan.id.node)
+        return plan.say(
+            "not taking the lock: the store was restored from a backup, and {} knows of a later "
+            "promotion of this site. If no member takes the lock, stop this agent, and name the "
+            "last primary: `spiloctl failover --candidate NAME`",
+            member.name.str());
+  return false;
+}
+
+// A leader that stops in order stores the end of its log. If this node lacks a part of this log, it
+// waits: another member might have the whole log, or the leader itself might come back.
+bool leaves_lock_to_whole_log(Plan& plan, Lsn leader_end) {
+  const auto& term = plan.cluster->term;
+  const auto mine = plan.node->last_lsn();
+  const bool incomplete = term.released && mine < term.end;
+  const bool handed_over = term.released_by(plan.request.leader);
+  const auto patience =
+      plan.mem.unlocked_since + (incomplete ? plan.t.ttl : times::candidate(plan.t.loop_wait));
+  return (incomplete || handed_over) && leader_end > mine && plan.waits_until(patience) &&
+         plan.say("leaving the lock to a member that has every commit; this node lacks {} bytes",
+                  to_int(leader_end) - to_int(mine));
+}
+
+// The external server may lack the last commits of this cluster. A leader without them would follow
+// that server, and the other members would be rewound.
+// The risk remains after `promote-cluster`, because the demotion has deleted `sync`.
+bool may_lack_commits_of_site(Plan& plan, Lsn leader_end) {
+  const auto& term = plan.cluster->term;
+  if (!term.own_history) return false;
+  if (leader_end > plan.node->last_lsn())
+    return plan.say(
+        "not taking the lock: this node lacks {} bytes of WAL that perhaps only other members "
+        "have. If none of them comes back, let this node lead: `spiloctl failover --candidate {}`",
+        to_int(leader_end) - to_int(plan.node->last_lsn()),
+        plan.id.node.str());
+  // A member that has restored the other site's timeline can be ahead, and still lack these
+  // commits. The member has all of them if that timeline began at the end of this cluster's log.
+  const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
+  if (!compares || plan.node->timeline <= term.timeline || plan.has_left_timeline_after(leader_end))
+    return false;
+  return plan.say(
+      "not taking the lock: this node is on the timeline of the other site, which may lack "
+      "commits of other members. If none of them comes back, let this node lead: `spiloctl "
+      "failover --candidate {}`",
+      plan.id.node.str());
+}
+
+bool exceeds_maximum_lag(Plan& plan, Lsn leader_end) {
+  const auto last = to_int(leader_end);
+  // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
+  const auto end = to_int(plan.node->end_of_wal_files());
+  const bool too_far =
+      last > end && static_cast<std::int64_t>(last - end) > plan.config.maximum_lag_on_failover;
+  // A synchronous standby may lead in spite of its lag, because commits that it lacks were never
+  // acknowledged. With quorum commit, the race later asks the other voters, which shows whether
+  // this node has every acknowledged commit.
+  const bool votes_decide = plan.synchronous && plan.cluster->sync.quorum > 0;
+  if (!too_far || votes_decide || plan.confirmed_every_commit()) return false;
+  return plan.say(
+      "not taking the lock: {} bytes behind the last leader, maximum_lag_on_failover is {}. If no "
+      "member with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
+      last - end,
+      plan.config.maximum_lag_on_failover,
+      plan.id.node.str());
 }
 
 }  // namespace
@@ -72,8 +258,8 @@ bool doubts_sync(Plan& plan) {
 }
 
 bool missed_demotion(Plan& plan, const PeerStatus& peer) {
-  // In a restored store, the version of `config` does not show how old its content is: this node may
-  // have written its own configuration back. An emptied store has no such version.
+  // In a restored store, the version of `config` does not show how old its content is: this node
+  // may have written its own configuration back. An emptied store has no such version.
   const bool forgotten = plan.restored || plan.cluster->config_version == dcs::Version{};
   const auto own = forgotten ? plan.mem.remembered.config : plan.cluster->config_version;
   if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
@@ -88,8 +274,8 @@ bool missed_demotion(Plan& plan, const PeerStatus& peer) {
 }
 
 bool missed_promotion(Plan& plan, const PeerStatus& peer) {
-  // While the store has no configuration, each member of a standby cluster reports `standby_read`. A Patroni
-  // node reports neither that nor `home`.
+  // While the store has no configuration, each member of a standby cluster reports `standby_read`.
+  // A Patroni node reports neither that nor `home`.
   if (plan.standby == nullptr || !plan.store_is_blank()) return false;
   if (plan.cluster->config_version != dcs::Version{} || peer.standby_read != dcs::Version{})
     return false;
@@ -101,8 +287,7 @@ bool missed_promotion(Plan& plan, const PeerStatus& peer) {
       peer.node.str());
 }
 
-// Keeps this node out of the race if it might lack acknowledged commits, unless an operator names
-// it.
+// A node that might lack acknowledged commits stays out of the race, unless an operator names it.
 bool race_synchronous(Plan& plan) {
   if (!plan.unlocked || has_all_commits(plan, plan.id.node)) return false;
   if (plan.named_in_failover()) return false;
@@ -122,24 +307,7 @@ bool race_synchronous(Plan& plan) {
 
 bool race_excluded(Plan& plan) {
   if (!plan.unlocked) return false;
-  if (plan.paused && plan.request.candidate != plan.id.node) {
-    // The store can have a request that no longer applies: see request_in_force().
-    const auto& stored = plan.cluster->failover;
-    if (stored.candidate == plan.id.node && !stored.led_by.empty())
-      return plan.say(
-          "paused: the failover request applies only if {0} leads again, because it was made while "
-          "{0} held the lock. If the PostgreSQL of {0} certainly does not run, repeat the request: "
-          "`spiloctl failover --candidate {1}`",
-          stored.led_by.str(),
-          plan.id.node.str());
-    return plan.say(
-        "paused: no node takes the lock automatically. If the last leader's PostgreSQL certainly "
-        "does not run, choose a leader: `spiloctl failover --candidate NAME`");
-  }
-  if (plan.store_is_blank() && !plan.cluster->config && plan.paused_when_last_seen())
-    return plan.say(
-        "the store has lost everything, and the cluster was paused when last seen, so no node "
-        "takes the lock automatically. To choose a leader: `spiloctl failover --candidate NAME`");
+  if (pause_forbids_election(plan)) return true;
   if (plan.id.tags.nofailover)
     return plan.say("following a different leader because I am not allowed to promote");
   if (stands_back(plan))
@@ -148,94 +316,14 @@ bool race_excluded(Plan& plan) {
         plan.node->disk_low
             ? ". The disk is nearly full, and a promotion needs space for new WAL. Free some space"
             : "");
-  if (plan.on_other_branch() && !plan.confirmed_every_commit())
-    return plan.say(
-        "not taking the lock: timeline {} of this server began at {}, but the cluster's began at "
-        "{}. A person may have promoted this server, or this server has followed the other site. "
-        "Stop this agent until another member leads. To continue with the data of this node "
-        "instead: `spiloctl failover --candidate {}`",
-        to_int(plan.node->timeline),
-        spilo::to_text(plan.node->history.back().switch_lsn),
-        spilo::to_text(plan.cluster->history->back().switch_lsn),
-        plan.id.node.str());
-  if (joined_since(plan))
-    return plan.say(
-        "not taking the lock: the last leader did not list this node as a member, so it may lack "
-        "commits that the members have. If none of them comes back, let this node lead: `spiloctl "
-        "failover --candidate {}`",
-        plan.id.node.str());
-  const auto old = plan.mem.older_data.empty() ? older_than_led(plan) : plan.mem.older_data;
-  if (!old.empty())
-    return plan.say(
-        "not taking the lock: {}. If no member with newer data comes back, `spiloctl failover "
-        "--candidate {}` continues with the data of this node",
-        old,
-        plan.id.node.str());
-  if (replays_older_data(plan))
-    return plan.say(
-        "not taking the lock yet: this node's data may come from a backup, and PostgreSQL still "
-        "replays its WAL");
-  if (plan.has_outside_timeline())
-    return plan.say(
-        "not taking the lock: this server has followed the other site since the promotion of this "
-        "site, and lacks this site's later commits. If no other member comes back: `spiloctl "
-        "failover --candidate {}`",
-        plan.id.node.str());
-  if (const auto& own = plan.mem.own_history; own && !own->outside) {
-    // The other members may have commits that this server lacks, because it was promoted too early.
-    // So they can take the lock first.
-    const auto until = election_began(plan) + times::candidate(plan.t.loop_wait);
-    if (!own->promoted_by_hand() || plan.now < until) {
-      plan.wake_at(until);
-      return plan.say(
-          "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
-          "--candidate {}`",
-          own->what,
-          plan.id.node.str());
-    }
-  }
-  // If the store does not know the cluster, a replica does not take the lock, with three exceptions.
-  // First, in a standby cluster a new leader can do no harm, because all members have their data
-  // from the same external server. Second, this node may lead if it has created the cluster and its
-  // claim on `initialize` is still valid. This matters if the cluster was created as a standby
-  // cluster, but is now configured to have a primary. Third, this node may lead if it remembers the
-  // cluster: before that, race_missing() asks every other member of it.
-  const auto& initialize = plan.cluster->initialize;
-  // If the first leader failed before it could write `initialize`, `term` still has the cluster's
-  // system identifier.
-  const bool led_before = !initialize && is_valid(plan.node->system_id) &&
-                          plan.cluster->term.system_id == plan.node->system_id;
-  const bool known = led_before || (initialize && is_valid(SystemId(*initialize)));
-  const bool made_here = plan.mem.bootstrapped_here && plan.f.session == plan.mem.claim_session;
-  const auto& memory = plan.mem.remembered;
-  // Members alone do not count: they may all be standbys of a primary that has no agent yet.
-  const bool had_leader =
-      memory.newest_grant != 0 || (plan.mem.shared_history && !memory.members.empty());
-  const bool remembered = !initialize && plan.store_is_blank() && had_leader;
-  if (!known && !made_here && !remembered && plan.standby == nullptr)
-    return plan.say(
-        "waiting: the store does not know this cluster (initialize is {}), and this server is a "
-        "replica. A running primary writes the keys again by itself. If there is none, choose a "
-        "leader: `spiloctl failover --candidate NAME`",
-        plan.cluster->initialize ? "claimed by a node that creates one" : "missing");
-  // A former primary writes `initialize`, too. So if a member is on an older timeline, this key does
-  // not show that the primary of our timeline has an agent.
-  if (!plan.store_is_blank() || had_leader || made_here || plan.mem.had_primary_data ||
-      plan.standby != nullptr)
-    return false;
-  for (const auto& [name, peer] : plan.f.peers)
-    if (peer.timeline != TimelineId{} && peer.timeline < plan.node->timeline)
-      return plan.say(
-          "not taking the lock: the primary of timeline {} may run without an agent, and {} is on "
-          "an older timeline. Start the agent of that primary. If that primary no longer exists, "
-          "choose a leader: `spiloctl failover --candidate NAME`",
-          to_int(plan.node->timeline),
-          name.str());
-  return false;
+  if (has_doubtful_data(plan)) return true;
+  const auto& own = plan.mem.own_history;
+  if (own && !own->outside && yields_with_own_history(plan, *own, election_began(plan)))
+    return true;
+  return store_lacks_cluster(plan) || primary_may_lack_agent(plan);
 }
 
-// Waits for one ttl: a restored store might have forgotten the last leader, whose lease can still
-// be valid.
+// Waits for one ttl: a restored store may have forgotten a leader whose lease is still valid.
 bool race_restored(Plan& plan) {
   if (!plan.unlocked || !plan.restored || plan.standby != nullptr) return false;
   const auto until = plan.mem.restored_at + plan.longest_lease();
@@ -249,9 +337,9 @@ bool race_restored(Plan& plan) {
 // Waits for one ttl, so that members with newer data can write their member keys. A store that was
 // emptied has lost these keys, and an agent that has started since does not know the members.
 bool race_unknown(Plan& plan) {
-  if (!plan.unlocked || !plan.store_is_blank() || plan.mem.bootstrapped_here) return false;
   // The leader of a standby cluster accepts no writes, so it can take the lock immediately.
   if (plan.standby != nullptr) return false;
+  if (!plan.unlocked || !plan.store_is_blank() || plan.mem.bootstrapped_here) return false;
   const auto until = plan.mem.unlocked_since + plan.longest_lease();
   if (!plan.waits_until(until)) return false;
   return plan.say(
@@ -261,11 +349,10 @@ bool race_unknown(Plan& plan) {
 }
 
 // While no node leads, an empty node may restore a backup. The members of the last leader may have
-// newer data, but start later, for example after a power loss. So this node first hears all of them.
+// newer data, but start later, for example after a power loss. So this node first asks them all.
 bool race_restored_data(Plan& plan) {
-  if (!plan.unlocked || plan.mem.bootstrapped_here || plan.standby != nullptr ||
-      !may_be_backup(plan) || plan.has_whole_log() || !failsafe_is_kept(plan))
-    return false;
+  if (!plan.unlocked || plan.mem.bootstrapped_here || plan.standby != nullptr) return false;
+  if (!may_be_backup(plan) || plan.has_whole_log() || !failsafe_is_kept(plan)) return false;
   auto listed = listed_in_failsafe(plan);
   // `failsafe` has the addresses from the time of the last leader. A container that has been
   // started again since can have another one, which its member key shows.
@@ -296,8 +383,8 @@ bool race_missing(Plan& plan) {
   if (!plan.unlocked || !plan.store_is_blank() || plan.mem.bootstrapped_here ||
       plan.id.plant.no_loss_check)
     return false;
-  // A standby cluster may have been promoted while this node was away, but only if it had a leader under
-  // this `scope`. Otherwise the remembered members belong to the cluster from which the data come.
+  // A standby cluster may have been promoted while this node was away, but only if it had a leader
+  // under this `scope`. Otherwise the remembered members belong to the source of the data.
   if (plan.standby != nullptr && plan.mem.remembered.newest_grant == 0) return false;
   const auto missing = members_to_hear(plan, round_began(plan));
   if (missing.empty()) return false;
@@ -319,16 +406,7 @@ bool race_behind(Plan& plan) {
         "external server since. If no other member comes back, let this node lead: `spiloctl "
         "failover --candidate {}`",
         plan.id.node.str());
-  // This node has missed a promotion of this site. Its timeline is the other site's, so a higher number
-  // does not show newer data.
-  if (plan.standby == nullptr && plan.cluster->term.follows_outside && !plan.mem.repeats_promotion)
-    for (const auto& member : plan.cluster->members)
-      if (member.repeats_promotion && member.name != plan.id.node)
-        return plan.say(
-            "not taking the lock: the store was restored from a backup, and {} knows of a later "
-            "promotion of this site. If no member takes the lock, stop this agent, and name the "
-            "last primary: `spiloctl failover --candidate NAME`",
-            member.name.str());
+  if (member_repeats_promotion(plan)) return true;
   if (is_outdated_backup(plan) || plan.branched_early())
     return plan.say(
         "not taking the lock: the data of this node are from a backup, and lack WAL of the last "
@@ -345,55 +423,9 @@ bool race_behind(Plan& plan) {
   const auto& term = plan.cluster->term;
   // A leader that leads on failsafe promises can't write `status`, and tells its position itself.
   const auto told = std::max(plan.cluster->status.optime, plan.mem.optime_heard);
-  const auto last = to_int(std::max(told, term.released ? term.end : Lsn{}));
-  const auto mine = to_int(plan.node->last_lsn());
-  // A leader that stops in order stores the end of its log. If this node lacks a part of this log,
-  // it waits: another member might have the whole log, or the leader itself might come back.
-  const bool incomplete = term.released && plan.node->last_lsn() < term.end;
-  const bool handed_over = term.released_by(plan.request.leader);
-  const auto patience =
-      plan.mem.unlocked_since + (incomplete ? plan.t.ttl : times::candidate(plan.t.loop_wait));
-  if ((incomplete || handed_over) && last > mine && plan.now < patience) {
-    plan.wake_at(patience);
-    return plan.say("leaving the lock to a member that has every commit; this node lacks {} bytes",
-                    last - mine);
-  }
-  // The external server may lack the last commits of this cluster. A leader without them would follow
-  // that server, and the other members would be rewound.
-  // The risk remains after `promote-cluster`, because the demotion has deleted `sync`.
-  if (term.own_history && last > mine)
-    return plan.say(
-        "not taking the lock: this node lacks {} bytes of WAL that perhaps only other members "
-        "have. If none of them comes back, let this node lead: `spiloctl failover --candidate {}`",
-        last - mine,
-        plan.id.node.str());
-  // A member that has restored the other site's timeline can be ahead, and still lack these commits.
-  // The member has all of them if that timeline began at the end of this cluster's log.
-  const bool compares = plan.standby != nullptr && !plan.standby->host.empty();
-  const bool has_all = plan.has_left_timeline_after(Lsn{last});
-  if (term.own_history && compares && plan.node->timeline > term.timeline && !has_all)
-    return plan.say(
-        "not taking the lock: this node is on the timeline of the other site, which may lack "
-        "commits of other members. If none of them comes back, let this node lead: `spiloctl "
-        "failover --candidate {}`",
-        plan.id.node.str());
-  // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
-  const auto end = to_int(plan.node->end_of_wal_files());
-  const bool too_far =
-      last > end && static_cast<std::int64_t>(last - end) > plan.config.maximum_lag_on_failover;
-  // A synchronous standby may lead in spite of its lag, because commits that it lacks were never
-  // acknowledged. With quorum commit, the race later asks the other voters, which shows whether
-  // this node has every acknowledged commit.
-  const bool votes_decide = plan.synchronous && plan.cluster->sync.quorum > 0;
-  if (too_far && !votes_decide && !plan.confirmed_every_commit())
-    return plan.say(
-        "not taking the lock: {} bytes behind the last leader, maximum_lag_on_failover is {}. If "
-        "no member with newer data comes back, let this node lead: `spiloctl failover --candidate "
-        "{}`",
-        last - end,
-        plan.config.maximum_lag_on_failover,
-        plan.id.node.str());
-  return false;
+  const auto leader_end = std::max(told, term.released ? term.end : Lsn{});
+  return leaves_lock_to_whole_log(plan, leader_end) || may_lack_commits_of_site(plan, leader_end) ||
+         exceeds_maximum_lag(plan, leader_end);
 }
 
 }  // namespace spilo::ha

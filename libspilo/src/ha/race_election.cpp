@@ -1,6 +1,6 @@
-// The election: a replica compares its data with those of the other members, and takes the free lock
-// if no member is a better candidate. A function that takes a `Plan&` and returns true has decided
-// that this node waits.
+// The election: a replica compares its data with those of the other members, and takes the free
+// lock if no member is a better candidate. A function that takes a `Plan&` and returns true has
+// decided that this node waits.
 #include "race.hpp"
 
 namespace spilo::ha {
@@ -11,19 +11,19 @@ TimelineId timeline_of_holder(const Term& term) {
   return term.keeps_timeline ? term.timeline : term.reserved;
 }
 
-// Whether `peer` has led on its present timeline. The timeline alone does not show this: a promotion
-// can fail after it has begun the timeline that was reserved for it. But a new leader immediately
-// records its timeline in `history`.
+// Whether `peer` has led on its present timeline. The timeline alone does not show this: a
+// promotion can fail after it has begun the timeline that was reserved for it. But a new leader
+// immediately records its timeline in `history`.
 bool has_led(const Plan& plan, const PeerStatus& peer) {
   return peer.timeline >= timeline_of_holder(plan.cluster->term) &&
          peer.timeline <= std::max(plan.cluster->newest_timeline(), TimelineId{1});
 }
 
-// Whether this node leaves the lock to `peer` if that member has more data. Some members answer, but
-// can't take the lock, so this node waits for them only for a limited time.
+// Whether this node leaves the lock to `peer` if that member has more data. Some members answer,
+// but can't take the lock, so this node waits for them only for a limited time.
 bool can_race(const Plan& plan, const PeerStatus& peer) {
-  // A restored store lacks the members that have joined since the backup, and an emptied store lacks
-  // all of them. These members may have the newest data.
+  // A restored store lacks the members that have joined since the backup, and an emptied store
+  // lacks all of them. These members may have the newest data.
   if (plan.restored || plan.store_is_blank()) return true;
   // This member had the lock, but was not promoted, for example because `pre_promote` fails there.
   const auto since = plan.mem.unlocked_since;
@@ -36,19 +36,20 @@ bool can_race(const Plan& plan, const PeerStatus& peer) {
   const bool listed = !failsafe_is_kept(plan) || plan.cluster->failsafe->contains(peer.node);
   const bool reads_store = plan.cluster->member(peer.node) != nullptr && !peer.read_failed;
   const bool reaches_store = reads_store || peer.timeline > plan.node->timeline;
-  // A member that has restored the other site's timeline may lack commits of this site. Then it does not race: see race_behind().
+  // A member that has restored the other site's timeline may lack commits of this site. Then it
+  // does not race: see race_behind().
   const auto& term = plan.cluster->term;
   const bool of_other_site = plan.standby != nullptr && peer.timeline > term.timeline &&
                              plan.node->timeline <= term.timeline;
   // Nor does a member that lacks WAL of this site, even after `promote-cluster`.
   const bool lacks_wal = peer.lsn < plan.cluster->status.optime && !peer.has_more;
-  return (listed && reaches_store && !(term.own_history && (of_other_site || lacks_wal))) ||
+  const bool lacks_commits = term.own_history && (of_other_site || lacks_wal);
+  return (listed && reaches_store && !lacks_commits) ||
          plan.now < since + times::absent_rival(plan.t.ttl);
 }
 
-// Whether this node can take the lock without waiting for the answers of all members. If it has the
-// last leader's whole log, no member has more data. Then only members with a higher
-// failover_priority matter.
+// Whether this node can take the lock before all members have answered. If it has the last leader's
+// whole log, no member has more data, and only a higher failover_priority matters.
 bool needs_no_answer(const Plan& plan) {
   // After an older release, the last leader's answer is needed: see may_have_written_since().
   if (!has_just_released(plan) && !plan.cluster->term.released_by(plan.id.node)) return false;
@@ -66,11 +67,11 @@ bool has_our_log(const Plan& plan, const PeerStatus& peer) {
          plan.node->timeline >= timeline_of_holder(term) && peer.timeline == plan.node->timeline;
 }
 
-// Whether the log of `peer` is longer than this node's log. If this node led and crashed, its recovery
-// has removed an incomplete record, of which `peer` may have a part. PostgreSQL sends such a part only
-// up to the end of a page, and `peer` would remove it, too. So it does not count. But if `peer` has
-// replayed more than this node has, it has complete records that this node lacks. In a restored store
-// the log can also be that of a later leader.
+// Whether the log of `peer` is longer than this node's log. If this node led and crashed, its
+// recovery has removed an incomplete record, of which `peer` may have a part. PostgreSQL sends such
+// a part only up to the end of a page, and `peer` would remove it, too. So it does not count. But
+// if `peer` has replayed more than this node has, it has complete records that this node lacks. In
+// a restored store the log can also be that of a later leader.
 bool is_ahead(const Plan& plan, const PeerStatus& peer) {
   constexpr std::uint64_t page = 8192;  // XLOG_BLCKSZ
   const bool may_end_in_record = !plan.restored && has_our_log(plan, peer) &&
@@ -87,9 +88,9 @@ bool is_on_our_line(const NodeView& node, const PeerStatus& peer) {
 }
 
 // Whether `peer` certainly has no acknowledged commit that this node lacks. A leader that was
-// granted the lock had every acknowledged commit when it began its timeline. So on an older timeline
-// `peer` can only have more WAL that was never acknowledged, for example because it was the leader
-// before. This does not apply to a timeline that a person has begun: the store has no record of it.
+// granted the lock had every acknowledged commit when it began its timeline. So on an older
+// timeline any further WAL of `peer`, such as a former leader's, was never acknowledged. This does
+// not apply to a timeline that a person has begun: the store has no record of it.
 bool is_behind(const Plan& plan, const PeerStatus& peer) {
   // A Patroni node reports the timeline that it has replayed, and may have received WAL of a newer
   // one. Only libspilo's nodes report `home`.
@@ -109,30 +110,40 @@ bool saw_leader(const Plan& plan) {
   return !plan.mem.last_leader.empty() || plan.mem.last_term.has_grant();
 }
 
-// Whether only the store says that this standby has every commit: its agent has just started, and no
-// other member answers. This is normal if only one machine survives a power failure. But the store
-// and this standby look just the same if the store was restored from a backup that was made when the
-// standby failed. So the node waits only a ttl for the other members, and says what it relies on.
+// Whether only the store says that this standby has every commit: its agent has just started, and
+// no other member answers. This is normal if only one machine survives a power failure. But the
+// store and this standby look the same if the store was restored to the time when the standby
+// failed. So the node waits only a ttl for the other members, and says what it relies on.
 bool relies_on_store_alone(const Plan& plan, const Probes& probes) {
-  // A backup of the store can contain an old release of the lock. So the release alone does not count.
-  // Without synchronous standbys a successor is unlikely, so such a leader restarts without a wait.
+  if (!plan.synchronous || plan.mem.remembered.members.empty()) return false;
+  // A backup of the store can contain an old release of the lock. So the release alone does not
+  // count. A leader without synchronous standbys restarts at once: a successor is unlikely.
   const bool only_one =
       plan.cluster->term.released_by(plan.id.node) && plan.cluster->sync.voters.empty();
   const bool complete = (saw_leader(plan) || only_one) && plan.has_whole_log();
-  return plan.synchronous && !complete && !plan.mem.remembered.members.empty() &&
-         plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
+  return !complete && plan.now < plan.mem.started_at + 3 * plan.longest_lease() &&
          std::ranges::none_of(probes.answers, &PeerStatus::reachable);
 }
 
-// Whether a member whose server is down has a newer timeline than ours, which the store has forgotten.
-// Its agent may not reach the store yet, so its member key does not show this: see
-// Plan::cluster_timeline().
-bool has_forgotten_data(const Plan& plan, const PeerStatus& peer) {
+std::string_view own_history_in_key(const Plan& plan, const PeerStatus& peer) {
   const auto known = plan.f.known_members.find(peer.node);
-  const bool by_hand =
-      known != plan.f.known_members.end() && known->second.own_history == Member::by_hand;
-  return (plan.synchronous || plan.config.check_timeline) && !by_hand &&
-         peer.timeline > plan.node->timeline && plan.is_forgotten(peer.timeline);
+  return known == plan.f.known_members.end() ? std::string_view() : known->second.own_history;
+}
+
+// Waits if a member whose server is down has a newer timeline than ours, which the store has
+// forgotten. Its agent may not reach the store yet, so its member key does not show this: see
+// Plan::cluster_timeline().
+bool waits_for_forgotten_data(Plan& plan, const PeerStatus& peer) {
+  if (!plan.synchronous && !plan.config.check_timeline) return false;
+  if (own_history_in_key(plan, peer) == Member::by_hand) return false;
+  if (peer.timeline <= plan.node->timeline || !plan.is_forgotten(peer.timeline)) return false;
+  return plan.say(
+      "not taking the lock: the store was restored from a backup, and {}, whose PostgreSQL is "
+      "down, has newer data (timeline {}, we are on {}). Start that server. If its data are of "
+      "no use, stop its agent",
+      peer.node.str(),
+      to_int(peer.timeline),
+      to_int(plan.node->timeline));
 }
 
 // Until when this node waits for a member that starts. A node that a person has promoted has first
@@ -144,20 +155,20 @@ TimePoint own_log_wait_ends(const Plan& plan) {
   return plan.mem.compared_since + stood_back + times::own_log;
 }
 
-// After its start, a server first replays its own WAL. Until then it has more than its position shows,
-// so wait for it, but only for a limited time. In synchronous mode only the last leader waits. For
-// other nodes the votes show whether they have every acknowledged commit.
+// After its start, a server first replays its own WAL. Until then it has more than its position
+// shows, so wait for it, but only for a limited time. In synchronous mode only the last leader
+// waits. For other nodes the votes show whether they have every acknowledged commit.
 bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   // A server that tells no position yet can only have more if this node lacks a part of the last
-  // leader's log. That leader itself always can, because `status` shows its log at the last heartbeat.
-  // A leader that released the lock because its server can't start does not count.
+  // leader's log. That leader itself always can, because `status` shows its log at the last
+  // heartbeat. A leader that released the lock because its server can't start does not count.
   const auto& term = plan.cluster->term;
   const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
                                 (plan.node->last_lsn() < plan.cluster->status.optime ||
                                  peer.node == last_leader(*plan.cluster, plan.mem));
   // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
-  const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) &&
-                          (!plan.synchronous || plan.cluster->sync.names(peer.node));
+  const bool counts = !plan.synchronous || plan.cluster->sync.names(peer.node);
+  const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) && counts;
   const bool waits = checks_own || ((peer.has_more || starts_with_more) && !plan.synchronous);
   if (!waits || plan.has_whole_log()) return false;
   // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
@@ -201,20 +212,20 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
       plan.id.node.str());
 }
 
-// A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same WAL
-// and has replayed much more of it, leave the lock to that member for a limited time.
+// A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same
+// WAL and has replayed much more of it, leave the lock to that member for a limited time.
 bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
   constexpr std::uint64_t much = 64 << 20;  // about a second of replay
   const auto until = plan.mem.compared_since + times::candidate(plan.t.loop_wait);
-  if (peer.lsn != plan.node->last_lsn() || plan.now >= until ||
-      peer.failover_priority < plan.id.tags.failover_priority ||
-      plan.cluster->term.released_by(peer.node) || plan.node->replayed == Lsn{} ||
-      to_int(peer.replayed) < to_int(plan.node->replayed) + much)
-    return false;
-  plan.wake_at(until);
+  const bool is_equal = peer.lsn == plan.node->last_lsn() &&
+                        !plan.cluster->term.released_by(peer.node) &&
+                        peer.failover_priority >= plan.id.tags.failover_priority;
+  const auto replayed = to_int(plan.node->replayed);
+  const bool is_faster = replayed != 0 && to_int(peer.replayed) >= replayed + much;
+  if (!is_equal || !is_faster || !plan.waits_until(until)) return false;
   return plan.say("not taking the lock yet: {} has the same WAL, and has replayed {} MB more of it",
                   peer.node.str(),
-                  (to_int(peer.replayed) - to_int(plan.node->replayed)) >> 20);
+                  (to_int(peer.replayed) - replayed) >> 20);
 }
 
 // True if a synchronous standby can probably take the lock now. It can lead sooner than this node,
@@ -222,8 +233,7 @@ bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
 bool leaves_lock_to_standby(Plan& plan) {
   const auto until = plan.mem.unlocked_since + times::better_candidate;
   const auto& sync = plan.cluster->sync;
-  if (!plan.synchronous || sync.names(plan.id.node) || plan.now >= until) return false;
-  plan.wake_at(until);
+  if (!plan.synchronous || sync.names(plan.id.node) || !plan.waits_until(until)) return false;
   return std::ranges::any_of(sync.voters, [&](const NodeName& voter) {
     const auto known = plan.f.known_members.find(voter);
     const auto peer = plan.f.peers.find(voter);
@@ -237,14 +247,14 @@ bool leaves_lock_to_standby(Plan& plan) {
 // Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
 // That member has all commits of this node. If this node led, that member would be rewound.
 bool continues_our_log(const Plan& plan, const Member& peer) {
-  // `status` no longer shows the pause if a person has made the leader's server a replica. That leader
-  // has then deleted its lock without a release in `term`: see Plan::release().
+  // `status` no longer shows the pause if a person has made the leader's server a replica. That
+  // leader has then deleted its lock without a release in `term`: see Plan::release().
   const auto& term = plan.cluster->term;
   const auto* last = plan.cluster->member(term.holder);
   const bool demoted = !term.released && last != nullptr && last->role == "replica";
-  if (peer.name == plan.id.node || peer.own_history != Member::by_hand ||
-      (plan.cluster->status.paused.empty() && !demoted) || plan.is_forgotten(plan.node->timeline))
-    return false;
+  if (peer.name == plan.id.node || peer.own_history != Member::by_hand) return false;
+  const bool had_pause = !plan.cluster->status.paused.empty() || demoted;
+  if (!had_pause || plan.is_forgotten(plan.node->timeline)) return false;
   if (peer.timeline_began != Lsn{}) return peer.timeline_began >= plan.node->last_lsn();
   // A server that is stopping or starting does not tell where its timeline began.
   const auto answer = plan.f.peers.find(peer.name);
@@ -257,7 +267,7 @@ bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyles
   for (const auto* asked : {&probes, &of_keyless})
     for (const auto* peer : asked->answers) {
       if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
-      // An agent that starts without the store leaves its server down, so it reports no WAL position.
+      // An agent that starts without the store leaves its server down, and reports no position.
       const bool untold = peer->read_failed && !peer->reachable;
       if (untold || is_ahead(plan, *peer)) note_newer_sync(plan, *peer);
     }
@@ -284,7 +294,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   return false;
 }
 
-// Waits if the answer of `peer` shows that a primary may still write, or has written since its release.
+// Waits if `peer` shows that a primary may still write, or has written since its release.
 bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   if (runs_as_primary(peer)) {
     plan.mem.compared_since = plan.now;
@@ -293,132 +303,144 @@ bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   if (may_have_written_since(plan, peer)) return true;
   // A restored store does not tell which promises the last leader relies on. An agent also gives
   // its promise while its PostgreSQL is down.
-  if (plan.restored && peer.promised) {
-    // The promise often ends soon, long before the next round of questions.
-    ask_again(plan, peer.node, times::observe_changes);
-    return plan.say(
-        "not taking the lock: a leader that does not reach the store relies on the failsafe "
-        "promise of {}",
-        peer.node.str());
-  }
-  return false;
+  if (!plan.restored || !peer.promised) return false;
+  // The promise often ends soon, long before the next round of questions.
+  ask_again(plan, peer.node, times::observe_changes);
+  return plan.say(
+      "not taking the lock: a leader that does not reach the store relies on the failsafe "
+      "promise of {}",
+      peer.node.str());
 }
 
 bool is_newer(const Plan& plan, const PeerStatus& peer) {
   return std::pair(peer.timeline, peer.lsn) > std::pair(plan.node->timeline, plan.node->last_lsn());
 }
 
-// Waits for a limited time if a person has promoted this server, and `peer` has later WAL of the last
-// leader. If the agent of `peer` has just started, that member can take the lock only after a ttl.
+// Waits for a limited time if a person has promoted this server, and `peer` has later WAL of the
+// last leader. If its agent has just started, `peer` can take the lock only after a ttl.
 bool leaves_lock_to_unpromoted(Plan& plan, const PeerStatus& peer) {
   const auto& own = plan.mem.own_history;
   const auto until = plan.mem.compared_since + times::absent_rival(plan.t.ttl);
-  if (!own || !own->promoted_by_hand() || plan.synchronous || plan.now >= until ||
-      peer.timeline < plan.cluster_timeline() ||
-      !is_past_timeline_end(plan.node->history, {peer.timeline, peer.lsn}))
-    return false;
-  plan.wake_at(until);
+  if (!own || !own->promoted_by_hand() || plan.synchronous) return false;
+  const bool has_later_wal = peer.timeline >= plan.cluster_timeline() &&
+                             is_past_timeline_end(plan.node->history, {peer.timeline, peer.lsn});
+  if (!has_later_wal || !plan.waits_until(until)) return false;
   return plan.say(
       "not taking the lock yet: a person has promoted this server, and {} has later WAL of the "
       "last leader",
       peer.node.str());
 }
 
-// Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
-bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
-  if (!peer.reachable) {
-    if (waits_for_own_log(plan, peer)) return true;
-    if (!has_forgotten_data(plan, peer)) return false;
-    return plan.say(
-        "not taking the lock: the store was restored from a backup, and {}, whose PostgreSQL is "
-        "down, has newer data (timeline {}, we are on {}). Start that server. If its data are of "
-        "no use, stop its agent",
-        peer.node.str(),
-        to_int(peer.timeline),
-        to_int(plan.node->timeline));
-  }
+// Whether `peer` keeps data that the last leader lacked. Its position is then of another history.
+bool keeps_other_history(const Plan& plan, const PeerStatus& peer) {
+  if (plan.standby != nullptr || plan.restored || plan.store_is_blank()) return false;
+  const auto own_history = own_history_in_key(plan, peer);
+  return !own_history.empty() && own_history != Member::by_hand;
+}
+
+// A primary sends only WAL that it has on its disk. So if a member has more of the log that this
+// node wrote, this node's data were replaced by older ones.
+bool has_more_of_our_log(const Plan& plan, const PeerStatus& peer) {
+  return !keeps_other_history(plan, peer) && has_our_log(plan, peer) && is_ahead(plan, peer);
+}
+
+// Waits for the data of `peer`, although that member must not lead.
+bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
+  if (!keeps_other_history(plan, peer) && has_our_log(plan, peer) && waits_for_own_log(plan, peer))
+    return true;
+  // An emptied store does not show how much WAL this node lacks. Only the positions of all members
+  // do, even of those that must not lead.
+  const bool all_data_count =
+      must_hear_all(plan) || (plan.store_is_blank() && plan.standby == nullptr);
+  if (!has_more_of_our_log(plan, peer) && (!is_newer(plan, peer) || !all_data_count)) return false;
+  return plan.say(
+      "not taking the lock: {} has newer data than this node, but must not lead. Remove its tag "
+      "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
+      "--candidate NAME`",
+      peer.node.str());
+}
+
+// Whether the election ignores the position of `peer`.
+bool is_out_of_election(const Plan& plan, const PeerStatus& peer) {
   const auto& sync = plan.cluster->sync;
-  const bool timelines_count = plan.timelines_count();
-  const auto known = plan.f.known_members.find(peer.node);
-  const auto own_history = known != plan.f.known_members.end() ? known->second.own_history : "";
-  const bool by_hand = own_history == Member::by_hand;
-  const bool keeps = !own_history.empty() && !by_hand && plan.standby == nullptr &&
-                     !plan.restored && !plan.store_is_blank();
-  // A primary sends only WAL that it has on its disk. So if a member has more of the log that this
-  // node wrote, this node's data were replaced by older ones.
-  const bool has_more = !keeps && has_our_log(plan, peer) && is_ahead(plan, peer);
-  if (peer.nofailover || peer.watchdog_failed) {
-    if (!keeps && has_our_log(plan, peer) && waits_for_own_log(plan, peer)) return true;
-    // An emptied store does not show how much WAL this node lacks. Only the positions of all members do,
-    // even of those that must not lead.
-    const bool all_data_count =
-        must_hear_all(plan) || (plan.store_is_blank() && plan.standby == nullptr);
-    if (!has_more && (!is_newer(plan, peer) || !all_data_count)) return false;
-    return plan.say(
-        "not taking the lock: {} has newer data than this node, but must not lead. Remove its tag "
-        "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
-        "--candidate NAME`",
-        peer.node.str());
-  }
-  if (leaves_lock_to_unpromoted(plan, peer)) return true;
-  // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But a synchronous standby of
-  // libspilo can take it, so compare the logs if it is on this node's timeline.
+  // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But
+  // a synchronous standby of libspilo can take it, so compare the logs if it is on our timeline.
   const bool is_rival = plan.synchronous && sync.names(peer.node) && !peer.home.empty() &&
                         peer.timeline == plan.node->timeline;
-  if (timelines_count && peer.timeline != TimelineId{} && !is_rival &&
+  if (plan.timelines_count() && peer.timeline != TimelineId{} && !is_rival &&
       peer.timeline < std::max(plan.node->timeline, plan.cluster_timeline()))
-    return false;
-  if (!can_race(plan, peer) && !has_more) return false;
+    return true;
+  const bool has_more = has_more_of_our_log(plan, peer);
+  if (!can_race(plan, peer) && !has_more) return true;
   // Ignore a timeline that a person has begun, not a leader.
-  if (by_hand && plan.is_forgotten(peer.timeline)) return false;
-  // Ignore a member with data that the last leader lacked: its position is of another history.
-  if (keeps || plan.is_given_up(peer.node, peer.timeline, peer.lsn)) return false;
-  if (known != plan.f.known_members.end() && known->second.branched_early) return false;
+  if (own_history_in_key(plan, peer) == Member::by_hand && plan.is_forgotten(peer.timeline))
+    return true;
+  if (keeps_other_history(plan, peer) || plan.is_given_up(peer.node, peer.timeline, peer.lsn))
+    return true;
+  const auto known = plan.f.known_members.find(peer.node);
+  if (known != plan.f.known_members.end() && known->second.branched_early) return true;
   // In a standby cluster, ignore the leader that has handed over. It is often ahead of this node,
   // because it still receives WAL from the external server. A Patroni node, whose `home` is empty,
   // leaves the lock to the others whenever a request names it as the leader.
   if (plan.standby != nullptr && peer.node == plan.request.leader &&
       (peer.home.empty() || !lacks_handover(plan)))
-    return false;
+    return true;
   // In synchronous mode, ignore a member that `sync` does not list as a standby: it can only be
   // ahead by commits that were never acknowledged. But if the store has no record of the
   // promotion that began the member's timeline, `sync` is outdated, so do not ignore the member.
   const bool counts = sync.names(peer.node) || plan.is_forgotten(peer.timeline) || has_more;
-  if (plan.synchronous && !counts) return false;
-  if (waits_for_own_log(plan, peer)) return true;
-  if (peer.timeline > plan.node->timeline && timelines_count)
-    return plan.say(
-        "following a different leader because i am not the healthiest node: {} is on timeline "
-        "{}, we on {}",
-        peer.node.str(),
-        to_int(peer.timeline),
-        to_int(plan.node->timeline));
-  // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much to
-  // be elected. A promotion replays all our WAL files.
-  // But a standby leader is not promoted, and a member that also replays may have more WAL. In these
-  // cases `peer` gets time to take the lock, after its own wait for this node.
+  return plan.synchronous && !counts;
+}
+
+bool leaves_lock_to_newer_timeline(Plan& plan, const PeerStatus& peer) {
+  if (peer.timeline <= plan.node->timeline || !plan.timelines_count()) return false;
+  return plan.say(
+      "following a different leader because i am not the healthiest node: {} is on timeline "
+      "{}, we on {}",
+      peer.node.str(),
+      to_int(peer.timeline),
+      to_int(plan.node->timeline));
+}
+
+bool leaves_lock_to_longer_log(Plan& plan, const PeerStatus& peer) {
+  // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much
+  // to be elected. A promotion replays all our WAL files. But a standby leader is not promoted, and
+  // a member that also replays may have more WAL. In these cases `peer` gets time to take the lock,
+  // after its own wait for this node.
   const bool goes_first = (plan.standby != nullptr || peer.has_more) &&
                           plan.now < plan.mem.compared_since + 2 * times::own_log;
   const bool has_less =
       !plan.synchronous && !goes_first && peer.lsn < plan.node->end_of_wal_files();
-  if (is_ahead(plan, peer) && !has_less)
-    return plan.say(
-        "following a different leader because i am not the healthiest node: Wal position of {} "
-        "is ahead "
-        "of my wal position",
-        peer.node.str());
-  // Leave the lock to a member with a higher failover_priority, but only for a limited time: that
-  // member might never get the votes that it needs.
+  if (!is_ahead(plan, peer) || has_less) return false;
+  return plan.say(
+      "following a different leader because i am not the healthiest node: Wal position of {} is "
+      "ahead of my wal position",
+      peer.node.str());
+}
+
+// A higher failover_priority counts only for a limited time: `peer` might never get its votes.
+bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
   const bool preferred = !plan.cluster->term.released_by(peer.node) &&
                          peer.failover_priority > plan.id.tags.failover_priority &&
                          plan.now < plan.mem.compared_since + times::absent_rival(plan.t.ttl);
-  if (peer.lsn == plan.node->last_lsn() && preferred && plan.request.candidate != plan.id.node)
-    return plan.say(
-        "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
-        peer.node.str(),
-        peer.failover_priority,
-        plan.id.tags.failover_priority);
-  return leaves_lock_to_faster(plan, peer);
+  if (peer.lsn != plan.node->last_lsn() || !preferred || plan.request.candidate == plan.id.node)
+    return false;
+  return plan.say(
+      "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
+      peer.node.str(),
+      peer.failover_priority,
+      plan.id.tags.failover_priority);
+}
+
+// Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
+bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
+  if (!peer.reachable) return waits_for_own_log(plan, peer) || waits_for_forgotten_data(plan, peer);
+  if (peer.nofailover || peer.watchdog_failed) return waits_for_barred_member(plan, peer);
+  if (leaves_lock_to_unpromoted(plan, peer)) return true;
+  if (is_out_of_election(plan, peer)) return false;
+  if (waits_for_own_log(plan, peer)) return true;
+  return leaves_lock_to_newer_timeline(plan, peer) || leaves_lock_to_longer_log(plan, peer) ||
+         leaves_lock_to_preferred(plan, peer) || leaves_lock_to_faster(plan, peer);
 }
 
 // Names the synchronous standbys that give no vote, each with its reason.
@@ -457,18 +479,17 @@ std::string why_no_votes(const Plan& plan, const Probes& probes, const Probes& o
   return silent;
 }
 
-// With quorum commit, waits until enough standbys show that this node has every acknowledged commit.
+// With quorum commit, waits until enough votes show that this node has every acknowledged commit.
 bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   const auto& sync = plan.cluster->sync;
-  // A synchronous standby that is not ahead of this node counts as a vote for it, even if that
-  // standby can't lead.
+  if (!plan.synchronous || sync.quorum == 0 || plan.id.plant.no_sync_check) return false;
+  // A synchronous standby that is not ahead of this node votes for it, even if it can't lead.
   const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && may_vote(plan, *peer) && is_behind(plan, *peer);
   });
   const bool has_own = has_its_commits(plan, plan.id.node, plan.node->home, end_of_own_files(plan));
   const bool knows_all =
-      !plan.synchronous || sync.quorum == 0 || (sync.leader == plan.id.node && has_own) ||
-      (plan.has_whole_log() && !plan.on_old_timeline()) || plan.id.plant.no_sync_check;
+      (sync.leader == plan.id.node && has_own) || (plan.has_whole_log() && !plan.on_old_timeline());
   const int needed = sync.quorum + (sync.names(plan.id.node) && has_own ? 0 : 1);
   if (knows_all || behind_us >= needed) return false;
   return plan.say(
@@ -482,41 +503,35 @@ bool lacks_votes(Plan& plan, const Probes& probes, const Probes& of_keyless) {
       plan.id.node.str());
 }
 
-// The other members get a ttl to start and to report a restore of the store, also without failsafe mode.
+// The other members get a ttl to start and to report a restored store, also without failsafe mode.
 bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
   const auto others_start = plan.mem.started_at + plan.longest_lease();
   // A standby that has received WAL since the agent's start knows the last leader.
   const bool got_wal = plan.f.wal_came_after != TimePoint{};
-  if (relies_on_store_alone(plan, probes) && !got_wal && plan.now < others_start &&
-      !plan.id.plant.no_start_wait) {
-    plan.wake_at(others_start);
-    return plan.say(
-        "not taking the lock yet: this agent has just started, and no other member's PostgreSQL "
-        "answers. Members with newer data may report within {:.1f}s",
-        in_seconds(others_start - plan.now));
-  }
-  return false;
+  if (!relies_on_store_alone(plan, probes) || got_wal || plan.id.plant.no_start_wait ||
+      !plan.waits_until(others_start))
+    return false;
+  return plan.say(
+      "not taking the lock yet: this agent has just started, and no other member's PostgreSQL "
+      "answers. Members with newer data may report within {:.1f}s",
+      in_seconds(others_start - plan.now));
 }
 
 }  // namespace
 
 std::vector<Member> keyless_members(const Plan& plan) {
   std::vector<Member> keyless;
+  const bool needs_positions = (plan.synchronous || plan.restored) && !plan.has_whole_log();
   // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
-  if (failsafe_is_kept(plan) &&
-      (!saw_leader(plan) || ((plan.synchronous || plan.restored) && !plan.has_whole_log())))
+  if (failsafe_is_kept(plan) && (!saw_leader(plan) || needs_positions))
     for (auto& member : listed_in_failsafe(plan))
       if (!plan.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
-  // A restored `failsafe` lacks the members that have joined since the backup. One of them may lead.
+  // A restored `failsafe` lacks the members that joined after the backup. One of them may lead.
   if (plan.restored)
-    for (const auto& [name, api_url] : plan.mem.remembered.failsafe) {
-      if (name == plan.id.node || plan.f.known_members.contains(name) ||
-          std::ranges::count(keyless, name, &Member::name) > 0)
-        continue;
-      auto& member = keyless.emplace_back();
-      member.name = name;
-      member.api_url = api_url;
-    }
+    for (const auto& [name, api_url] : plan.mem.remembered.failsafe)
+      if (name != plan.id.node && !plan.f.known_members.contains(name) &&
+          std::ranges::count(keyless, name, &Member::name) == 0)
+        keyless.push_back({.name = name, .api_url = api_url});
   return keyless;
 }
 
@@ -530,11 +545,9 @@ bool acquire_lock(Plan& plan) {
   }
   election_began(plan);  // starts the time limits of the waits below
   const auto since = std::max(round_began(plan), count_from);
-  const auto others = other_members(plan);
-  const auto probes = probe(plan, others, since);
+  const auto probes = probe(plan, other_members(plan), since);
   plan.wake_at(round_began(plan) + round_of(plan));
-  const auto keyless = keyless_members(plan);
-  const auto of_keyless = probe_now(plan, keyless);
+  const auto of_keyless = probe_now(plan, keyless_members(plan));
   if (has_outdated_keys(plan, probes, of_keyless) || waits_for_unelected(plan, of_keyless))
     return true;
   for (const auto* peer : probes.answers)

@@ -17,9 +17,16 @@ const NodeName& last_leader(const Plan& plan) {
   return last_leader(*plan.cluster, plan.mem);
 }
 
+// Whether `term` has a grant to the last leader with an address, and this agent did not get it.
+bool is_grant_of_other_run(const Plan& plan) {
+  const auto& term = plan.cluster->term;
+  return term.holder == last_leader(plan) && !term.conn_url.empty() &&
+         term.version != plan.mem.last_term.version;
+}
+
 // Returns the last leader's member key. Null: there is none, or it has another address than the
-// leader had when it was granted the lock. Then a new machine may have taken the name, while the old
-// server still runs.
+// leader had when it was granted the lock. Then a new machine may have taken the name, while the
+// old server still runs.
 const Member* key_of_last_leader(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto known = plan.f.known_members.find(last_leader(plan));
@@ -37,8 +44,8 @@ const Member* key_of_last_leader(const Plan& plan) {
 std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   const auto& term = plan.cluster->term;
   const auto& last = last_leader(plan);
-  // Ask even if `term` says that the cluster follows an external server: the last leader records its
-  // promotion only afterwards.
+  // Ask even if `term` says that the cluster follows an external server: the last leader records
+  // its promotion only afterwards.
   if (plan.standby != nullptr || plan.id.plant.no_primary_check) return {};
   // An agent that has just started knows only the last grant that is recorded in `term`. A Patroni
   // node, which does not write `term`, might have led after that grant. Our server shows this: it
@@ -52,10 +59,9 @@ std::optional<AskLastPrimary> last_primary(const Plan& plan) {
       plan.mem.last_leader.empty() || (plan.node->streaming && !released && !term.conn_url.empty());
   const bool followed = upstream_counts && may_be_newer && plan.id.tags.replicatefrom.empty() &&
                         follows_another(plan);
-  // The grant has our name, but this agent did not get it. So another machine may have led under this
-  // name, even with our address: a clone has the same configuration.
-  if (!released && last == plan.id.node && term.holder == last && !term.conn_url.empty() &&
-      term.version != plan.mem.last_term.version)
+  // The grant has our name, but this agent did not get it. So another machine may have led under
+  // this name, even with our address: a clone has the same configuration.
+  if (!released && last == plan.id.node && is_grant_of_other_run(plan))
     return AskLastPrimary{.conn_url = term.conn_url, .member = last, .followed = followed};
   if (has_just_released(plan) || last == plan.id.node)
     return followed ? std::optional(AskLastPrimary{}) : std::nullopt;
@@ -63,8 +69,7 @@ std::optional<AskLastPrimary> last_primary(const Plan& plan) {
   const auto* key = key_of_last_leader(plan);
   if (key != nullptr) question.conn_url = key->conn_url;
   if (auto moved = moved_address(plan, last); !moved.empty()) question.conn_url = std::move(moved);
-  // An agent that started after the loss of the last leader has never seen that leader's member
-  // key. So use the address in `term`.
+  // An agent that started after the loss of the last leader has never seen that leader's key.
   if (question.conn_url.empty() && term.holder == last) question.conn_url = term.conn_url;
   if (question.conn_url.empty() && (!upstream_counts || plan.node->upstream.empty() ||
                                     plan.node->upstream == plan.mem.outside.endpoint()))
@@ -85,8 +90,8 @@ const PeerStatus* agents_denial(Plan& plan) {
   return found == probes.answers.end() ? nullptr : *found;
 }
 
-// Whether the last leader's agent has denied in an earlier round that it leads, and still has time to
-// answer in this round.
+// Whether the last leader's agent has denied in an earlier round that it leads, and still has time
+// to answer in this round.
 bool awaits_next_denial(Plan& plan) {
   const auto* last = key_of_last_leader(plan);
   if (last == nullptr || last->api_url.empty()) return false;
@@ -96,8 +101,8 @@ bool awaits_next_denial(Plan& plan) {
          !probe(plan, {last}, round_began(plan)).waiting_for.empty();
 }
 
-// Returns the time of the next question to the last leader's PostgreSQL. If that server has no agent, no event reports its end.
-// A question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
+// When to ask the last leader's PostgreSQL again: without its agent, no event reports its end. A
+// question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
 TimePoint answer_expires(const Plan& plan) {
   return std::max(plan.f.last_primary_asked_at + 2s, plan.f.last_primary_answered_at + 500ms);
 }
@@ -105,7 +110,7 @@ TimePoint answer_expires(const Plan& plan) {
 bool last_primary_asked(const Plan& plan) {
   const auto at = plan.f.last_primary_asked_at;
   const bool fresh = plan.busy(InFlight::ask_last_primary) || plan.now < answer_expires(plan);
-  // The last question found no server, but our replica streams. That server may have been started since.
+  // The last question found no server, but our replica streams: it may have been started since.
   const bool outdated = plan.cluster->term.released && plan.node->streaming &&
                         !plan.f.last_primary_instead.empty() && at < plan.node->observed_at;
   return at >= plan.mem.unlocked_since && fresh && !outdated;
@@ -117,8 +122,8 @@ bool seems_frozen(const Plan& plan) {
          plan.f.last_primary_led_at >= plan.mem.unlocked_since;
 }
 
-// A server that is only slow gets one ttl to answer. After that it counts like a silent machine: if it
-// wakes up, its guard wakes up too, and ends it.
+// A server that is only slow gets one ttl to answer. After that it counts like a silent machine: if
+// it wakes up, its guard wakes up too, and ends it.
 TimePoint frozen_wait_ends(const Plan& plan) {
   return plan.f.last_primary_led_at + plan.t.ttl;
 }
@@ -129,8 +134,7 @@ bool last_primary_counts(Plan& plan) {
   if (led_at == TimePoint{} || led_at < plan.mem.unlocked_since) return false;
   plan.wake_at(answer_expires(plan));
   if (!seems_frozen(plan)) return true;
-  plan.wake_at(frozen_wait_ends(plan));
-  return plan.now < frozen_wait_ends(plan) && !plan.named_in_failover();
+  return plan.waits_until(frozen_wait_ends(plan)) && !plan.named_in_failover();
 }
 
 // Whether the last leader's server has answered the latest question as a standby. An earlier answer
@@ -155,8 +159,8 @@ bool may_become_primary(Plan& plan) {
   const bool unrecorded = term.holder == last && term.reserved > TimelineId{1} &&
                           term.reserved > plan.cluster->newest_timeline() && !term.keeps_timeline &&
                           plan.cluster->member(last) == nullptr;
-  return stands_by && last != plan.id.node && !term.released_by(last) && (promoted || unrecorded) &&
-         agents_denial(plan) == nullptr;
+  if (!stands_by || last == plan.id.node || term.released_by(last)) return false;
+  return (promoted || unrecorded) && agents_denial(plan) == nullptr;
 }
 
 // Whether the last leader might still lead without the store, because the members listed in
@@ -165,9 +169,9 @@ bool failsafe_counts(const Plan& plan) {
   return failsafe_is_kept(plan) && !plan.cluster->term.released;
 }
 
-// Whether the cluster was paused when the last leader was lost, and that leader ran as a primary or was
-// being promoted. `status.paused` names this leader until another node leads. The member key can change
-// before: the leader may reach the store for a moment, and be cut off again before it gets the lock.
+// Whether the cluster was paused when the last leader was lost, and that leader ran as a primary or
+// was being promoted. `status.paused` names this leader until another node leads. The member key
+// can change earlier, if the leader reaches the store too briefly to get the lock.
 bool lost_in_pause(const Plan& plan) {
   const auto& last = last_leader(plan);
   if (!last.empty() && plan.cluster->status.paused == last) return true;
@@ -175,39 +179,38 @@ bool lost_in_pause(const Plan& plan) {
   return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
 }
 
-// Whether the last leader's session lives, and its agent has not reported the loss of the lock. An agent
-// that can't read the store does not notice a deleted leader key. Its renewals still extend its lease.
+// Whether the last leader's session lives, and its agent has not reported the loss of the lock. An
+// agent that can't read the store misses a deleted leader key, and still renews its lease.
 bool may_renew_lease(const Plan& plan) {
   const auto* key = plan.cluster->member(last_leader(plan));
   if (key == nullptr || key->imported() || plan.cluster->term.released_by(key->name)) return false;
   if (key->role == "primary" || key->role == "promoted") return true;
-  // A restored member key has the role from the time of the backup. An idle leader does not write it again.
+  // A restored member key has the role from the backup. An idle leader does not write it again.
   if (!plan.restored || key->name == plan.id.node) return false;
-  // A replacement without data, or at another address, could never deny that it leads. Such a replacement has
-  // another session than the leader.
+  // A replacement without data, or at another address, could never deny that it leads. Such a
+  // replacement has another session than the leader.
   return key->session == plan.mem.last_leader_session ||
          (key->role != "uninitialized" && key_of_last_leader(plan) != nullptr);
 }
 
-// Whether the last leader's data now belong to a replica with another name, whose agent has read that
-// the pause is over. `home` names the data, the device and the boot of the machine.
+// Whether the last leader's data now belong to a replica with another name, whose agent has read
+// that the pause is over. `home` names the data, the device and the boot of the machine.
 bool is_renamed_replica(const Plan& plan) {
   const auto* key = key_of_last_leader(plan);
   if (key == nullptr || key->home.empty() || key->home.find("@-") != std::string::npos)
     return false;
   return std::ranges::any_of(plan.cluster->members, [&](const Member& member) {
-    return member.name != key->name && member.home == key->home &&
-           member.conn_url == key->conn_url && member.role == "replica" && !member.pause;
+    const bool same_server = member.home == key->home && member.conn_url == key->conn_url;
+    return same_server && member.name != key->name && member.role == "replica" && !member.pause;
   });
 }
 
-// Waits for all members if a restored store has forgotten a grant, and this agent has seen no leader
-// since its start. The backup then names the wrong leader, or lacks the right one's address.
+// Waits for all members if a restored store has forgotten a grant, and this agent has seen no
+// leader since its start. The backup then names the wrong leader, or lacks the right one's address.
 bool any_member_may_lead(Plan& plan) {
-  const auto& mem = plan.mem;
-  const bool knows_leader = !mem.last_leader_session.empty() || mem.last_term.has_grant();
+  const bool knows_leader = !plan.mem.last_leader_session.empty() || plan.mem.last_term.has_grant();
   if (!plan.restored || knows_leader || plan.standby != nullptr ||
-      plan.cluster->term.number >= mem.newest_grant)
+      plan.cluster->term.number >= plan.mem.newest_grant)
     return false;
   const auto silent = members_to_hear(plan, round_began(plan));
   return !silent.empty() &&
@@ -222,24 +225,18 @@ bool any_member_may_lead(Plan& plan) {
 // Lets this replica follow a leader that has lost the store, if it follows no server. This node's
 // agent or server has restarted since that leader's key expired. Commits may wait for this standby.
 bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromise& promise) {
-  const auto& node = *plan.node;
   const Upstream upstream{.name = leader, .conn_url = promise.conn_url};
   if (upstream.conn_url.empty() || plan.cluster->term.holder != leader || plan.restored ||
       plan.paused || plan.standby != nullptr || plan.id.tags.nostream)
     return false;
   // The task compares the histories, and needs the end of this server's log for that.
-  const bool knows_end = node.running() && node.problem.empty() && !node.replays;
-  // A synchronous standby ignores its tag replicatefrom: the leader can't choose another standby now.
-  const bool is_voter = plan.is_voter();
-  const bool has_source = !is_voter && !upstream_of(plan).conn_url.empty();
-  if (node.role != NodeView::Role::replica || !knows_end || node.streaming || has_source ||
-      follows(plan, upstream))
-    return false;
+  if (!plan.is_replica() || !plan.server_answers() || plan.node->replays) return false;
+  // A synchronous standby ignores its tag replicatefrom: the leader can't choose another one now.
+  const bool has_source = !plan.is_voter() && !upstream_of(plan).conn_url.empty();
+  if (plan.node->streaming || has_source || follows(plan, upstream)) return false;
   const auto& last = plan.f.last_task;
-  const auto again = last && last->task.unchanged && last->failure
-                         ? last->finished + plan.t.loop_wait
-                         : TimePoint{};
-  if (plan.waits_until(again)) return false;
+  const bool has_failed = last && last->task.unchanged && last->failure;
+  if (plan.waits_until(has_failed ? last->finished + plan.t.loop_wait : TimePoint{})) return false;
   plan.start(Task{.kind = TaskKind::rejoin,
                   .upstream = upstream,
                   .unchanged = true,
@@ -247,6 +244,63 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
   return plan.say(
       "following {}, which leads without the store: its commits may wait for this standby",
       leader.str());
+}
+
+// Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
+bool is_named_without_list(const Plan& plan) {
+  // A backup from a time without failsafe mode has an empty list.
+  const auto& list = plan.cluster->failsafe;
+  const bool unlisted = !list || list->empty();
+  return unlisted && plan.config.failsafe_mode && plan.named_in_failover() &&
+         !plan.cluster->term.released;
+}
+
+// The leader's own list may still have this node, so the previous agent's promise may count.
+bool keeps_forgotten_promise(Plan& plan) {
+  const auto until = plan.forgotten_promises_end();
+  if (!is_named_without_list(plan) || last_leader(plan) == plan.id.node ||
+      plan.mem.remembered.newest_grant == 0 || !plan.waits_until(until))
+    return false;
+  return plan.say(
+      "not taking the lock yet: this agent has just started, and the last leader may rely on this "
+      "node's failsafe promise for another {:.1f}s",
+      in_seconds(until - plan.now));
+}
+
+// Returns true if this node must wait because another member might still lead.
+//
+// In failsafe mode, a leader that does not reach the store relies on the promises of the members
+// listed in `failsafe`. A node that is not listed was never asked for a promise, and an agent that
+// has just started may have forgotten its own. Such a node waits until every listed member has
+// answered that it does not lead.
+//
+// An agent whose lease has expired may have missed the latest grant of the lock, if the store was
+// restored from a backup since. So even without failsafe mode, or if the store shows that the last
+// leader has released the lock, this agent asks the other members, but waits for one ttl at most.
+bool may_live_elsewhere(Plan& plan) {
+  const bool kept = failsafe_is_kept(plan);
+  const bool listed = !kept || plan.cluster->failsafe->contains(plan.id.node);
+  if (!failsafe_counts(plan) && !(listed && plan.mem.was_cut_off)) return false;
+  if (overrides_failsafe(plan) && plan.request.candidate == plan.id.node) return false;
+  const auto remembers = plan.forgotten_promises_end();
+  if (listed && plan.now >= remembers) return false;
+  auto others = kept ? listed_in_failsafe(plan) : std::vector<Member>();
+  if (!kept)
+    for (const auto* member : other_members(plan)) others.push_back(*member);
+  const auto* silent = silent_one(others, probe_now(plan, others));
+  if (silent == nullptr) return false;
+  if (listed) plan.wake_at(remembers);
+  return plan.say(
+      "not taking the lock: {} has not confirmed that it no longer leads. {}",
+      silent->name.str(),
+      listed
+          ? std::string("This agent has just started or was cut off from the store, and does not "
+                        "know yet whether that member leads")
+          : fmt::format(
+                "This node is not listed in failsafe, so the leader does not need its promise. If "
+                "{} is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+                silent->name.str(),
+                plan.id.node.str()));
 }
 
 }  // namespace
@@ -282,9 +336,7 @@ bool race_outlived(Plan& plan) {
   auto question = plan.unlocked ? last_primary(plan) : std::nullopt;
   if (!question) return false;
   // Ask the last leader's server now. Its answer then arrives while this node also waits for the
-  // other members.
-  // If our replica still seems to stream from the last leader's server, that server might only be
-  // slow, so wait longer.
+  // other members. If our replica still streams, that server might only be slow, so wait longer.
   question->patience = plan.node->streaming ? 300ms : 200ms;
   if (!last_primary_asked(plan)) plan.emit_once(InFlight::ask_last_primary, *question);
   if (may_become_primary(plan)) {
@@ -365,8 +417,8 @@ bool race_deleted(Plan& plan) {
   const auto last = plan.f.known_members.find(last_leader(plan));
   const bool promoted = last != plan.f.known_members.end() && last->second.role == "promoted";
   if (standby && !promoted) return false;
-  // A Patroni leader deletes its key in an orderly stop, too, and does not note this in `term`. So for
-  // such a leader it is enough that its server was not found.
+  // A Patroni leader deletes its key in an orderly stop, too, and does not note this in `term`. So
+  // for such a leader it is enough that its server was not found.
   const bool answered = last_primary_asked(plan) && !plan.busy(InFlight::ask_last_primary);
   const bool runs_patroni = plan.cluster->term.holder != last_leader(plan);
   if (runs_patroni && answered && !plan.f.last_primary_instead.empty()) return false;
@@ -392,36 +444,29 @@ bool race_deleted(Plan& plan) {
 // refuses the connection, because a firewall can do that, too.
 bool race_paused(Plan& plan) {
   const auto& last = last_leader(plan);
-  if (!plan.unlocked || plan.paused || plan.standby != nullptr) return false;
-  if (plan.id.plant.no_pause_wait) return false;
+  if (!plan.unlocked || plan.paused || plan.standby != nullptr || plan.id.plant.no_pause_wait)
+    return false;
   // Our name does not show that this machine has led: the grant may have another address.
   const auto& term = plan.cluster->term;
-  const bool elsewhere = term.holder == last && !term.conn_url.empty() &&
-                         term.conn_url != conn_url(plan.id, plan.f) &&
-                         term.version != plan.mem.last_term.version;
+  const bool elsewhere = is_grant_of_other_run(plan) && term.conn_url != conn_url(plan.id, plan.f);
   if (last == plan.id.node && !elsewhere) return false;
-  if (!lost_in_pause(plan) || plan.cluster->term.released_by(last)) return false;
-  if (is_renamed_replica(plan)) return false;
+  if (!lost_in_pause(plan) || term.released_by(last) || is_renamed_replica(plan)) return false;
   // A request from the time when this leader held the lock does not say that its server is stopped.
-  const auto& request = plan.request;
-  const bool by_hand =
-      request.leader.empty() && request.candidate == plan.id.node && request.led_by != last;
-  const bool denied = last_primary_denies(plan);
-  // The answer must have the leader's name, because the address might lead to another agent by now.
+  const bool by_hand = plan.named_in_failover() && plan.request.led_by != last;
   const auto* denial = agents_denial(plan);
-  // A person can start a stopped server as a primary again. Its agent ends that server only if it has
-  // read that the pause is over, and its member key shows this.
-  const auto* key = plan.cluster->member(last);
-  const bool resumed = key != nullptr && !key->pause;
-  if (by_hand || denied || (denial != nullptr && denial->named && (denial->reachable || resumed)))
-    return false;
-  if (denial != nullptr && denial->named)
+  if (by_hand || last_primary_denies(plan)) return false;
+  // The answer must have the leader's name, because the address might lead to another agent by now.
+  if (denial != nullptr && denial->named) {
+    // A person can start a stopped server as a primary again. Its agent ends that server only if it
+    // has read that the pause is over, and its member key shows this.
+    if (denial->reachable || has_resumed(*plan.cluster, last)) return false;
     return plan.say(
         "not taking the lock: the PostgreSQL of {} is down, but its agent does not know that the "
         "pause is over, and would not end it after a start. If that server stays stopped, let this "
         "node lead: `spiloctl failover --candidate {}`",
         last.str(),
         plan.id.node.str());
+  }
   const auto& instead = plan.f.last_primary_instead;
   plan.interim = awaits_next_denial(plan);
   return plan.say(
@@ -434,8 +479,8 @@ bool race_paused(Plan& plan) {
       plan.id.node.str());
 }
 
-// If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs no
-// promise of this node, so its silence does not show that it has stopped.
+// If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs
+// no promise of this node, so its silence does not show that it has stopped.
 bool doubts_failsafe_list(Plan& plan) {
   if (plan.id.plant.no_list_check) return false;
   const bool missing = !plan.cluster->failsafe && !plan.store_is_blank();
@@ -448,8 +493,8 @@ bool doubts_failsafe_list(Plan& plan) {
     return false;
   // A restored store may lack the address of a leader that joined after the backup.
   if (!plan.restored && !last_primary(plan)) return false;
-  // A refused connection is weak evidence, because the leader may be restarting its server. The refusal
-  // counts in two cases: a restored list is usually still right, and a Patroni leader may keep no list.
+  // A refused connection is weak evidence: the leader may be restarting its server. It counts in
+  // two cases: a restored list is usually still right, and a Patroni leader may keep no list.
   const bool refused =
       !plan.f.last_primary_instead.empty() && (plan.restored || plan.cluster->term.holder != last);
   if (refused || last_primary_denies(plan) || agents_denial(plan) != nullptr) return false;
@@ -499,13 +544,8 @@ bool creator_may_write(Plan& plan) {
 
 std::vector<Member> listed_in_failsafe(const Plan& plan) {
   std::vector<Member> listed;
-  for (const auto& [name, api_url] : *plan.cluster->failsafe) {
-    if (name == plan.id.node) continue;
-    Member member;
-    member.name = name;
-    member.api_url = api_url;
-    listed.push_back(std::move(member));
-  }
+  for (const auto& [name, api_url] : *plan.cluster->failsafe)
+    if (name != plan.id.node) listed.push_back({.name = name, .api_url = api_url});
   return listed;
 }
 
@@ -518,93 +558,32 @@ Probes probe_now(Plan& plan, const std::vector<Member>& who) {
 }
 
 const Member* silent_one(const std::vector<Member>& asked, const Probes& probes) {
-  const auto silent = std::ranges::find_if(
-      asked, [&](const Member& member) { return !probes.has_answer_of(member.name); });
-  return silent == asked.end() ? nullptr : &*silent;
+  for (const auto& member : asked)
+    if (!probes.has_answer_of(member.name)) return &member;
+  return nullptr;
 }
 
 bool overrides_failsafe(const Plan& plan) {
   const auto& request = plan.request;
   // A request from the time when a leader held the lock does not say that its server is stopped.
-  return failsafe_counts(plan) && request.leader.empty() && request.led_by.empty() &&
-         !request.candidate.empty() && !plan.cluster->failsafe->contains(request.candidate);
+  const bool says_stopped = request.leader.empty() && request.led_by.empty();
+  return failsafe_counts(plan) && says_stopped && !request.candidate.empty() &&
+         !plan.cluster->failsafe->contains(request.candidate);
 }
-
-namespace {
-
-// Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
-bool is_named_without_list(const Plan& plan) {
-  // A backup from a time without failsafe mode has an empty list.
-  const auto& list = plan.cluster->failsafe;
-  return (!list || list->empty()) && plan.config.failsafe_mode && plan.named_in_failover() &&
-         !plan.cluster->term.released;
-}
-
-// The leader's own list may still have this node, so a promise of the previous agent may still count.
-bool keeps_forgotten_promise(Plan& plan) {
-  const auto until = plan.forgotten_promises_end();
-  if (!is_named_without_list(plan) || plan.now >= until || last_leader(plan) == plan.id.node ||
-      plan.mem.remembered.newest_grant == 0)
-    return false;
-  plan.wake_at(until);
-  return plan.say(
-      "not taking the lock yet: this agent has just started, and the last leader may rely on this "
-      "node's failsafe promise for another {:.1f}s",
-      in_seconds(until - plan.now));
-}
-
-// Returns true if this node must wait because another member might still lead.
-//
-// In failsafe mode, a leader that does not reach the store relies on the promises of the members
-// listed in `failsafe`. A node that is not listed was never asked for a promise, and an agent that
-// has just started may have forgotten its own. Such a node waits until every listed member has
-// answered that it does not lead.
-//
-// An agent whose lease has expired may have missed the latest grant of the lock, if the store was
-// restored from a backup since. So even without failsafe mode, or if the store shows that the last
-// leader has released the lock, this agent asks the other members, but waits for one ttl at most.
-bool may_live_elsewhere(Plan& plan) {
-  const bool kept = failsafe_is_kept(plan);
-  const bool listed = !kept || plan.cluster->failsafe->contains(plan.id.node);
-  if (!failsafe_counts(plan) && !(listed && plan.mem.was_cut_off)) return false;
-  if (overrides_failsafe(plan) && plan.request.candidate == plan.id.node) return false;
-  const auto remembers = plan.forgotten_promises_end();
-  if (listed && plan.now >= remembers) return false;
-  auto others = kept ? listed_in_failsafe(plan) : std::vector<Member>();
-  if (!kept)
-    for (const auto* member : other_members(plan)) others.push_back(*member);
-  const auto* silent = silent_one(others, probe_now(plan, others));
-  if (silent == nullptr) return false;
-  if (listed) plan.wake_at(remembers);
-  return plan.say(
-      "not taking the lock: {} has not confirmed that it no longer leads. {}",
-      silent->name.str(),
-      listed
-          ? std::string("This agent has just started or was cut off from the store, and does not "
-                        "know yet whether that member leads")
-          : fmt::format(
-                "This node is not listed in failsafe, so the leader does not need its promise. If "
-                "{} is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
-                silent->name.str(),
-                plan.id.node.str()));
-}
-
-}  // namespace
 
 // Returns true if this node must wait because a leader relies on the promises of other members. If
 // this node is a clone, that leader asks the first machine with this name, and never this node.
 bool others_have_promised(Plan& plan) {
   // An agent that has led is no clone. A replica that streams asks the leader's server itself.
   const bool has_followed = !plan.mem.last_leader.empty() && plan.node->streaming;
-  // If `failsafe` is missing or restored, the leader's own list may lack this node, and have other members.
-  // An agent that has missed an election can't recognise a restore. A member's newer timeline then keeps
-  // this node from leading, but not always if an operator names this node.
+  // If `failsafe` is missing or restored, the leader's own list may lack this node, and have other
+  // members. An agent that has missed an election can't recognise a restore. A member's newer
+  // timeline then keeps this node from leading, but not always if an operator names this node.
   const bool unknown_list = plan.restored || (plan.named_in_failover() && !has_just_released(plan));
   // The backup may be from a time without failsafe mode.
   const bool possible = failsafe_counts(plan) || unknown_list;
   if (!possible || plan.standby != nullptr || plan.busy(InFlight::acquire)) return false;
-  // If a new machine has our name, the leader asks that machine. So even an agent that has led or
-  // streams must ask.
+  // The leader asks a new machine that has our name, so even an agent that led or streams must ask.
   const auto& list = plan.cluster->failsafe;
   const auto listed_at =
       list && list->contains(plan.id.node) ? list->at(plan.id.node) : plan.id.api_url;
@@ -616,11 +595,7 @@ bool others_have_promised(Plan& plan) {
     for (const auto* member : other_members(plan))
       if (!list || !list->contains(member->name)) others.push_back(*member);
   // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
-  if (replaced) {
-    auto& namesake = others.emplace_back();
-    namesake.name = plan.id.node;
-    namesake.api_url = listed_at;
-  }
+  if (replaced) others.push_back({.name = plan.id.node, .api_url = listed_at});
   const auto probes = probe_now(plan, others);
   const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
   if (promised != probes.answers.end()) {
@@ -635,25 +610,23 @@ bool others_have_promised(Plan& plan) {
         "promise of {}",
         (*promised)->node.str());
   }
-  // An agent forgets its promise when it restarts, and may not answer for a moment. The leader relies
-  // on that promise all the same, and soon gets a new one.
+  // An agent forgets its promise when it restarts, and may not answer for a moment. The leader
+  // relies on that promise all the same, and soon gets a new one.
   const auto reported_at = plan.mem.promise_reported_at;
   const auto over = reported_at + plan.longest_lease();
   if (unasked && reported_at != TimePoint{} && reported_at >= plan.mem.unlocked_since &&
-      plan.now < over) {
-    plan.wake_at(over);
+      plan.waits_until(over))
     return plan.say(
         "not taking the lock: a member has reported a failsafe promise, on which the last leader "
         "may rely for another {:.1f}s",
         in_seconds(over - plan.now));
-  }
   return !probes.waiting_for.empty() &&
          plan.ask("no node leads; asking {} whether it has promised", probes.waiting_for.str());
 }
 
 bool race_elsewhere(Plan& plan) {
-  return plan.unlocked && plan.standby == nullptr && plan.is_replica() &&
-         !plan.id.tags.nofailover && (may_live_elsewhere(plan) || keeps_forgotten_promise(plan));
+  if (!plan.unlocked || plan.standby != nullptr || !plan.is_replica()) return false;
+  return !plan.id.tags.nofailover && (may_live_elsewhere(plan) || keeps_forgotten_promise(plan));
 }
 
 }  // namespace spilo::ha

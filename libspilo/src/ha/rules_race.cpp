@@ -39,10 +39,8 @@ bool has_just_released(const Plan& plan) {
 }
 
 bool stands_back(Plan& plan) {
-  const auto back = plan.mem.promote_failed_at + plan.t.ttl;
-  if (plan.mem.promote_failed_at == TimePoint{} || plan.now >= back) return false;
-  plan.wake_at(back);
-  return true;
+  const auto failed_at = plan.mem.promote_failed_at;
+  return failed_at != TimePoint{} && plan.waits_until(failed_at + plan.t.ttl);
 }
 
 bool may_vote(const Plan& plan, const PeerStatus& peer) {
@@ -87,8 +85,8 @@ bool race_evidence(Plan& plan) {
   else if (plan.f.session.empty() ||
            plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
     why = "; waiting for a session with the store";
-  // A slow store gives both reasons in turns. The log repeats no sentence with the same format string, so
-  // both reasons share one.
+  // A slow store gives both reasons in turns. The log repeats no sentence with the same format
+  // string, so both reasons share one.
   return !why.empty() && plan.say("no node leads{}", why);
 }
 
@@ -99,19 +97,17 @@ bool race_unguarded(Plan& plan) {
   return plan.say("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
 }
 
-// A promotion can write the configuration files. That removes the restore_command of a recovery that a
-// person has started, and PostgreSQL would end the recovery without the remaining WAL.
+// A promotion can write the configuration files. That removes the restore_command of a recovery
+// that a person has started, and PostgreSQL would end the recovery without the remaining WAL.
 bool race_recovering(Plan& plan) {
-  const auto& node = *plan.node;
-  if (!plan.unlocked || plan.standby != nullptr || node.role != NodeView::Role::replica ||
-      !node.alive() || !node.recovers_backup || node.replay_paused)
-    return false;
+  if (!plan.unlocked || plan.standby != nullptr || !plan.is_replica()) return false;
+  if (!plan.node->alive() || !plan.node->recovers_backup || plan.node->replay_paused) return false;
   return plan.say(
       "not taking the lock: PostgreSQL still recovers a backup, as recovery.signal asks");
 }
 
-// Without the key `config`, a new node does not know `standby_cluster`. Nor does a node that was down
-// during the demotion of its site. Such a node would be promoted beside the primary of the other site.
+// Without the key `config`, a node that is new, or was down during the demotion of its site, does
+// not know `standby_cluster`. It would be promoted beside the primary of the other site.
 bool race_unconfigured(Plan& plan) {
   if (!plan.unlocked || plan.standby != nullptr || !plan.cluster->term.follows_outside)
     return false;
@@ -122,19 +118,17 @@ bool race_unconfigured(Plan& plan) {
       plan.id.scope.str());
 }
 
-// Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the demotion
-// would be promoted beside the other site's primary. If the external server leads, our grant makes this cluster follow it.
+// Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the
+// demotion would be promoted beside the other site's primary. If the external server leads, our
+// grant makes this cluster follow it.
 bool race_demoted(Plan& plan) {
-  if (!plan.unlocked || plan.outside == nullptr || plan.standby != nullptr ||
-      plan.cluster->term.has_grant() || plan.store_is_blank() || plan.yields_to_outside())
+  if (!plan.unlocked || plan.outside == nullptr || plan.standby != nullptr) return false;
+  if (plan.cluster->term.has_grant() || plan.store_is_blank() || plan.yields_to_outside())
     return false;
-  if (!plan.outside->host.empty()) {
-    const auto again = plan.f.outside_asked_at + times::answer_of_outside;
-    if (plan.f.outside_asked_at == TimePoint{} || plan.now >= again)
-      ask_outside(plan);
-    else
-      plan.wake_at(again);
-  }
+  const auto asked_at = plan.f.outside_asked_at;
+  if (!plan.outside->host.empty() &&
+      (asked_at == TimePoint{} || !plan.waits_until(asked_at + times::answer_of_outside)))
+    ask_outside(plan);
   return plan.say(
       "not taking the lock: this site may have been demoted, but the key `term` is damaged or "
       "missing. Waiting for a member that has seen the demotion, or for a primary at the other "

@@ -1,5 +1,5 @@
-// Records in `sync` which data and how much WAL each voter has, and checks these records in an election.
-// A name alone proves nothing, because a node's data can be replaced by a copy or a snapshot.
+// Records in `sync` which data and how much WAL each voter has, and checks this in an election. A
+// name alone proves nothing: a node's data can be replaced by a copy or a snapshot.
 #include "plan.hpp"
 
 namespace spilo::ha {
@@ -25,7 +25,7 @@ std::string home_of_voter(const Plan& plan, const NodeName& voter) {
 Lsn shared_part(const Plan& plan, const LogPosition& end) {
   const auto& history = plan.cluster->history;
   if (!history || history->empty() || end.timeline == TimelineId{}) return end.lsn;
-  // If the last line is from the last leader's promotion, that leader has skipped the numbers in between.
+  // If the last line is from the last leader's promotion, that leader skipped the numbers between.
   const auto& term = plan.cluster->term;
   const bool skipped =
       end.timeline < term.timeline && term.lsn != Lsn{} && history->back().switch_lsn >= term.lsn;
@@ -47,8 +47,7 @@ Lsn position_of_voter(const Plan& plan, const NodeName& voter) {
   if ((before.names(voter) || before.leader == voter) && known != before.replayed.end())
     position = std::max(position, known->second);
   // Without an answer of our server, only its last checkpoint may be known.
-  const bool knows_end = plan.node->running() && plan.node->problem.empty();
-  if (!knows_end || position <= plan.node->end_of_wal_files()) return position;
+  if (!plan.server_answers() || position <= plan.node->end_of_wal_files()) return position;
   // A replica's log can end with an incomplete record, which its promotion removes.
   return plan.node->accepts_writes() ? plan.node->flushed : plan.node->replayed;
 }
