@@ -34,6 +34,7 @@ std::string state_of(const Plan& plan) {
   if (plan.node == nullptr) return "stopped";
   switch (plan.node->process) {
     case NodeView::Process::running:
+    case NodeView::Process::hung:
       return "running";
     case NodeView::Process::starting:
       // A standby with a version has finished its start, and only accepts no new sessions. It still
@@ -43,16 +44,12 @@ std::string state_of(const Plan& plan) {
       return "stopping";
     case NodeView::Process::crashed:
       return plan.paused ? "stopped" : "crashed";  // in pause it is not started again
-    case NodeView::Process::hung:
-      return "running";
     case NodeView::Process::stopped:
       break;
   }
-  const auto& last = plan.f.last_task;
-  if (last && last->failure && last->task.kind == TaskKind::bootstrap)
+  if (plan.failed_task(TaskKind::bootstrap) != nullptr)
     return plan.id.custom_bootstrap ? "custom bootstrap failed" : "initdb failed";
-  if (last && last->failure && last->task.kind == TaskKind::start) return "start failed";
-  return "stopped";
+  return plan.failed_task(TaskKind::start) != nullptr ? "start failed" : "stopped";
 }
 
 std::string role_of(const Plan& plan) {
@@ -66,6 +63,46 @@ std::string role_of(const Plan& plan) {
     return plan.leads_standby || plan.promotes_after_pause() ? "standby_leader" : "replica";
   }
   return plan.is_primary() ? "demoted" : "replica";
+}
+
+void describe_own_server(const Plan& plan, Member& me) {
+  const auto& node = *plan.node;
+  me.pending_restart = node.pending_restart;
+  me.pending_restart_reason = node.pending_restart_reason;
+  me.timeline = node.timeline;
+  me.home = node.home;
+  me.branched_early = plan.cluster != nullptr && plan.branched_early();
+  me.data_unusable = !plan.id.plant.no_volume_check &&
+                     (node.data_dir == NodeView::DataDir::unusable || node.volume_missing);
+  me.disk_low = node.disk_low;
+  if (plan.leads_standby) me.outside_end = node.upstream_end;
+  me.backup = node.backup;
+  if (node.has_started()) {
+    // Until the first checkpoint after a promotion, the control file still names the old timeline.
+    // pg_rewind on another node relies on this file, and would not notice that the histories have
+    // diverged. So tell the other nodes that this checkpoint is missing.
+    if (node.accepts_writes() && node.control_timeline < node.timeline)
+      me.checkpoint_after_promote = false;
+    me.xlog_location = node.last_lsn();
+    if (plan.is_replica()) {
+      me.receive_lsn = node.received;
+      me.replay_lsn = node.replayed;
+      // `spiloctl list` must not show "streaming" before the server has finished its start.
+      if (node.streaming && (node.running() || node.server_version != 0))
+        me.replication_state = "streaming";
+      else if (!node.restore_command.empty())
+        me.replication_state = "in archive recovery";
+    }
+  }
+  if (const auto& restart = plan.mem.scheduled_restart; restart && restart->schedule) {
+    me.scheduled_restart = json::Value::object();
+    me.scheduled_restart.set("schedule", codec::dump_wall_time(*restart->schedule));
+    if (!restart->role.empty()) me.scheduled_restart.set("role", restart->role);
+    if (restart->restart_pending) me.scheduled_restart.set("restart_pending", true);
+    if (!restart->postgres_version.empty())
+      me.scheduled_restart.set("postgres_version", restart->postgres_version);
+    me.scheduled_restart.set("postmaster_start_time", node.start_time);
+  }
 }
 
 Member member_of(const Plan& plan) {
@@ -101,49 +138,11 @@ Member member_of(const Plan& plan) {
   // Only a replica reports this: the leader needs it to choose its synchronous standbys.
   me.unguarded = plan.leader_other && plan.guard_missing();
   me.configuration_problem = member_warnings(plan);
-  if (plan.node == nullptr) return me;
-  const auto& node = *plan.node;
-  me.pending_restart = node.pending_restart;
-  me.pending_restart_reason = node.pending_restart_reason;
-  me.timeline = node.timeline;
-  me.home = node.home;
-  me.branched_early = plan.cluster != nullptr && plan.branched_early();
-  me.data_unusable = node.data_dir == NodeView::DataDir::unusable || node.volume_missing;
-  if (plan.id.plant.no_volume_check) me.data_unusable = false;
-  me.disk_low = node.disk_low;
-  if (plan.leads_standby) me.outside_end = node.upstream_end;
-  me.backup = node.backup;
-  if (node.has_started()) {
-    // Until the first checkpoint after a promotion, the control file still names the old timeline.
-    // pg_rewind on another node relies on this file, and would not notice that the histories have
-    // diverged. So tell the other nodes that this checkpoint is missing.
-    if (node.accepts_writes() && node.control_timeline < node.timeline)
-      me.checkpoint_after_promote = false;
-    me.xlog_location = node.last_lsn();
-    if (node.role == NodeView::Role::replica) {
-      me.receive_lsn = node.received;
-      me.replay_lsn = node.replayed;
-      // `spiloctl list` must not show "streaming" before the server has finished its start.
-      if (node.streaming && (node.running() || node.server_version != 0))
-        me.replication_state = "streaming";
-      else if (!node.restore_command.empty())
-        me.replication_state = "in archive recovery";
-    }
-  }
-  if (const auto& restart = plan.mem.scheduled_restart; restart && restart->schedule) {
-    me.scheduled_restart = json::Value::object();
-    me.scheduled_restart.set("schedule", codec::dump_wall_time(*restart->schedule));
-    if (!restart->role.empty()) me.scheduled_restart.set("role", restart->role);
-    if (restart->restart_pending) me.scheduled_restart.set("restart_pending", true);
-    if (!restart->postgres_version.empty())
-      me.scheduled_restart.set("postgres_version", restart->postgres_version);
-    me.scheduled_restart.set("postmaster_start_time", node.start_time);
-  }
+  if (plan.node != nullptr) describe_own_server(plan, me);
   return me;
 }
 
-// Returns the content of the member key without its log positions. Positions change with every
-// write of a client, so they are no reason to write the member key immediately.
+// Positions change with each write of a client, so they are no reason to write the key at once.
 Member without_positions(Member member) {
   member.xlog_location = member.receive_lsn = member.replay_lsn = member.outside_end = Lsn{};
   return member;
@@ -152,16 +151,15 @@ Member without_positions(Member member) {
 void keep_history(Plan& plan) {
   const auto& lines = plan.node->history;
   const auto& known = plan.cluster->history;
-  if (plan.node->timeline == TimelineId{1} && known && !known->empty()) {
-    // This cluster has never had a promotion, so the stored history must be from another cluster.
-    // Clear it.
+  const auto store = [&](const std::vector<HistoryLine>& history) {
     plan.emit_once(InFlight::history,
                    WriteKey{.kind = InFlight::history,
                             .key = keys::history,
-                            .value = codec::dump_history({}),
+                            .value = codec::dump_history(history),
                             .fence = plan.cluster->leader});
-    return;
-  }
+  };
+  // This cluster has never had a promotion, so a stored history is from another cluster.
+  if (plan.node->timeline == TimelineId{1} && known && !known->empty()) return store({});
   if (plan.node->timeline <= TimelineId{1} || lines.empty()) return;
   if (known && !known->empty() && known->back().timeline == lines.back().timeline &&
       known->back().switch_lsn == lines.back().switch_lsn)
@@ -179,11 +177,7 @@ void keep_history(Plan& plan) {
   const auto most = static_cast<std::size_t>(std::max(plan.config.max_timelines_history, 0));
   if (most > 0 && next.size() > most)
     next.erase(next.begin(), next.end() - static_cast<std::ptrdiff_t>(most));
-  plan.emit_once(InFlight::history,
-                 WriteKey{.kind = InFlight::history,
-                          .key = keys::history,
-                          .value = codec::dump_history(next),
-                          .fence = plan.cluster->leader});
+  store(next);
 }
 
 // Whether the agent of a member without a key in the store answers. An agent that does not answer
@@ -211,11 +205,11 @@ void keep_failsafe(Plan& plan) {
     members[plan.id.node] = plan.id.api_url;
     // Two kinds of members stay in the list although their keys have expired. Otherwise they could
     // not lead if this node fails. One is a synchronous standby, even while it is disconnected. The
-    // other is a member that has lost only the store, or has not written its key yet after an outage
-    // of the store.
+    // other is a member that has lost only the store, or has not written its key yet after an
+    // outage of the store.
     const auto& sync = plan.cluster->sync;
     const bool synchronous = plan.synchronous && sync.leader == plan.id.node;
-    // `sync` ignores case. So it also matches the old name of a standby that was renamed from n2 to N2.
+    // `sync` ignores case, so it also matches the old name of a standby renamed from n2 to N2.
     const auto is_absent_standby = [&, present = members](const NodeName& name) {
       return synchronous && sync.names(name) && entry_of(present, name) == present.end();
     };
@@ -242,14 +236,15 @@ void keep_failsafe(Plan& plan) {
   plan.mem.failsafe_offered.push_back(std::move(members));
 }
 
-// A standby leader can't distinguish this node's write of `config` from `promote-cluster`. So the member
-// key must first show the reason for that write: see hear_of_restore().
+// A standby leader can't distinguish this node's write of `config` from `promote-cluster`. So the
+// member key must first show the reason for that write: see hear_of_restore().
 bool must_announce_config(const Plan& plan) {
   const auto* key = plan.cluster->member(plan.id.node);
   return plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion);
 }
 
-void keep_config(Plan& plan) {
+// Passes a changed configuration to the Postgres port.
+void apply_cluster_config(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool stored = cluster.config_version != dcs::Version{};
   if (plan.f.config_damaged && plan.mem.damage_told != cluster.config_version) {
@@ -275,11 +270,14 @@ void keep_config(Plan& plan) {
     plan.emit(Configure{std::move(assumed)});
     plan.mem.reload_due = true;
   }
+}
+
+void reload_server_when_due(Plan& plan) {
   if (plan.node->down() && !plan.f.task) {
     plan.mem.reload_due = false;  // the next start reads everything
   } else if (plan.node->from_backup && !plan.node->streaming && !plan.node->accepts_writes()) {
-    // Reload only after the recovery of a backup. A reload removes the restore_command of a recovery
-    // that a person has started. PostgreSQL would then end the recovery without the remaining WAL.
+    // Reload only after the recovery of a backup. A reload removes a person's restore_command, and
+    // PostgreSQL would then end the recovery without the remaining WAL.
   } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {
     // Reload only a running server: one that starts or hangs would miss the signal. Only one task
     // can run at a time. So if a task runs, or this decision starts one, reload later.
@@ -289,18 +287,27 @@ void keep_config(Plan& plan) {
                     .force = asked,
                     .reason = asked ? "an operator asked" : "its configuration changed"});
   }
-  // After a restore, the store has an old configuration from the backup. Replace it by the last
-  // configuration that this node has read. Otherwise an operator's next change, however small,
-  // would be merged into the old configuration, and all nodes would apply the old settings, too.
-  if (plan.restored && stored && cluster.config && cluster.config->document.is_object() &&
-      plan.f.store_answers && cluster.config_version == plan.mem.restored_config &&
-      !must_announce_config(plan) &&
-      !plan.expects(InFlight::acquire))  // the grant writes it, too, and requires the old version
-    write(plan,
-          InFlight::config,
-          keys::config,
-          json::dump(cluster.config->document),
-          cluster.config_version);
+}
+
+// After a restore, the store has an old configuration from the backup. Replace it by the last
+// configuration that this node has read. Otherwise an operator's next change, however small,
+// would be merged into the old configuration, and all nodes would apply the old settings, too.
+void replace_restored_config(Plan& plan) {
+  const auto& config = plan.cluster->config;
+  const auto version = plan.cluster->config_version;
+  if (!plan.restored || version == dcs::Version{} || version != plan.mem.restored_config) return;
+  if (!config || !config->document.is_object() || !plan.f.store_answers) return;
+  // A grant writes the key, too, and requires the old version.
+  if (must_announce_config(plan) || plan.expects(InFlight::acquire)) return;
+  write(plan, InFlight::config, keys::config, json::dump(config->document), version);
+}
+
+void keep_config(Plan& plan) {
+  apply_cluster_config(plan);
+  reload_server_when_due(plan);
+  replace_restored_config(plan);
+  const auto& cluster = *plan.cluster;
+  const bool stored = cluster.config_version != dcs::Version{};
   // A new cluster starts with the configuration in its creator's file. If the store was emptied,
   // the cluster keeps the configuration that it had before.
   auto document = cluster.config ? cluster.config->document : plan.id.bootstrap_dcs;
@@ -308,14 +315,14 @@ void keep_config(Plan& plan) {
   // If the configuration does not mention failsafe mode, it is on for libspilo, but off for
   // Patroni's nodes. So store that it is on.
   const bool untold = document.find("failsafe_mode") == nullptr;
-  const bool readable = cluster.config && cluster.unusable_config.is_null();
-  // `discard` applies to one demotion, which is complete once this leader streams. An external server that
-  // is restored later can differ from this cluster at the same position, so remove the setting.
+  const bool editable = cluster.config && cluster.unusable_config.is_null() && plan.f.store_answers;
+  // `discard` applies to one demotion, which is complete once this leader streams. Remove it then:
+  // an external server that is restored later can differ from this cluster at the same position.
   auto* section = document.find("standby_cluster");
-  const bool discarded = plan.streams_from_outside() && cluster.term.follows_outside &&
-                         !cluster.term.own_history && section != nullptr &&
-                         section->find("discard") != nullptr;
-  if (stored && !((untold || discarded) && readable && plan.f.store_answers)) return;
+  const bool demoted =
+      plan.streams_from_outside() && cluster.term.follows_outside && !cluster.term.own_history;
+  const bool discarded = demoted && section != nullptr && section->find("discard") != nullptr;
+  if (stored && !(editable && (untold || discarded))) return;
   if (discarded) section->erase("discard");
   if (untold) document.set("failsafe_mode", true);
   // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
@@ -325,9 +332,9 @@ void keep_config(Plan& plan) {
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 
-// Deletes a request if this node is the candidate, and lags too much or did not get the lock in time.
-// While an attempt to take the lock is on its way, the request must stay: the store grants the lock
-// only if the request is unchanged.
+// Deletes a request if this node is the candidate, and lags too much or did not get the lock in
+// time. While an attempt to take the lock is on its way, the request must stay: the store grants
+// the lock only if the request is unchanged.
 void withdraw_request(Plan& plan) {
   if (plan.withdraws_request && !plan.expects(InFlight::acquire))
     write(plan, InFlight::failover, keys::failover, "{}", plan.cluster->failover.version);
@@ -340,11 +347,8 @@ void keep_initialize(Plan& plan) {
     plan.mem.bootstrapped_here = false;
     return;
   }
-  write(plan,
-        InFlight::initialize,
-        keys::initialize,
-        plan.node->system_id.str(),
-        cluster.initialize_version);
+  const auto system_id = plan.node->system_id.str();
+  write(plan, InFlight::initialize, keys::initialize, system_id, cluster.initialize_version);
 }
 
 // How long to wait before the next observation of the server. The time is short if no event reports
@@ -365,6 +369,11 @@ Duration look_again_after(const Plan& plan) {
   if (!plan.config.synchronous_mode || !plan.lock_mine || !plan.writable) return plan.t.loop_wait;
   return std::min(plan.t.loop_wait,
                   plan.mem.sync_unsettled ? times::observe_changes : times::observe_standbys);
+}
+
+bool begins_reinitialization(const Effect& effect) {
+  const auto* begun = std::get_if<StartTask>(&effect);
+  return begun != nullptr && begun->task.force && begun->task.kind == TaskKind::rejoin;
 }
 
 }  // namespace
@@ -404,31 +413,17 @@ std::string disk_problem(const Identity& identity, const Facts& facts, const Mem
 void gather(Plan& plan) {
   const auto& f = plan.f;
   const auto every = look_again_after(plan);
-  if (!f.node_current() || f.node->observed_at < f.observation_asked_at ||
-      plan.now >= f.node->observed_at + every) {
-    plan.observe();
-  } else {
-    plan.wake_at(f.node->observed_at + every);
-  }
+  const bool unobserved = !f.node_current() || f.node->observed_at < f.observation_asked_at;
+  if (unobserved || !plan.waits_until(f.node->observed_at + every)) plan.observe();
   const auto read_period = times::read_period(plan.t.loop_wait);
-  const bool old = !f.cluster || plan.now >= f.cluster->read_started + read_period;
   const auto retry = f.read_failed_at + times::read_retry(plan.t.loop_wait);
-  if ((f.cluster_stale || old) && (f.read_failed_at == TimePoint{} || plan.now >= retry)) {
-    plan.read_store();
-  } else if (f.cluster_stale || old) {
-    plan.wake_at(retry);
-  } else {
-    plan.wake_at(f.cluster->read_started + read_period);
-  }
+  const bool read_due =
+      f.cluster_stale || !f.cluster || !plan.waits_until(f.cluster->read_started + read_period);
+  if (read_due && (f.read_failed_at == TimePoint{} || !plan.waits_until(retry))) plan.read_store();
   for (const auto& [kind, failed] : f.failed_writes) plan.wake_at(failed.not_before);
-  if (!f.guard_ready) {
-    const auto again = f.guard_tried_at + times::guard_retry;
-    if (f.guard_tried_at == TimePoint{} || plan.now >= again) {
-      plan.emit_once(InFlight::guard, EnsureGuard{});
-    } else {
-      plan.wake_at(again);
-    }
-  }
+  if (f.guard_ready) return;
+  if (f.guard_tried_at == TimePoint{} || !plan.waits_until(f.guard_tried_at + times::guard_retry))
+    plan.emit_once(InFlight::guard, EnsureGuard{});
 }
 
 void call_back(Plan& plan) {
@@ -446,11 +441,8 @@ void call_back(Plan& plan) {
   };
   // A reinitialization stops the server and then copies the data, which takes long. So call on_stop
   // now, not when the task has ended.
-  for (const auto& effect : plan.effects)
-    if (const auto* begun = std::get_if<StartTask>(&effect);
-        begun != nullptr && begun->task.force && begun->task.kind == TaskKind::rejoin && running &&
-        !last.empty())
-      return say("on_stop", last);
+  if (running && !last.empty() && std::ranges::any_of(plan.effects, begins_reinitialization))
+    return say("on_stop", last);
   // The server was killed outside a task. on_stop must still run, for example to release an IP
   // address.
   const bool killed = plan.mem.killed_at != TimePoint{} && plan.node->down();
@@ -460,8 +452,7 @@ void call_back(Plan& plan) {
   if (!done || done->id == plan.mem.last_callback_task) {
     // If the server was running before the agent started, call on_start once.
     if (last.empty() && running) return say("on_start", role);
-    // In a standby cluster the lock can change hands, and with it the server's role, without a
-    // task.
+    // In a standby cluster the lock, and with it the server's role, can change without a task.
     const bool stays_standby =
         last != "primary" && role != "primary" && (!plan.lock_mine || plan.leads_standby);
     if (running && stays_standby && role != last) say("on_role_change", role);
@@ -514,8 +505,8 @@ TimePoint calm_again(const Plan& plan) {
 }
 
 // Whether this primary must report a renewal of its lease. The other members can tell a revoked
-// session from an expired one only by this report: see note_lease(). An idle cluster writes nothing to
-// the store, so the reports end a ttl after the last change of the member key.
+// session from an expired one only by this report: see note_lease(). An idle cluster writes nothing
+// to the store, so the reports end a ttl after the last change of the member key.
 bool has_renewed(const Plan& plan) {
   if (!plan.lock_held || !plan.writable || plan.id.plant.no_lease_report) return false;
   // The ttl was lowered. Without a report, the members would wait for the end of the longer lease.
@@ -525,14 +516,14 @@ bool has_renewed(const Plan& plan) {
 }
 
 void publish(Plan& plan) {
-  if (plan.f.session.empty() || plan.node == nullptr || plan.busy(InFlight::publish)) return;
-  if (plan.namesake) return;
+  if (plan.f.session.empty() || plan.node == nullptr) return;
+  if (plan.namesake || plan.busy(InFlight::publish)) return;
   auto me = member_of(plan);
   auto& before = plan.mem.published;
   const auto* key = plan.cluster != nullptr ? plan.cluster->member(plan.id.node) : nullptr;
-  const bool vanished = plan.cluster != nullptr && plan.mem.published_at != TimePoint{} &&
-                        plan.cluster->read_started > plan.mem.published_at &&
-                        (key == nullptr || key->imported()) && !before.left;
+  const bool read_since = plan.cluster != nullptr && plan.mem.published_at != TimePoint{} &&
+                          plan.cluster->read_started > plan.mem.published_at;
+  const bool vanished = read_since && (key == nullptr || key->imported()) && !before.left;
   const bool rebound = vanished || plan.mem.published_session != plan.f.session;
   const bool urgent = rebound || plan.must_publish || has_renewed(plan);
   if (!urgent && me == before) return;
@@ -544,13 +535,10 @@ void publish(Plan& plan) {
       rebound && (!plan.f.store_answers || plan.mem.publish_failed_session == plan.f.session);
   // Publish immediately that a standby runs again, because commits might be waiting for it.
   const bool returns = me.state == "running" && before.state != "running";
-  if (const auto calm = calm_again(plan); !urgent && !returns && plan.now < calm)
-    return plan.wake_at(calm);
+  if (!urgent && !returns && plan.waits_until(calm_again(plan))) return;
   const auto due = plan.mem.published_at + (failed_lately ? Duration(500ms) : plan.t.loop_wait);
-  if (plan.now < due && plan.mem.published_at != TimePoint{} && (!significant || failed_lately)) {
-    plan.wake_at(due);
-    return;
-  }
+  const bool may_wait = plan.mem.published_at != TimePoint{} && (!significant || failed_lately);
+  if (may_wait && plan.waits_until(due)) return;
   if (me != before) plan.mem.published_changed_at = plan.now;
   // Without the lock this write reports no lease, so the members keep the report of a longer one.
   if (plan.lock_held || plan.f.session_valid_until > plan.mem.published_lease)
@@ -579,8 +567,8 @@ void keep_books(Plan& plan) {
   keep_initialize(plan);
   if (!plan.node->accepts_writes() && !(plan.leads_standby && plan.node->running())) return;
   // A server that refuses the agent's login tells neither positions nor timelines, so `status` and
-  // `history` stay as they are. The leader of a standby cluster that still replays its own log tells
-  // older ones than before.
+  // `history` stay as they are. The leader of a standby cluster that still replays its own log
+  // tells older ones than before.
   if (plan.node->problem.empty() && !plan.node->replays_own_log) {
     if (!pause_noted) keep_status(plan);
     // Write `history`, which names this node as the leader, only after `status` has this node's

@@ -60,7 +60,8 @@ bool crowds_disk(const Plan& plan, const std::string& slot) {
   return kept != plan.node->slots.end() && crowds_disk(plan, kept->second);
 }
 
-// The agent never makes a configured, ignored or logical slot give up its WAL. So only a person can keep such a slot from filling the disk.
+// The agent never makes a configured, ignored or logical slot give up its WAL. So only a person can
+// keep such a slot from filling the disk.
 void warn_of_crowding(Plan& plan) {
   if (!plan.node->problem.empty()) return;  // the server has not listed its slots
   const auto& config = plan.config;
@@ -101,8 +102,8 @@ bool gives_way(const Plan& plan, const Member& member) {
   return !member.tags.nostream && !streams && gives_way(plan, codec::slot_name(member.name));
 }
 
-// Returns the members' slots that `status` retains. If the store has lost this key, a leader uses its
-// last read of the key, and the members that its data directory lists.
+// Returns the members' slots that `status` retains. If the store has lost this key, a leader uses
+// its last read of the key, and the members that its data directory lists.
 std::vector<std::string> retained_slots(const Plan& plan) {
   const auto& status = plan.cluster->status;
   if (status.optime != Lsn{} || !status.retain_slots.empty() ||
@@ -138,11 +139,10 @@ std::vector<WantedSlot> wanted_slots(const Plan& plan) {
         std::ranges::count(plan.config.permanent_slots, codec::slot_name(name)) > 0;
     const bool leader_needs = leads && (synchronous || permanent);
     if (!here && !everywhere && !leader_needs) continue;
-    if (gives_way(plan, member)) {
+    if (gives_way(plan, member))
       wanted.add(codec::slot_name(name), false, plan.node->redo);
-    } else {
+    else
       wanted.add(codec::slot_name(name), here && (leads || !synchronous), reader);
-    }
   }
   if (!may_lead) return wanted.take();
   const bool primary = plan.is_primary() || plan.leads_standby;
@@ -175,8 +175,7 @@ bool fits(const LogicalSlot& matcher, const LogicalSlot& slot) {
          same(matcher.plugin, slot.plugin);
 }
 
-// Returns this server's logical slot with this name, whatever its plugin and database are. Null:
-// there is none.
+// Returns this server's logical slot with this name, whatever its plugin and database; null: none.
 const LogicalSlot* named(const Plan& plan, const std::string& name) {
   const auto& slots = plan.node->logical_slots;
   const auto found = std::ranges::find(slots, name, &LogicalSlot::name);
@@ -225,9 +224,9 @@ const LogicalSlot* present(const Plan& plan, const LogicalSlot& slot) {
   return !here->lost || plan.node->accepts_writes() ? here : nullptr;
 }
 
-// Whether `slot` is missing here, and another primary has listed it in `lost_slots`. A new slot would
-// let its reader skip changes without an error. If the slot vanishes from a primary that has kept
-// its timeline, an operator has dropped the slot to get a new one.
+// Whether `slot` is missing here, and another primary has listed it in `lost_slots`. A new slot
+// would let its reader skip changes without an error. If the slot vanishes from a primary that has
+// kept its timeline, an operator has dropped the slot to get a new one.
 bool is_withheld(const Plan& plan, const LogicalSlot& slot) {
   const auto& node = *plan.node;
   const auto& lost = plan.cluster->status.lost_slots;
@@ -255,8 +254,8 @@ void warn_of_withheld(Plan& plan) {
   plan.mem.slots_withheld = std::move(names);
 }
 
-// Returns how far a replica may move its copy of a slot that `status` shows at `published`. That position
-// can lie beyond the end of its timeline. A later timeline has other WAL there, which the reader has not received.
+// Returns how far a replica may move its copy of a slot. `published`, from `status`, can lie beyond
+// the end of its timeline. A later timeline has other WAL there, which the reader has not received.
 Lsn target_of_copy(const Plan& plan, Lsn published) {
   const auto timeline = plan.cluster->status.timeline;
   if (timeline == TimelineId{}) return published;
@@ -265,9 +264,8 @@ Lsn target_of_copy(const Plan& plan, Lsn published) {
   return std::min(published, left_at(plan.node->history, timeline));
 }
 
-// Plans which logical slots the server should have. The primary creates missing slots. A replica
-// moves its copies to the positions of the slots' readers. Returns true if there is something to
-// do.
+// Plans the server's logical slots. The primary creates missing slots. A replica moves its copies
+// to the positions of the slots' readers. Returns true if there is something to do.
 bool plan_logical(const Plan& plan, SlotPlan& next) {
   const bool primary = plan.node->accepts_writes();
   bool behind = false;
@@ -296,18 +294,17 @@ bool plan_logical(const Plan& plan, SlotPlan& next) {
                                              [&](const auto& one) { return fits(one, slot); });
     const bool was_wanted = std::ranges::count(last.logical, slot.name, &LogicalSlot::name) > 0 ||
                             std::ranges::count(last.retired, slot.name) > 0;
-    // Keep a configured logical slot even if a member has the same name. Otherwise the slot's reader
-    // would miss changes.
+    // Keep a configured logical slot even if a member has the same name. Otherwise the slot's
+    // reader would miss changes.
     const bool configured =
         primary && std::ranges::count(plan.config.logical_slots, slot.name, &LogicalSlot::name) > 0;
-    if (!wanted && !ignored && !configured && !slot.synced && (follows || was_wanted))
-      next.retired.push_back(slot.name);
+    const bool stays = wanted || ignored || configured || slot.synced;
+    if (!stays && (follows || was_wanted)) next.retired.push_back(slot.name);
   }
   return behind || (next.drop_retired && !next.retired.empty());
 }
 
-// After `use_slots` was switched off, the members' slots would keep all WAL for ever. So drop them.
-// All other slots stay.
+// After `use_slots` was switched off, the members' slots would keep all WAL. Drop only these slots.
 void drop_slots_of_members(Plan& plan) {
   if (!plan.cluster->config || plan.paused || plan.config.ignore_all_slots) return;
   std::set<std::string> names;
@@ -326,13 +323,30 @@ void drop_slots_of_members(Plan& plan) {
   plan.emit(SyncSlots{std::move(next)});
 }
 
+SlotPlan physical_slot_plan(const Plan& plan) {
+  SlotPlan next;
+  next.wanted = wanted_slots(plan);
+  // Without the cluster's configuration it is unknown which slots must stay, so drop none.
+  next.drop_retired = plan.cluster->config && !plan.paused;
+  next.drop_others = next.drop_retired && !plan.config.ignore_all_slots;
+  next.spared = plan.config.ignored_slots;
+  // A deleted or restored `status` can lack an absent member that the leader still retains. So a
+  // replica keeps a slot that is newer than `status`, until the leader writes this key again.
+  // Until the next grant, `optime` is this node's own record: see keep_configuration().
+  const auto status_at = plan.restored ? Lsn{} : plan.cluster->status.optime;
+  const bool follows = leader_of_slots(plan) != plan.id.node;
+  for (const auto& [name, position] : plan.node->slots)
+    if (follows && position > status_at && !crowds_disk(plan, name)) next.spared.push_back(name);
+  return next;
+}
+
 }  // namespace
 
 // Whether `node` keeps copies of the logical slots. Copies advance only with streamed WAL, so they
 // are useless without a stream. There is none if an upstream only restores from an archive.
 bool keeps_copies(const Plan& plan, const NodeName& node, const Tags& tags) {
   if (tags.nofailover || tags.nostream) return false;
-  // A synchronous standby streams from the leader despite its tag replicatefrom: see next_upstream().
+  // A synchronous standby streams from the leader despite `replicatefrom`: see next_upstream().
   if (plan.synchronous && plan.cluster->sync.names(node)) return true;
   const auto* source = source_of(*plan.cluster, node, tags);
   for (std::size_t steps = plan.cluster->members.size();; --steps) {
@@ -381,8 +395,8 @@ std::vector<std::string> slots_to_copy(const Plan& plan) {
   const auto& status = plan.cluster->status;
   for (const auto& slot : permanent_logical(plan)) {
     const auto* copy = present(plan, slot);
-    // If a copy's `two_phase` differs from the slot's, the next primary sends a prepared transaction twice, or never.
-    // Patroni and the first release publish neither `timeline` nor `two_phase_slots`.
+    // With the wrong `two_phase` in its copy, the next primary sends a prepared transaction twice,
+    // or never. Patroni and the first release publish neither `timeline` nor `two_phase_slots`.
     const bool two_phase = std::ranges::count(status.two_phase_slots, slot.name) > 0;
     const bool outdated = copy != nullptr && !copy->synced && status.timeline != TimelineId{} &&
                           copy->two_phase != two_phase;
@@ -398,17 +412,15 @@ void remember_slots(Plan& plan) {
   // A leader can go on without the store for days, and its lease has expired then.
   if (leader_of_slots(plan) != plan.id.node) return;
   if (!plan.node->accepts_writes() && !plan.leads_standby) return;
-  // A new leader does not know how long the members in `retain_slots` have been absent. So it
-  // counts their absence from now on. After that, the list only contains what this leader has
-  // written.
+  // A new leader does not know how long the members in `retain_slots` have been absent, so it
+  // counts from now on. After that, the list only contains what this leader has written.
   if (seen.empty())
     for (const auto& name : retained_slots(plan)) seen[name] = plan.now;
   for (const auto& member : plan.cluster->members) {
-    if (member.tags.nostream) {
+    if (member.tags.nostream)
       seen.erase(codec::slot_name(member.name));
-    } else {
+    else
       seen[codec::slot_name(member.name)] = plan.now;
-    }
   }
   for (const auto& name : plan.config.permanent_slots) seen.erase(name);
   // Keep the leader's own entry. An empty map would get the expired slots from the store again.
@@ -429,23 +441,10 @@ void remember_slots(Plan& plan) {
 void keep_slots(Plan& plan) {
   if (!plan.node->running() || plan.f.task) return;
   warn_of_crowding(plan);
-  // Without a leader the slots stay as they are: the next leader decides which member streams from
-  // which.
+  // Without a leader the slots stay: the next leader decides which member streams from which.
   if (leader_of_slots(plan).empty() || plan.f.stop_requested) return;
   if (!plan.config.use_slots) return drop_slots_of_members(plan);
-  SlotPlan next;
-  next.wanted = wanted_slots(plan);
-  // Without the cluster's configuration it is unknown which slots must stay, so drop none.
-  next.drop_retired = plan.cluster->config && !plan.paused;
-  next.drop_others = next.drop_retired && !plan.config.ignore_all_slots;
-  next.spared = plan.config.ignored_slots;
-  // A deleted or restored `status` can lack an absent member that the leader still retains. So a
-  // replica keeps a slot that is newer than `status`, until the leader writes this key again.
-  // Until the next grant, `optime` is this node's own record: see keep_configuration().
-  const auto status_at = plan.restored ? Lsn{} : plan.cluster->status.optime;
-  const bool follows = leader_of_slots(plan) != plan.id.node;
-  for (const auto& [name, position] : plan.node->slots)
-    if (follows && position > status_at && !crowds_disk(plan, name)) next.spared.push_back(name);
+  auto next = physical_slot_plan(plan);
   const bool logical_due = plan_logical(plan, next);
   warn_of_withheld(plan);
 
@@ -454,7 +453,7 @@ void keep_slots(Plan& plan) {
   };
   auto& last = plan.mem.slots_planned;
   const bool changed = !std::ranges::equal(next.wanted, last.wanted, same);
-  // A slot has no position if PostgreSQL has invalidated it. Such a slot keeps no WAL, so it is created again.
+  // An invalidated slot has no position and keeps no WAL, so it is created again.
   const bool missing = std::ranges::any_of(next.wanted, [&](const auto& slot) {
     const auto here = plan.node->slots.find(slot.name);
     return here == plan.node->slots.end() || here->second == Lsn{};
@@ -464,15 +463,13 @@ void keep_slots(Plan& plan) {
         return !std::ranges::count(next.wanted, slot.first, &WantedSlot::name) &&
                !std::ranges::count(next.spared, slot.first);
       });
-  // If the list of wanted slots is the same as before, update the slots at most once per heartbeat.
-  // An unwanted slot that could not be dropped is in use, so wait for three heartbeats before the
-  // next attempt to drop it.
+  // Update an unchanged list of wanted slots at most once per heartbeat. An unwanted slot that
+  // could not be dropped is in use, so wait for three heartbeats before the next attempt.
   const auto since = plan.now - plan.mem.slots_at;
   const bool due =
       (next.wanted != last.wanted || missing || logical_due) && since >= plan.t.loop_wait;
   if (!changed && !due && !(unknown && since >= 3 * plan.t.loop_wait)) return;
-  // Wait until the running observation of the server has ended. Then its connection is free, and no
-  // second one has to be opened.
+  // Wait for the end of a running observation, so that no second connection has to be opened.
   if (plan.busy(InFlight::slots) || plan.expects(InFlight::observe)) return;
   plan.mem.slots_at = plan.now;
   for (const auto& [name, member] : plan.f.known_members)

@@ -1,4 +1,4 @@
-// Writes the key `status`: the log positions of the leader and its standbys, the slots, and the pause.
+// Writes the key `status`: the positions of the leader and its standbys, the slots, and the pause.
 #include "plan.hpp"
 #include "spilo/model/keys.hpp"
 #include "spilo/model/sync_names.hpp"
@@ -6,8 +6,8 @@
 namespace spilo::ha {
 namespace {
 
-// A position that the log of this standby reaches even after a restart. Its replay can be far behind
-// the commits that it has confirmed. But a restart removes an incomplete record.
+// A position that the log of this standby reaches even after a restart. Its replay can be far
+// behind the commits that it has confirmed. But a restart removes an incomplete record.
 Lsn kept_by(const WalSender& sender) {
   return may_end_in_record(sender.flush_lsn) ? sender.replay_lsn
                                              : std::max(sender.replay_lsn, sender.flush_lsn);
@@ -70,8 +70,8 @@ void note_unrecorded(Plan& plan) {
   // A promotion or a recovery can still shorten the log.
   if (plan.node == nullptr || !plan.node->accepts_writes()) return;
   auto positions = replayed_by_standbys(plan);
-  // The agent reads the standbys' positions after the leader's, so they can be higher. While its disk
-  // hangs, a crashed leader knows only the position that was read last, and must not look like a snapshot.
+  // The standbys' positions are read after the leader's, so they can be higher. While its disk
+  // hangs, a crashed leader knows only its last read position, and must not look like a snapshot.
   if (const auto own = positions.find(plan.id.node); own != positions.end())
     own->second = std::min(own->second, plan.node->last_lsn());
   plan.mem.unrecorded.add({plan.cluster->term.number, std::move(positions)});
@@ -96,8 +96,8 @@ void keep_status(Plan& plan) {
   // begin and the end of a pause immediately, because this node might be cut off soon.
   ClusterStatus status = plan.cluster->status;
   status.optime = plan.node->last_lsn();
-  // Received WAL can end with an incomplete record, which a restarted server no longer reports. Omit
-  // this record, or race_behind() would let no restarted member lead.
+  // Received WAL can end with an incomplete record, which a restarted server no longer reports.
+  // Omit this record, or race_behind() would let no restarted member lead.
   if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
       !plan.node->replay_paused)
     status.optime = plan.node->replayed;
@@ -115,34 +115,31 @@ void keep_status(Plan& plan) {
     if (std::ranges::count(plan.config.permanent_slots, name) == 0)
       status.retain_slots.push_back(name);
   if (plan.id.tags.nostream) std::erase(status.retain_slots, codec::slot_name(plan.id.node));
-  const bool vanished =
-      plan.cluster->status.optime == Lsn{} && plan.cluster->read_started > plan.mem.status_at;
-  // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would take
-  // the data of this node for a backup.
+  const bool read_later = plan.cluster->read_started > plan.mem.status_at;
+  const bool vanished = plan.cluster->status.optime == Lsn{} && read_later;
+  // After a rewind the old position is too high. After `promote-cluster`, older_than_led() would
+  // take the data of this node for a backup.
   const bool went_back = plan.leads_standby && status.optime < plan.cluster->status.optime;
   // Without a position, the next leader assumes that no node has led since the store was lost. This
   // node would then not be rewound: see losses_with_our_grant().
   const bool lost = vanished && status.optime != Lsn{};
-  const bool untold = (plan.cluster->status.paused != status.paused || went_back || lost) &&
-                      plan.cluster->read_started > plan.mem.status_at;
+  const bool untold =
+      (plan.cluster->status.paused != status.paused || went_back || lost) && read_later;
   if (status == plan.mem.status_written && !vanished && !untold) return;
+  const bool urgent = untold || status.paused != plan.mem.status_written.paused;
   const auto due = plan.mem.status_at + plan.t.loop_wait;
-  if (plan.mem.status_at != TimePoint{} && plan.now < due && !untold &&
-      status.paused == plan.mem.status_written.paused) {
-    plan.wake_at(due);
-    return;
-  }
-  // An earlier write whose answer was lost can reach the store later. It must not replace this one by
-  // an older position, with which a replica that lags too much could be elected. After a write that
-  // failed, only a new read shows the present version.
+  if (!urgent && plan.mem.status_at != TimePoint{} && plan.waits_until(due)) return;
+  // An earlier write whose answer was lost can reach the store later. It must not replace this one
+  // by an older position, with which a replica that lags too much could be elected. After a write
+  // that failed, only a new read shows the present version.
   const bool read_since = plan.cluster->read_started >= plan.mem.status_at;
   if (!read_since && plan.mem.status_version == dcs::Version{}) return;
   write_status(plan, status, read_since ? plan.cluster->status_version : plan.mem.status_version);
 }
 
-// Names this leader in `status` at the start of a pause, and removes it at the end: see race_paused().
-// keep_status() does not write while a task runs, or while the server hangs or refuses the login.
-// Returns true if the key is being written.
+// Names this leader in `status` at the start of a pause, and removes it at the end: see
+// race_paused(). keep_status() does not write while a task runs, or while the server hangs or
+// refuses the login. Returns true if the key is being written.
 bool note_pause(Plan& plan) {
   auto status = plan.cluster->status;
   const bool read_since = plan.cluster->read_started >= plan.mem.status_at;

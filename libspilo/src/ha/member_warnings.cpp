@@ -6,7 +6,7 @@
 namespace spilo::ha {
 namespace {
 
-// A replica usually copies a missing slot within seconds. So warn only during a pause, or if an attempt was already made.
+// A replica usually copies a missing slot in seconds. So warn only in pause or after an attempt.
 std::string missing_copies(const Plan& plan) {
   if (!plan.leader_other) return {};
   auto slots = slots_to_copy(plan);
@@ -37,7 +37,7 @@ std::string member_warnings(const Plan& plan) {
   if (plan.node != nullptr && plan.node->disk_full) warnings.emplace_back("its disk is full");
   if (plan.node != nullptr) warnings.push_back(plan.node->configuration_problem);
   warnings.push_back(plan.id.certificate_problem);
-  if (plan.node != nullptr && plan.node->running() && plan.node->problem.empty()) {
+  if (plan.node != nullptr && plan.server_answers()) {
     warnings.push_back(missing_copies(plan));
     warnings.push_back(unprotected_commits(plan));
   }

@@ -36,8 +36,8 @@ NameInUse name_in_use(const Identity& identity,
   // In a systemd unit with ProcSubset=pid the agent can't read the id of the boot. Then the key can
   // also come from a machine of which this one is a clone.
   const bool boot_known = home.find("@-") == std::string::npos;
-  if (before != nullptr && !before->home.empty() && boot_known &&
-      (home == before->home || home.starts_with(before->home + "-")))
+  const bool told = before != nullptr && !before->home.empty();
+  if (told && boot_known && (home == before->home || home.starts_with(before->home + "-")))
     return {};
 
   const auto& term = cluster.term;
@@ -63,7 +63,6 @@ NameInUse name_in_use(const Identity& identity,
   if (!leads && !was_primary) return perhaps;
   // Earlier versions of this agent, and Patroni, do not report which data they have. Then any data
   // in this directory might be those of the previous run.
-  const bool told = before != nullptr && !before->home.empty();
   if (told ? same_data(before->home, home) : !home.empty()) return perhaps;
   return {fmt::format("a node named {} has led with other data than those in this data directory{}",
                       identity.node.str(),

@@ -10,20 +10,20 @@ bool shows_address(const Facts& facts) {
   return facts.node_current() && facts.node->data_dir == NodeView::DataDir::initialized;
 }
 
-// Returns the address that a previous agent has published for this server, if it differs from the
-// configured one. The configured address proves nothing: an agent also publishes it while the server is down.
+// Returns the address that a previous agent has published for this server, unless it is the
+// configured one. That one proves nothing: an agent also publishes it while the server is down.
 std::string published_url(const Identity& identity, const Facts& facts) {
   if (!facts.cluster) return {};
   const auto* key = facts.cluster->member(identity.node);
   if (key != nullptr && !key->conn_url.empty() && key->conn_url != identity.conn_url)
     return key->conn_url;
-  // The address in `term` belongs to the server that has led. Another machine with this name must not
-  // publish it: the members would take its agent for the agent of that server.
+  // The address in `term` belongs to the server that has led. Another machine with this name must
+  // not publish it: the members would take its agent for the agent of that server.
   const auto& node = *facts.node;
-  const bool has_led = facts.lock_granted != dcs::Version{} ||
-                       (node.accepts_writes() && node.problem.empty() && !node.never_led &&
-                        !node.remembered.led_server.empty());
+  const bool runs_as_leader = node.accepts_writes() && node.problem.empty() && !node.never_led &&
+                              !node.remembered.led_server.empty();
   const auto& term = facts.cluster->term;
+  const bool has_led = facts.lock_granted != dcs::Version{} || runs_as_leader;
   const bool ours = has_led && term.holder == identity.node;
   return ours && term.conn_url != identity.conn_url ? term.conn_url : "";
 }
