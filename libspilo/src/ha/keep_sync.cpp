@@ -30,8 +30,7 @@ int count_of(const NodeSet& set) {
 struct Voters {
   NodeSet names;
   int quorum = 0;
-  // True if at least one of the voters can be elected.
-  bool useful() const { return quorum < count_of(names); }
+  bool useful() const { return quorum < count_of(names); }  // at least one voter can be elected
 };
 
 // How many of `voters` can lack a commit that has waited for `names`. If `count` is higher than the
@@ -66,9 +65,9 @@ bool may_confirm_early(const Plan& plan, const Member& member) {
   return plan.config.synchronous_mode_strict && starts && !member.tags.nosync;
 }
 
-// Whether the confirmations under the name of `member` count as its own. If the member reports that it
-// does not stream, they can be from another server. But a voter may only have connected again since
-// its report, so watch_standbys() asks it.
+// Whether the confirmations under the name of `member` count as its own. If the member reports that
+// it does not stream, they can be from another server. But a voter may only have connected again
+// since its report, so watch_standbys() asks it.
 bool confirms_itself(const Plan& plan, const Member& member) {
   // Patroni's nodes have no `home`. An agent that can't query its server reports no position.
   const bool disconnected = !member.home.empty() && member.xlog_location != Lsn{} &&
@@ -81,7 +80,6 @@ bool can_be_elected(const Standby& one) {
   return !one.member->tags.nofailover && !one.member->unguarded;
 }
 
-// Moves the standbys that can't be elected to the end of the list.
 void prefer_candidates(std::vector<Standby>& standbys) {
   // clang 14 can't compile std::ranges::stable_partition, so use the older function.
   std::stable_partition(standbys.begin(), standbys.end(), can_be_elected);
@@ -102,34 +100,31 @@ std::vector<Standby> standbys_untold(const Plan& plan) {
   return out;
 }
 
-// Whether this standby's position may be the end of an incomplete record on the previous timeline. The
-// replicas of a standby leader receive such a record from it, and stay connected during its promotion.
+// Whether this standby's position may end an incomplete record on the previous timeline. Replicas
+// receive such a record from a standby leader, and stay connected during its promotion.
 bool may_report_old_timeline(const Plan& plan, const WalSender& sender) {
   if (plan.node->history.empty()) return false;
   const auto began = plan.node->history.back().switch_lsn;
   if (sender.flush_lsn <= began) return false;
-  // The replay stops where such a record begins, even if the standby receives our later segments. Any
-  // other standby replays the first record of our timeline without a delay.
+  // The replay stops where such a record begins, even if the standby receives our later segments.
+  // Any other standby replays the first record of our timeline without a delay.
   if (sender.replay_lsn == began) return true;
   return sender.replay_lsn < began && sender.flush_lsn <= plan.cluster->term.lsn;
 }
 
-// Whether `member` reports WAL beyond the end of an earlier timeline. Such a replica connects without a
-// rewind if a person has promoted this server during a pause. The replica counts as streaming while it
-// receives the end of that timeline again, and would confirm our commits up to its own position.
+// Whether `member` reports WAL beyond the end of an earlier timeline. It connects without a rewind
+// if a person has promoted this server during a pause. It counts as streaming while it receives the
+// end of that timeline again, and would confirm our commits up to its own position.
 bool has_diverged(const Plan& plan, const Member& member, const WalSender& sender) {
-  // The agent of a starting server reports a position only while the replay waits for WAL. Until then
-  // the member's timeline may be outdated, which only delays the choice of this standby.
+  // The agent of a starting server reports a position only while the replay waits for WAL. Until
+  // then the member's timeline may be outdated, which only delays the choice of this standby.
   const auto end = member.state == "running" ? member.xlog_location : sender.flush_lsn;
   return is_past_timeline_end(plan.node->history, {member.timeline, end});
 }
 
-// Returns the members that stream from this node and can confirm its commits, the preferred ones
-// first.
-std::vector<Standby> standbys_of(const Plan& plan) {
-  if (!plan.node->problem.empty()) return standbys_untold(plan);
+// Returns the members that stream from this node and can confirm its commits.
+std::vector<Standby> confirming_standbys(const Plan& plan) {
   std::vector<Standby> out;
-  Lsn best{};
   for (const auto& sender : plan.node->wal_senders) {
     const auto member = std::ranges::find_if(plan.cluster->members, [&](const Member& one) {
       return one.name != plan.id.node && same_name(one.name, sender.application_name);
@@ -139,16 +134,15 @@ std::vector<Standby> standbys_of(const Plan& plan) {
     if (sender.state != "streaming" || plan.node->confirmed_by(sender) == Lsn{}) continue;
     if (sender.sync_state == "async" && may_report_old_timeline(plan, sender)) continue;
     if (sender.sync_state == "async" && has_diverged(plan, *member, sender)) continue;
-    // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it is
-    // dead. So use the member's slowest connection.
+    // Without quorum commit, PostgreSQL waits for the first connection with this name, even if it
+    // is dead. So use the member's slowest connection.
     const auto twin = std::ranges::find(out, &*member, &Standby::member);
     if (twin == out.end() || plan.config.quorum_mode)
       out.push_back({&*member, &sender});
     else if (plan.node->confirmed_by(sender) < plan.node->confirmed_by(*twin->sender))
       twin->sender = &sender;
   }
-  // A standby that is ahead of this primary confirms commits without a copy. So leave it out in strict
-  // mode, too.
+  // A standby that is ahead of this primary confirms commits without a copy, in strict mode too.
   for (const auto& sender : plan.node->wal_senders)
     if (sender.ahead)
       std::erase_if(out, [&](const Standby& one) {
@@ -156,6 +150,13 @@ std::vector<Standby> standbys_of(const Plan& plan) {
       });
   std::erase_if(out,
                 [&](const Standby& one) { return plan.mem.other_wal.contains(one.member->name); });
+  return out;
+}
+
+// Returns the standbys that commits should wait for, the preferred ones first.
+std::vector<Standby> standbys_of(const Plan& plan) {
+  if (!plan.node->problem.empty()) return standbys_untold(plan);
+  auto out = confirming_standbys(plan);
   const auto keep = [&](auto good) {
     if (std::ranges::any_of(out, good))
       std::erase_if(out, [&](const Standby& one) { return !good(one); });
@@ -173,8 +174,9 @@ std::vector<Standby> standbys_of(const Plan& plan) {
   if (!plan.config.synchronous_mode_strict)
     std::erase_if(out,
                   [&](const Standby& one) { return silence(plan, *one.sender) >= plan.t.ttl; });
-  for (const auto& one : out) best = std::max(best, plan.node->confirmed_by(*one.sender));
   if (const auto most = plan.config.maximum_lag_on_syncnode; most > 0) {
+    Lsn best{};
+    for (const auto& one : out) best = std::max(best, plan.node->confirmed_by(*one.sender));
     if (out.size() == 1) best = plan.node->flushed;
     std::erase_if(out, [&](const Standby& one) {
       return to_int(plan.node->confirmed_by(*one.sender)) + static_cast<std::uint64_t>(most) <
@@ -229,8 +231,7 @@ SyncNames names_in_force(const Plan& plan, const Voters& now) {
   return last.count > 0 ? last : names_for(plan, now);
 }
 
-// Whether enough of the standbys in `names` are running to confirm a commit, according to their
-// member keys.
+// Whether the member keys show that enough of the standbys in `names` run to confirm a commit.
 bool may_be_confirmed(const Plan& plan, const SyncNames& names) {
   return names.count <= std::ranges::count_if(names.names, [&](const NodeName& name) {
            const auto* member = plan.cluster->member(name);
@@ -257,24 +258,6 @@ void write_voters(Plan& plan, const Voters& voters) {
   write(plan, InFlight::sync, keys::sync, codec::dump_sync(next), next.version);
 }
 
-}  // namespace
-
-void set_names(Plan& plan, SyncNames names) {
-  if (!plan.may_send(InFlight::sync_names)) return;
-  const auto again = plan.mem.sync_asked_at + 500ms;
-  const bool repeated = names.same(plan.mem.sync_asked);
-  if (repeated && plan.mem.sync_asked_at != TimePoint{} && plan.now < again) {
-    plan.wake_at(again);
-    return;
-  }
-  plan.mem.sync_asked_at = plan.now;
-  plan.mem.sync_asked = names;
-  if (!plan.node->problem.empty()) plan.mem.sync_in_force = names;
-  plan.emit_once(InFlight::sync_names, SetSyncNames{std::move(names)});
-}
-
-namespace {
-
 const WalSender* sender_of(const Plan& plan, const NodeName& standby) {
   const auto& senders = plan.node->wal_senders;
   const auto found = std::ranges::find_if(
@@ -282,25 +265,29 @@ const WalSender* sender_of(const Plan& plan, const NodeName& standby) {
   return found == senders.end() ? nullptr : &*found;
 }
 
+// Whether all voters stream from this node and confirm commits.
+bool all_confirm(const Plan& plan, const Voters& voters) {
+  return std::ranges::all_of(voters.names, [&](const NodeName& name) {
+    const auto* sender = sender_of(plan, name);
+    return sender != nullptr && sender->state == "streaming" && !is_silent(plan, *sender);
+  });
+}
+
 // `sync` names voters, but commits wait for no standby, and the store takes no writes. For example,
-// synchronous_mode was switched off and on. A voter could then be elected without the next commits, so
-// let commits wait for the voters again. Do so only if all of them stream: a person may have cleared
-// the names because one of them is lost.
+// synchronous_mode was switched off and on. A voter could then be elected without the next commits,
+// so let commits wait for the voters again. Do so only if all of them stream: a person may have
+// cleared the names because one of them is lost.
 void wait_for_outdated_voters(Plan& plan, const Voters& voters) {
   if (!plan.f.failed_writes.contains(InFlight::sync) || !voters.useful() ||
       !plan.node->problem.empty() || plan.node->sync_names.count > 0)
     return;
-  const auto streams = [&](const NodeName& name) {
-    const auto* sender = sender_of(plan, name);
-    return sender != nullptr && sender->state == "streaming" && !is_silent(plan, *sender);
-  };
-  if (!std::ranges::all_of(voters.names, streams)) return;
+  if (!all_confirm(plan, voters)) return;
   plan.mem.sync_outdated = plan.cluster->sync.version;
   set_names(plan, names_for(plan, voters));
 }
 
-// Returns the member that confirms commits under the name of `voter`. PostgreSQL ignores case, so this
-// can be another member if the voter has no key. Null: there is no such member.
+// Returns the member that confirms commits under the name of `voter`. PostgreSQL ignores case, so
+// this can be another member if the voter has no key. Null: there is no such member.
 const Member* member_behind(const Plan& plan, const NodeName& voter) {
   if (const auto* member = plan.cluster->member(voter)) return member;
   for (const auto& member : plan.cluster->members)
@@ -308,8 +295,7 @@ const Member* member_behind(const Plan& plan, const NodeName& voter) {
   return nullptr;
 }
 
-// True if the data of `voter` were replaced, or went back to an older state, after the voter had
-// confirmed commits.
+// Whether the data of `voter` were replaced, or went back, after it had confirmed commits.
 bool has_lost_commits(const Plan& plan, const NodeName& voter) {
   const auto* member = member_behind(plan, voter);
   if (member == nullptr || plan.id.plant.no_data_check) return false;
@@ -363,16 +349,8 @@ bool standbys_return(const Plan& plan, const std::vector<Standby>& standbys) {
   });
 }
 
-// Whether all voters stream from this node and confirm commits.
-bool all_confirm(const Plan& plan, const Voters& voters) {
-  return std::ranges::all_of(voters.names, [&](const NodeName& name) {
-    const auto* sender = sender_of(plan, name);
-    return sender != nullptr && sender->state == "streaming" && !is_silent(plan, *sender);
-  });
-}
-
-// Whether the voters still confirm commits, and only silent standbys could replace them. In strict mode
-// the voters then stay, even with the tag nosync. Otherwise commits would wait for a silent standby.
+// Whether the voters still confirm commits, and only silent standbys could replace them. In strict
+// mode the voters then stay, even with the tag nosync, or commits would wait for a silent standby.
 bool lacks_replacement(const Plan& plan, const Voters& now, const std::vector<Standby>& standbys) {
   return plan.config.synchronous_mode_strict && now.useful() && all_confirm(plan, now) &&
          std::ranges::all_of(standbys, [&](const Standby& one) {
@@ -380,8 +358,8 @@ bool lacks_replacement(const Plan& plan, const Voters& now, const std::vector<St
          });
 }
 
-// Whether enough synchronous standbys still confirm commits, and may soon write their member keys
-// again. The primary can take its lock back before their agents notice an emptied or restored store.
+// Whether enough synchronous standbys still confirm commits, and may soon write their keys again.
+// The primary can take its lock back before their agents notice an emptied or restored store.
 bool awaits_member_keys(const Plan& plan) {
   auto names = plan.node->sync_names.names;
   const auto needed = std::min(plan.node->sync_names.count, count_of(names));
@@ -434,7 +412,74 @@ void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const No
   plan.mem.sync_unsettled = lacking(next.names) > 0;
 }
 
+// Returns the voters that still have every commit that they have confirmed.
+Voters reliable_voters(const Plan& plan, Voters voters) {
+  // If another server uses a voter's name, it might have confirmed any commit in the voter's place.
+  // So no voter can be relied on.
+  if (std::ranges::any_of(voters.names, [&](const auto& name) { return shares_name(plan, name); }))
+    voters.names.clear();
+  std::erase_if(voters.names, [&](const auto& name) { return has_lost_commits(plan, name); });
+  return voters;
+}
+
+// Whether this standby has reached `sync_floor`, and so has every acknowledged commit.
+bool has_reached_sync_floor(Plan& plan, const Standby& one) {
+  if (plan.mem.sync_floor_due || one.sender == nullptr) return false;
+  return one.sender->flush_lsn >= plan.mem.sync_floor && confirms_itself(plan, *one.member) &&
+         streams_its_data(plan, *one.member);
+}
+
+// Chooses the best standbys, and takes a step towards them. Commits wait for `names` now.
+void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names) {
+  const auto standbys = standbys_of(plan);
+  auto next = wanted_names(plan, standbys);
+  const bool alone = next.names.empty() && plan.config.synchronous_mode_strict;
+  if (alone && !plan.mem.sync_alone)
+    plan.emit(
+        Warn{"No active replication connections from Patroni members and "
+             "synchronous_mode_strict is requested. Commits will be delayed."});
+  plan.mem.sync_alone = alone;
+  if (alone || lacks_replacement(plan, now, standbys)) {
+    next = names_for(plan, now);  // no commit is acknowledged before a standby has it
+    if (!names.same(next)) set_names(plan, std::move(next));
+    return;
+  }
+  if (standbys_return(plan, standbys)) {
+    plan.mem.sync_unsettled = true;
+  } else if (now.names.empty() && next.names.empty() && awaits_member_keys(plan)) {
+    plan.mem.sync_unsettled = true;
+    // No member key shows which data confirm these commits. So a standby must reach the end of the
+    // log before `sync` names it.
+    plan.mem.sync_floor_due = true;
+    plan.mem.sync_floor_after = plan.now;
+  } else {
+    auto complete = now.quorum == 0 ? now.names : NodeSet{};
+    for (const auto& one : standbys) {
+      const auto& name = one.member->name;
+      const bool matters = next.names.contains(name) || now.names.contains(name);
+      if (matters && has_reached_sync_floor(plan, one)) complete.insert(name);
+    }
+    const auto steps = plan.effects.size();
+    step_towards(plan, now, next, complete);
+    // A node with an older version does not report which data it has. After its upgrade it does,
+    // and then `sync` must name these data.
+    const bool told = led_by_us(plan, now).homes != plan.cluster->sync.homes;
+    if (told && plan.effects.size() == steps) write_voters(plan, now);
+  }
+  if (plan.mem.sync_unsettled) plan.wake_at(plan.now + times::observe_changes);
+}
+
 }  // namespace
+
+void set_names(Plan& plan, SyncNames names) {
+  if (!plan.may_send(InFlight::sync_names)) return;
+  const bool repeated = names.same(plan.mem.sync_asked) && plan.mem.sync_asked_at != TimePoint{};
+  if (repeated && plan.waits_until(plan.mem.sync_asked_at + 500ms)) return;
+  plan.mem.sync_asked_at = plan.now;
+  plan.mem.sync_asked = names;
+  if (!plan.node->problem.empty()) plan.mem.sync_in_force = names;
+  plan.emit_once(InFlight::sync_names, SetSyncNames{std::move(names)});
+}
 
 bool opens_for_writes(const Task& task) noexcept {
   return task.kind == TaskKind::promote || task.kind == TaskKind::restart ||
@@ -489,8 +534,7 @@ void keep_sync(Plan& plan) {
   const auto& stored = plan.cluster->sync;
   plan.mem.sync_unsettled = false;
   if (!plan.config.synchronous_mode || plan.standby != nullptr) {
-    // Without synchronous mode, delete `sync`. Otherwise it would go on naming standbys that lack
-    // later commits.
+    // Delete `sync`, or it would go on naming standbys that lack later commits.
     if ((!stored.leader.empty() || stored.restored) && plan.may_write_again())
       plan.emit_once(InFlight::sync,
                      EraseKey{.kind = InFlight::sync, .key = keys::sync, .at = stored.version});
@@ -499,7 +543,7 @@ void keep_sync(Plan& plan) {
   // The voters of another leader say nothing about our commits.
   const auto now = voters_of(stored.leader == plan.id.node ? stored : SyncState{});
   wait_for_outdated_voters(plan, now);
-  // Remove outdated voters even while the names are being set: PostgreSQL might ignore the new names.
+  // Remove outdated voters even while new names are being set: PostgreSQL might ignore the names.
   if (!now.names.empty() && stored.version == plan.mem.sync_outdated) {
     if (plan.may_send(InFlight::sync)) write_voters(plan, {});
     return;
@@ -521,14 +565,7 @@ void keep_sync(Plan& plan) {
   // the agent, can't take effect later.
   if (stored.leader != plan.id.node || stored.version != plan.mem.sync_written)
     return write_voters(plan, now);
-
-  Voters still = now;
-  std::erase_if(still.names, [&](const auto& name) { return has_lost_commits(plan, name); });
-  // If another server uses a voter's name, it might have confirmed any commit in the voter's place.
-  // So no voter can be relied on.
-  if (std::ranges::any_of(now.names, [&](const auto& name) { return shares_name(plan, name); }))
-    still.names.clear();
-  if (still.names.size() < now.names.size()) {
+  if (const auto still = reliable_voters(plan, now); still.names.size() < now.names.size()) {
     // Perhaps some commits were confirmed only by the voters that are removed here, and are missing
     // on all other standbys. So from now on a standby counts as complete only if it has reached the
     // present end of the log.
@@ -544,74 +581,31 @@ void keep_sync(Plan& plan) {
     renamed.names.insert(member != nullptr ? member->name : name);
   }
   if (renamed.names != now.names) return write_voters(plan, renamed);
-
-  const auto standbys = standbys_of(plan);
-  auto next = wanted_names(plan, standbys);
-  const bool alone = next.names.empty() && plan.config.synchronous_mode_strict;
-  if (alone && !plan.mem.sync_alone)
-    plan.emit(
-        Warn{"No active replication connections from Patroni members and "
-             "synchronous_mode_strict is requested. Commits will be delayed."});
-  plan.mem.sync_alone = alone;
-  if (alone || lacks_replacement(plan, now, standbys)) {
-    next = names_for(plan, now);  // no commit is acknowledged before a standby has it
-    if (!names.same(next)) set_names(plan, std::move(next));
-    return;
-  }
-  if (standbys_return(plan, standbys)) {
-    plan.mem.sync_unsettled = true;
-  } else if (now.names.empty() && next.names.empty() && awaits_member_keys(plan)) {
-    plan.mem.sync_unsettled = true;
-    // No member key shows which data confirm these commits. So a standby must reach the end of the
-    // log before `sync` names it.
-    plan.mem.sync_floor_due = true;
-    plan.mem.sync_floor_after = plan.now;
-  } else {
-    NodeSet complete;
-    if (now.quorum == 0) complete = now.names;
-    if (!plan.mem.sync_floor_due)
-      for (const auto& one : standbys)
-        if (one.sender != nullptr && one.sender->flush_lsn >= plan.mem.sync_floor &&
-            confirms_itself(plan, *one.member) &&
-            (next.names.contains(one.member->name) || now.names.contains(one.member->name)) &&
-            streams_its_data(plan, *one.member))
-          complete.insert(one.member->name);
-    const auto steps = plan.effects.size();
-    step_towards(plan, now, next, complete);
-    // A node with an older version does not report which data it has. After its upgrade it does,
-    // and then `sync` must name these data.
-    const bool told = led_by_us(plan, now).homes != stored.homes;
-    if (told && plan.effects.size() == steps) write_voters(plan, now);
-  }
-  if (plan.mem.sync_unsettled) plan.wake_at(plan.now + times::observe_changes);
+  choose_sync_standbys(plan, now, names);
 }
 
-// The `sync` of a restored store names standbys that may lack later commits. A standby that has been
-// down since the time of the backup would take the lock, and commits of the running members would be
-// lost. The grant of the lock requires that `sync` is unchanged, so this write comes before it or
-// fails.
+// The `sync` of a restored store names standbys that may lack later commits. A standby that has
+// been down since the time of the backup would take the lock, and commits of the running members
+// would be lost. The grant of the lock requires that `sync` is unchanged, so this write comes
+// before it or fails.
 void tell_restored(Plan& plan) {
   const auto& stored = plan.cluster->sync;
-  if (!plan.unlocked || !plan.restored || stored.restored || !plan.config.synchronous_mode ||
-      plan.standby != nullptr || plan.writable || !plan.f.store_answers ||
-      plan.expects(InFlight::acquire))
-    return;
+  if (!plan.unlocked || !plan.restored || stored.restored) return;
+  if (!plan.config.synchronous_mode || plan.standby != nullptr || plan.writable) return;
+  if (!plan.f.store_answers || plan.expects(InFlight::acquire)) return;
   const SyncState next{.leader = stored.leader, .restored = true};
   write(plan, InFlight::sync, keys::sync, codec::dump_sync(next), stored.version);
 }
 
 bool leave_sync(Plan& plan) {
-  const bool waited_for = plan.synchronous && plan.leader_other &&
-                          plan.cluster->sync.names(plan.id.node) && plan.is_replica() &&
-                          plan.node->running();
+  const bool waited_for =
+      plan.leader_other && plan.is_voter() && plan.is_replica() && plan.node->running();
   if (!waited_for || !plan.f.store_answers) return false;
   const auto patience = times::leave_sync(plan.t.loop_wait);
   if (plan.mem.leaving_sync_since == TimePoint{} ||
       plan.now >= plan.mem.leaving_sync_since + 2 * patience)
     plan.mem.leaving_sync_since = plan.now;
-  const auto until = plan.mem.leaving_sync_since + patience;
-  if (!plan.waits_until(until)) return false;
-  return true;
+  return plan.waits_until(plan.mem.leaving_sync_since + patience);
 }
 
 }  // namespace spilo::ha

@@ -17,21 +17,21 @@ Duration patience(const Plan& plan) {
   return times::lasting_problem(plan.t.loop_wait);
 }
 
-// Whether commits on this node wait for standbys. The lease might have expired: in failsafe mode the
-// promises of the other members replace it.
+// Whether commits on this node wait for standbys. The lease might have expired: in failsafe mode
+// the promises of the other members replace it.
 bool has_standbys(const Plan& plan) {
-  return plan.cluster != nullptr && plan.node != nullptr &&
-         (plan.lock_mine || plan.leads_without_key()) && plan.node->accepts_writes() &&
-         plan.config.synchronous_mode && plan.standby == nullptr;
+  if (plan.cluster == nullptr || plan.node == nullptr) return false;
+  const bool leads = (plan.lock_mine || plan.leads_without_key()) && plan.node->accepts_writes();
+  return leads && plan.config.synchronous_mode && plan.standby == nullptr;
 }
 
-// Whether the member itself lacks WAL that a standby with the member's name has confirmed. If there is
-// only one such connection, a member that streams is that standby.
+// Whether the member itself lacks WAL that a standby with the member's name has confirmed. If there
+// is only one such connection, a member that streams is that standby.
 bool lacks(Plan& plan, const Member& member, Lsn confirmed, bool several) {
   const auto probes = probe(plan, {&member}, plan.node->observed_at);
   return std::ranges::any_of(probes.answers, [&](const PeerStatus* peer) {
-    return peer->reachable && !peer->has_more && peer->lsn < confirmed &&
-           (several || !peer->streaming);
+    const bool behind = peer->reachable && !peer->has_more && peer->lsn < confirmed;
+    return behind && (several || !peer->streaming);
   });
 }
 
@@ -48,8 +48,7 @@ bool has_no_slot_yet(const Plan& plan, const WalSender& sender, const Member& me
          (member.replication_state == "streaming" && !plan.mem.slots_used);
 }
 
-// Whether another replica's name differs only in case or after 63 bytes. PostgreSQL can't tell the two
-// apart.
+// Whether PostgreSQL takes another replica's name for this one: it ignores case and bytes after 63.
 bool has_namesake(const Plan& plan, const Member& member) {
   return std::ranges::any_of(plan.cluster->members, [&](const Member& other) {
     return other.name != member.name && other.name != plan.id.node &&
@@ -81,8 +80,7 @@ std::string why_untrusted(const Plan& plan, const NodeName& name) {
       name.str());
 }
 
-// Whether another server streams from this primary under the member's name. The member itself may
-// stream, too.
+// Whether another server streams from here under the member's name, perhaps beside the member.
 bool name_is_shared(Plan& plan, const Member& member) {
   const WalSender* first = nullptr;
   bool several = false;
@@ -105,21 +103,21 @@ bool name_is_shared(Plan& plan, const Member& member) {
   // confirmed under its name.
   const auto& sync = plan.cluster->sync;
   const auto seen = plan.mem.sync_homes.find(member.name);
-  // keep_sync() raises `sync_floor` when the data are replaced. A lost connection confirms no later WAL.
+  // keep_sync() raises `sync_floor` for replaced data. A lost connection confirms no later WAL.
   const bool may_be_lost = plan.mem.sync_floor_due || confirmed <= plan.mem.sync_floor;
-  const bool replaced = !sync.means(member.name, member.home) ||
-                        (may_be_lost && seen != plan.mem.sync_homes.end() &&
-                         !seen->second.empty() && !same_data(seen->second, member.home));
+  const bool saw_other_data = seen != plan.mem.sync_homes.end() && !seen->second.empty() &&
+                              !same_data(seen->second, member.home);
+  const bool replaced = !sync.means(member.name, member.home) || (may_be_lost && saw_other_data);
   const bool waited_for =
       sync.names(member.name) || plan.node->sync_names.names.contains(member.name);
   // Without the store, the member key can be outdated for hours. So ask the member itself.
-  const bool key_current = plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
+  const bool key_current = plan.store_speaks();
   const bool streams =
       (key_current && member.replication_state == "streaming") || member.home.empty();
-  // Commits do not wait for a shared name, nor for a new member that does not stream. Check these names,
-  // too, so that the leader reports the other server for as long as it streams.
-  const bool suspect =
-      ((waited_for || (key_current && !streams)) && !replaced) || shares_name(plan, member.name);
+  // Commits do not wait for a shared name, nor for a new member that does not stream. Check these
+  // names, too, so that the leader reports the other server for as long as it streams.
+  const bool matters = waited_for || (key_current && !streams);
+  const bool suspect = (matters && !replaced) || shares_name(plan, member.name);
   return suspect && (several || !streams) && lacks(plan, member, confirmed, several);
 }
 
@@ -137,7 +135,7 @@ void note_other_wal(Plan& plan, const Member& member) {
   if (replayed && member.timeline == plan.node->timeline) known[member.name] = member.home;
 }
 
-// The members, and the voters whose member key has expired. In strict mode commits still wait for such a voter.
+// The members, and the voters whose key has expired: in strict mode commits still wait for them.
 std::vector<Member> possible_standbys(const Plan& plan) {
   auto out = plan.cluster->members;
   for (const auto& voter : plan.cluster->sync.voters)
@@ -188,7 +186,7 @@ std::string missing_confirmations(const Plan& plan) {
   return confirming >= names.count ? std::string() : silent;
 }
 
-// True if fewer than `needed` of the standbys that commits wait for have been connected for a while.
+// Whether fewer than `needed` of the synchronous standbys have been connected for a while.
 bool lacks_standbys(Plan& plan, int needed, TimePoint& since) {
   const auto& names = plan.node->sync_names;
   const auto connected =
@@ -196,14 +194,8 @@ bool lacks_standbys(Plan& plan, int needed, TimePoint& since) {
         return sender.state == "streaming" &&
                names.names.contains(NodeName(sender.application_name));
       });
-  if (connected >= needed) {
-    since = TimePoint{};
-    return false;
-  }
-  if (since == TimePoint{}) since = plan.now;
-  if (plan.now >= since + patience(plan)) return true;
-  plan.wake_at(since + patience(plan));
-  return false;
+  note_since(since, connected < needed, plan.now);
+  return connected < needed && !plan.waits_until(since + patience(plan));
 }
 
 // An adopted server can have `max_wal_senders = 0`. It then ignores synchronous_standby_names.
@@ -212,7 +204,7 @@ bool has_no_wal_senders(const NodeView& node) {
   return change != nullptr && change->get_string("old_value") == "0";
 }
 
-// Whether the server keeps other standbys than those that the agent has tried to set. For example, another
+// Whether the server keeps other standbys than the agent has tried to set. For example, another
 // configuration file overrides the agent's value, or has an error that prevents every reload.
 bool ignores_names(const Plan& plan) {
   return plan.mem.sync_names_failed && plan.mem.sync_asked.count > 0 &&
@@ -221,31 +213,57 @@ bool ignores_names(const Plan& plan) {
 
 // Without synchronous_mode the agent leaves synchronous_standby_names alone. An adopted server or a
 // backup can have a value with old names, but each member streams under its node's name.
+bool lacks_unmanaged_standbys(const Plan& plan) {
+  if (plan.cluster == nullptr || plan.node == nullptr || !plan.lock_mine) return false;
+  const auto& node = *plan.node;
+  if (plan.config.synchronous_mode || !node.accepts_writes() || !node.problem.empty()) return false;
+  if (node.synchronous_commit == "local" || node.synchronous_commit == "off") return false;
+  // A list with `*` needs at least one standby.
+  const int needed = std::max(node.sync_names.count, node.sync_names_text.empty() ? 0 : 1);
+  return needed > std::ranges::count_if(node.wal_senders, [](const WalSender& sender) {
+           return sender.state == "streaming" && sender.sync_priority > 0;
+         });
+}
+
 void watch_unmanaged_names(Plan& plan) {
-  auto& since = plan.mem.no_standby_since;
-  const auto connected = [&] {
-    return std::ranges::count_if(plan.node->wal_senders, [](const WalSender& sender) {
-      return sender.state == "streaming" && sender.sync_priority > 0;
-    });
-  };
-  const auto needed = [&] {
-    const auto& node = *plan.node;
-    if (node.synchronous_commit == "local" || node.synchronous_commit == "off") return 0;
-    // A list with `*` needs at least one standby.
-    return std::max(node.sync_names.count, node.sync_names_text.empty() ? 0 : 1);
-  };
-  if (plan.cluster == nullptr || plan.node == nullptr || !plan.lock_mine ||
-      plan.config.synchronous_mode || !plan.node->accepts_writes() || !plan.node->problem.empty() ||
-      connected() >= needed()) {
-    since = TimePoint{};
-    return;
-  }
-  if (since == TimePoint{}) since = plan.now;
-  if (plan.now < since + patience(plan)) return plan.wake_at(since + patience(plan));
+  const bool lacking = lacks_unmanaged_standbys(plan);
+  note_since(plan.mem.no_standby_since, lacking, plan.now);
+  if (!lacking || plan.waits_until(plan.mem.no_standby_since + patience(plan))) return;
   plan.mem.sync_problem = fmt::format(
       "commits wait: too few standbys match synchronous_standby_names ({}). Members stream under "
       "their node names. Start the standby, correct this setting, or switch synchronous_mode on",
       plan.node->sync_names_text);
+}
+
+// Reports in the member key that commits wait for standbys that are missing or silent.
+void report_waiting_commits(Plan& plan) {
+  const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
+  const int needed = plan.node->sync_names.count;
+  const bool too_few = lacks_standbys(plan, needed, plan.mem.too_few_standbys_since);
+  if (lacks_standbys(plan, std::min(needed, 1), plan.mem.no_standby_since)) {
+    plan.mem.unconfirmed = true;
+    plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
+    const auto failed = plan.f.failed_writes.find(InFlight::sync);
+    if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
+      plan.mem.sync_problem += ", and no other one can replace it while writes to the store fail";
+    plan.mem.sync_problem += cause;
+    return;
+  }
+  const auto silent = missing_confirmations(plan);
+  if (auto& problem = plan.mem.sync_problem; silent.empty() && too_few)
+    problem =
+        fmt::format("commits wait: too few standbys match synchronous_standby_names = '{}'{}{}",
+                    plan.node->sync_names_text,
+                    problem.empty() ? "" : "; ",
+                    problem);
+  if (silent.empty()) return;
+  plan.mem.unconfirmed = std::ranges::none_of(plan.node->wal_senders, [&](const auto& sender) {
+    return sender.state == "streaming" && !is_silent(plan, sender);
+  });
+  plan.mem.sync_problem = fmt::format("commits wait: {} confirmed nothing for {:.0f}s{}",
+                                      silent,
+                                      in_seconds(patience(plan)),
+                                      cause);
 }
 
 }  // namespace
@@ -280,22 +298,19 @@ void watch_standbys(Plan& plan) {
     return watch_unmanaged_names(plan);
   }
   find_shared_names(plan);
-  // In strict mode commits can go on waiting for a shared name. The other server then confirms commits
-  // that the member lacks. So the member is complete only at the position that the log has when the
-  // name is trusted again.
+  // In strict mode commits can go on waiting for a shared name. The other server then confirms
+  // commits that the member lacks. So the member is complete only at the position that the log has
+  // when the name is trusted again.
   if (std::ranges::any_of(plan.node->sync_names.names,
                           [&](const NodeName& name) { return shares_name(plan, name); }))
     plan.mem.sync_floor_due = true;
-  for (const auto& [name, until] : plan.mem.shared_names)
-    plan.mem.sync_problem +=
-        (plan.mem.sync_problem.empty() ? "" : "; ") + why_untrusted(plan, name);
+  const auto report = [&](const std::string& problem) {
+    plan.mem.sync_problem += (plan.mem.sync_problem.empty() ? "" : "; ") + problem;
+  };
+  for (const auto& [name, until] : plan.mem.shared_names) report(why_untrusted(plan, name));
   const bool may_wait = !plan.cluster->sync.voters.empty() || plan.mem.sync_in_force.count > 0;
-  if (!plan.node->problem.empty() && may_wait) {
-    plan.mem.sync_problem +=
-        (plan.mem.sync_problem.empty() ? "" : "; ") +
-        std::string(
-            "commits may wait: the agent can't check the synchronous standbys until it can log in");
-  }
+  if (!plan.node->problem.empty() && may_wait)
+    report("commits may wait: the agent can't check the synchronous standbys until it can log in");
   if (has_no_wal_senders(*plan.node)) {
     plan.mem.sync_problem =
         "commits wait for no standby, because PostgreSQL was started with max_wal_senders = 0. "
@@ -303,40 +318,12 @@ void watch_standbys(Plan& plan) {
     return;
   }
   if (ignores_names(plan))
-    plan.mem.sync_problem +=
-        (plan.mem.sync_problem.empty() ? "" : "; ") +
-        fmt::format(
-            "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. "
-            "Look in pg_file_settings for an error, or for a file that overrides this value",
-            plan.node->sync_names_text,
-            to_text(plan.mem.sync_asked));
-  const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
-  const int needed = plan.node->sync_names.count;
-  const bool too_few = lacks_standbys(plan, needed, plan.mem.too_few_standbys_since);
-  if (lacks_standbys(plan, std::min(needed, 1), plan.mem.no_standby_since)) {
-    plan.mem.unconfirmed = true;
-    plan.mem.sync_problem = "commits wait: no synchronous standby is connected";
-    const auto failed = plan.f.failed_writes.find(InFlight::sync);
-    if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
-      plan.mem.sync_problem += ", and no other one can replace it while writes to the store fail";
-    plan.mem.sync_problem += cause;
-    return;
-  }
-  const auto silent = missing_confirmations(plan);
-  if (auto& problem = plan.mem.sync_problem; silent.empty() && too_few)
-    problem =
-        fmt::format("commits wait: too few standbys match synchronous_standby_names = '{}'{}{}",
-                    plan.node->sync_names_text,
-                    problem.empty() ? "" : "; ",
-                    problem);
-  if (silent.empty()) return;
-  plan.mem.unconfirmed = std::ranges::none_of(plan.node->wal_senders, [&](const auto& sender) {
-    return sender.state == "streaming" && !is_silent(plan, sender);
-  });
-  plan.mem.sync_problem = fmt::format("commits wait: {} confirmed nothing for {:.0f}s{}",
-                                      silent,
-                                      in_seconds(patience(plan)),
-                                      cause);
+    report(fmt::format(
+        "PostgreSQL keeps synchronous_standby_names = '{}', although the agent has set '{}'. "
+        "Look in pg_file_settings for an error, or for a file that overrides this value",
+        plan.node->sync_names_text,
+        to_text(plan.mem.sync_asked)));
+  report_waiting_commits(plan);
 }
 
 // If another server uses the name of a standby, keep_sync() removes the standby from `sync`. While
@@ -357,8 +344,7 @@ void outvote_strangers(Plan& plan) {
         sync.voters.empty() && sync.version == plan.mem.sync_written && !plan.busy(InFlight::sync);
     if (names_none) return;
     // keep_sync() has just begun to write `sync`. Usually this takes only milliseconds.
-    const auto late = plan.mem.sync_floor_after + 500ms;
-    if (plan.now < late) return plan.wake_at(late);
+    if (plan.waits_until(plan.mem.sync_floor_after + 500ms)) return;
   }
   // Once the other server has gone, commits wait for all standbys. This is enough for every value
   // that `sync` can have by now. keep_sync() lowers the number when the store answers.
@@ -368,15 +354,13 @@ void outvote_strangers(Plan& plan) {
 
 void tell_reached(Plan& plan) {
   const auto* leader = plan.cluster == nullptr ? nullptr : plan.leader_member();
-  if (!plan.leader_other || leader == nullptr || !leader->unconfirmed) {
-    plan.mem.reaches.clear();
-    return;
-  }
+  if (!plan.leader_other || leader == nullptr || !leader->unconfirmed)
+    return plan.mem.reaches.clear();
   auto probes = probe(plan, other_members(plan), plan.now - 2s);
   plan.wake_at(plan.now + 1s);
   if (!probes.waiting_for.empty()) return;
-  // probe() waits only briefly for the leader, but a slow answer is no reason for a handover. So use
-  // the outcome of the last question, which takes at most 2 s.
+  // probe() waits only briefly for the leader, but a slow answer is no reason for a handover. So
+  // use the outcome of the last question, which takes at most 2 s.
   const auto last = plan.f.peers.find(leader->name);
   if (last == plan.f.peers.end() || last->second.asked_at < plan.now - 5s) return;
   if (std::ranges::count(probes.answers, &last->second) == 0)
@@ -385,10 +369,11 @@ void tell_reached(Plan& plan) {
   // The leader's agent can answer although a firewall lets no packet through to its PostgreSQL.
   const auto since = plan.mem.not_streaming_since;
   const bool no_wal = since != TimePoint{} && plan.now >= since + streaming_patience;
-  for (const auto* peer : probes.answers)
-    if ((peer->answered || peer->no_data || !peer->in_recovery) &&
-        !(no_wal && peer->node == leader->name))
+  for (const auto* peer : probes.answers) {
+    if (no_wal && peer->node == leader->name) continue;
+    if (peer->answered || peer->no_data || !peer->in_recovery)
       plan.mem.reaches.push_back(peer->node);
+  }
   std::ranges::sort(plan.mem.reaches);
 }
 
