@@ -3,6 +3,40 @@
 #include "spilo/model/site_timelines.hpp"
 
 namespace spilo::ha {
+namespace {
+
+// Whether another server may give the next number to a timeline of its own. That timeline might
+// even begin at the same position as ours, and then the two could not be told apart.
+bool next_timeline_may_be_taken(const Plan& plan) {
+  // The external server may be promoted.
+  if (plan.standby != nullptr || plan.cluster->term.follows_outside || plan.lost_standby_term())
+    return true;
+  // A person may have promoted a member during a pause, and that member is away now.
+  return std::ranges::any_of(plan.mem.servers_of_pause, [&](const auto& server) {
+    const auto& name = server.first;
+    const auto peer = plan.f.peers.find(name);
+    const bool away = plan.cluster->member(name) == nullptr ||
+                      (peer != plan.f.peers.end() && !peer->second.reachable);
+    return away && name != plan.id.node && name != last_leader(*plan.cluster, plan.mem);
+  });
+}
+
+// Whether the store may have forgotten timeline numbers. `seen` is the highest known timeline.
+bool must_skip_timeline_range(const Plan& plan, TimelineId seen) {
+  // If no store knew this cluster before, no store can have forgotten one of its promotions.
+  const bool nothing_given =
+      plan.mem.bootstrapped_here || (plan.id.new_to_stores && plan.mem.newest_grant == 0);
+  if (plan.store_is_blank() && !nothing_given) return true;
+  if (plan.restored || plan.is_forgotten(seen)) return true;
+  // A newly started agent can't rule out a restore until each member has reported its timeline.
+  if (plan.mem.last_term.has_grant() || plan.f.has_streamed || plan.node->streaming) return false;
+  return std::ranges::any_of(plan.mem.remembered.members, [&](const NodeName& name) {
+    const auto peer = plan.f.peers.find(name);
+    return peer == plan.f.peers.end() || peer->second.timeline == TimelineId{};
+  });
+}
+
+}  // namespace
 
 bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosition& position) {
   return std::ranges::any_of(history, [&](const HistoryLine& line) {
@@ -33,10 +67,10 @@ bool Plan::is_forgotten(TimelineId timeline) const {
 }
 
 bool Plan::last_followed_outside() const {
-  if (node->role == NodeView::Role::primary) return false;
+  if (is_primary()) return false;
   if (node->running()) {
     if (!node->upstream.empty() && node->upstream == mem.outside.endpoint()) return true;
-    // A stream proves nothing, because a restarted agent does not know the external server's address.
+    // A stream proves nothing: a restarted agent does not know the external server's address.
     const auto* leader = leader_other ? leader_member() : nullptr;
     if (leader != nullptr && node->timeline == leader->timeline) return false;
   }
@@ -45,9 +79,8 @@ bool Plan::last_followed_outside() const {
 }
 
 bool Plan::has_outside_timeline() const {
-  return !restored && !mem.store_went_back && is_forgotten(node->timeline) &&
-         cluster->term.holder != id.node && node->role == NodeView::Role::replica &&
-         last_followed_outside();
+  if (restored || mem.store_went_back || !is_forgotten(node->timeline)) return false;
+  return cluster->term.holder != id.node && is_replica() && last_followed_outside();
 }
 
 TimelineId Plan::granted_timeline() const {
@@ -62,13 +95,13 @@ TimelineId Plan::granted_timeline() const {
 TimelineId Plan::recorded_timeline() const {
   if (cluster == nullptr) return {};
   const auto& term = cluster->term;
-  // If the store once lost all its keys, it lacks the timelines of data from before that. A cluster that was
-  // adopted or restored has `losses` for ever, so `losses` alone shows no gap.
+  // If the store once lost all its keys, it lacks the timelines of data from before that. A cluster
+  // that was adopted or restored has `losses` for ever, so `losses` alone shows no gap.
   const bool keeps_old_data = std::ranges::any_of(f.known_members, [](const auto& other) {
     return !other.second.own_history.empty() && other.second.own_history != Member::by_hand;
   });
-  // A backup has no valid notes. It is from after the losses if it has left the last leader's timeline
-  // after all their positions.
+  // A backup has no valid notes. It is from after the losses if it has left the last leader's
+  // timeline after all their positions.
   const auto left_later = [&](const HistoryLine& line) {
     const LogPosition left{line.timeline, line.switch_lsn};
     return line.timeline == cluster->newest_timeline() &&
@@ -82,8 +115,7 @@ TimelineId Plan::recorded_timeline() const {
 }
 
 bool Plan::lost_standby_term() const {
-  return !cluster->term.has_grant() && mem.unpromoted && !f.led_itself &&
-         node->role == NodeView::Role::replica;
+  return !cluster->term.has_grant() && mem.unpromoted && !f.led_itself && is_replica();
 }
 
 TimelineId Plan::timeline_to_reserve() const {
@@ -92,42 +124,20 @@ TimelineId Plan::timeline_to_reserve() const {
   // A primary that starts again under its lock is not promoted. With a new number, `term` would no
   // longer show that this node has written its present timeline: see has_our_log(). In a restored
   // store, lock_of_before() has checked that no member has a newer timeline.
-  const bool restarts = lock_mine && node->down() && node->role == NodeView::Role::primary &&
-                        outside == nullptr && !cluster->term.follows_outside;
+  const bool own_primary = outside == nullptr && !cluster->term.follows_outside;
+  const bool restarts = lock_mine && node->down() && is_primary() && own_primary;
   if (writable || restarts) return highest;
-  auto next = to_int(highest) + 1;
-  // If the external server is promoted, it gives the next number to its new timeline. That timeline
-  // might even begin at the same position as ours, and then the two could not be told apart. So
-  // skip this number.
-  const bool outside_counts =
-      standby != nullptr || cluster->term.follows_outside || lost_standby_term();
-  if (outside_counts) next = std::max(next, to_int(node->timeline) + 2);
-  // The same can happen if a person has promoted a member during a pause, and that member is away now.
-  for (const auto& [name, server] : mem.servers_of_pause) {
-    const auto peer = f.peers.find(name);
-    const bool away =
-        cluster->member(name) == nullptr || (peer != f.peers.end() && !peer->second.reachable);
-    if (away && name != id.node && name != last_leader(*cluster, mem))
-      next = std::max(next, to_int(node->timeline) + 2);
-  }
-  // If no store knew this cluster before, no store can have forgotten one of its promotions.
-  const bool nothing_given = mem.bootstrapped_here || (id.new_to_stores && mem.newest_grant == 0);
   auto seen = highest;
   for (const auto& [name, member] : f.known_members) seen = std::max(seen, member.timeline);
   for (const auto& [name, peer] : f.peers) seen = std::max(seen, peer.timeline);
-  const bool forgetful = (store_is_blank() && !nothing_given) || restored || is_forgotten(seen);
-  // An agent that has just started can't rule out a restore of the store. So it skips numbers unless
-  // every member has reported its timeline.
-  const bool just_started = !mem.last_term.has_grant() && !f.has_streamed && !node->streaming;
-  const bool unheard = just_started && std::ranges::any_of(mem.remembered.members, [&](auto& name) {
-                         const auto peer = f.peers.find(name);
-                         return peer == f.peers.end() || peer->second.timeline == TimelineId{};
-                       });
-  if (!forgetful && !unheard) return TimelineId{next};
-  // The store may have forgotten which timeline numbers it gave. An absent node might have used some of
-  // these numbers, so skip a range of them. If the store is emptied once more, another node might
-  // also skip a range, without knowing our number. The length of the range depends on the node and
-  // the time, so the two nodes hardly ever choose the same number.
+  if (!must_skip_timeline_range(*this, seen)) {
+    const auto next = to_int(highest) + 1;
+    const auto skipping = std::max(next, to_int(node->timeline) + 2);
+    return TimelineId{next_timeline_may_be_taken(*this) ? skipping : next};
+  }
+  // An absent node might have used some of the forgotten numbers. If the store is emptied once
+  // more, another node might also skip a range, without knowing our number. The length of the range
+  // depends on the node and the time, so the two nodes hardly ever choose the same number.
   const auto here_and_now = std::hash<std::string>{}(id.node.str()) ^
                             static_cast<std::size_t>(f.wall.time_since_epoch() / 1s);
   const auto forgotten = 16 + static_cast<std::uint32_t>(here_and_now % 32);
@@ -149,15 +159,14 @@ bool Plan::has_left_timeline_after(Lsn position) const {
 }
 
 bool Plan::lacks_kept_commits(const NodeName& member, TimelineId timeline) const {
-  return cluster->term.own_history && mem.own_history && mem.own_history->outside &&
-         timeline > node->timeline && timeline_began(member, timeline) < node->replayed;
+  if (!cluster->term.own_history || !mem.own_history || !mem.own_history->outside) return false;
+  return timeline > node->timeline && timeline_began(member, timeline) < node->replayed;
 }
 
 bool Plan::branched_early() const {
   const auto& status = cluster->status;
-  if (!cluster->term.follows_outside || restored || lock_mine || status.timeline == TimelineId{} ||
-      node->timeline <= status.timeline)
-    return false;
+  if (!cluster->term.follows_outside || restored || lock_mine) return false;
+  if (status.timeline == TimelineId{} || node->timeline <= status.timeline) return false;
   const auto branch = left_at(node->history, status.timeline);
   return branch != Lsn{} && branch < within_lag_of(status.optime);
 }
@@ -180,20 +189,19 @@ bool Plan::on_old_timeline() const {
 }
 
 bool Plan::log_is_complete() const {
+  if (!is_primary() || node->checkpoint_end == Lsn{}) return false;
   // Even after an orderly shutdown, compare the log with the store. The data directory might have
   // been replaced by an older copy since this node led.
-  return node->role == NodeView::Role::primary && node->checkpoint_end != Lsn{} &&
-         node->checkpoint_end >= cluster->status.optime && node->timeline >= cluster_timeline() &&
+  return node->checkpoint_end >= cluster->status.optime && node->timeline >= cluster_timeline() &&
          cluster->sync.means(id.node, node->home);
 }
 
 bool Plan::on_other_branch() const {
   const auto& term = cluster->term;
-  // In these cases `history` may not describe the last leader's timeline. Without a holder Patroni has
-  // led, which does not correct a position in `history`.
-  if (restored || standby != nullptr || term.follows_outside || term.holder == id.node ||
-      term.holder.empty())
-    return false;
+  // In these cases `history` may not describe the last leader's timeline. Without a holder Patroni
+  // has led, which does not correct a position in `history`.
+  if (restored || standby != nullptr || term.follows_outside) return false;
+  if (term.holder == id.node || term.holder.empty()) return false;
   if (!cluster->history || cluster->history->empty() || node->history.empty()) return false;
   const auto& stored = cluster->history->back();
   const auto& own = node->history.back();
@@ -211,32 +219,30 @@ bool Plan::on_other_branch() const {
 
 bool Plan::has_whole_log() const {
   const auto& term = cluster->term;
-  // If a replica has WAL after `term.end`, the leader's server has run again without its agent. That
-  // server may have acknowledged more commits than the replica has.
+  if (!term.released || term.end == Lsn{} || restored || !is_replica()) return false;
+  // If a replica has WAL after `term.end`, the leader's server has run again without its agent.
+  // That server may have acknowledged more commits than the replica has.
   const bool ends_there =
       term.holder == id.node ? node->last_lsn() >= term.end : node->last_lsn() == term.end;
-  return term.released && term.end != Lsn{} && !restored && node->role == NodeView::Role::replica &&
-         node->timeline == term.end_timeline && ends_there && !on_other_branch() &&
-         !wrote_after_release() &&
-         // If the position in `status` is higher than the one in `term`, a later leader has written
-         // `status`. That leader runs Patroni, which does not write `term`.
-         cluster->status.optime <= term.end;
+  if (node->timeline != term.end_timeline || !ends_there || on_other_branch()) return false;
+  // If the position in `status` is higher than the one in `term`, a later leader has written
+  // `status`. That leader runs Patroni, which does not write `term`.
+  return !wrote_after_release() && cluster->status.optime <= term.end;
 }
 
 bool Plan::has_unused_grant() const {
-  // The position in `term` shows whether this node still has the data with which it was elected.
   const auto& term = cluster->term;
+  if (term.holder != id.node || restored || term.keeps_timeline) return false;
+  if (term.reserved <= std::max(cluster_timeline(), node->timeline)) return false;
+  // The position in `term` shows whether this node still has the data with which it was elected.
   const bool has_timeline =
       node->timeline >= term.timeline ||
       (term.lsn_timeline != TimelineId{} && node->timeline == term.lsn_timeline);
-  return term.holder == id.node && !restored && term.lsn != Lsn{} && !term.keeps_timeline &&
-         term.reserved > std::max(cluster_timeline(), node->timeline) && has_timeline &&
-         node->last_lsn() >= within_lag_of(term.lsn);
+  return has_timeline && term.lsn != Lsn{} && node->last_lsn() >= within_lag_of(term.lsn);
 }
 
 bool Plan::confirmed_every_commit() const {
-  if (!synchronous || cluster->sync.quorum > 0 || id.plant.no_sync_check ||
-      node->role != NodeView::Role::replica)
+  if (!synchronous || cluster->sync.quorum > 0 || id.plant.no_sync_check || !is_replica())
     return false;
   const bool elected = cluster->sync.leader == id.node && (lock_mine || has_unused_grant());
   const bool named = cluster->sync.names(id.node) || elected;
@@ -245,11 +251,11 @@ bool Plan::confirmed_every_commit() const {
 
 bool Plan::relies_on_votes() const {
   const auto& sync = cluster->sync;
-  if (!synchronous || sync.quorum == 0 || restored || id.plant.no_sync_check ||
-      node->role != NodeView::Role::replica ||
+  if (!synchronous || sync.quorum == 0 || restored || id.plant.no_sync_check) return false;
+  if (!is_replica() ||
       !has_its_commits(*this, id.node, node->home, {node->timeline, node->last_lsn()}))
     return false;
-  // Once this node has the lock, `sync` names it as the leader. The timeline of its grant has not begun yet.
+  // `sync` names the lock's holder as the leader. The timeline of its grant has not begun yet.
   if (lock_mine) return sync.leader == id.node && cluster->term.reserved > cluster_timeline();
   const bool elected = sync.leader == id.node && has_unused_grant();
   return (sync.names(id.node) || elected) && !node->replays_own_log;
@@ -260,19 +266,15 @@ bool Plan::promotion_unfinished() const {
   // records the end of its log when it releases the lock. A timeline above the reserved number is
   // from a later promotion, which a restored store has forgotten.
   const auto& term = cluster->term;
-  return !writable && term.released_by(id.node) && term.end == Lsn{} &&
-         node->timeline > cluster->newest_timeline() && node->timeline <= term.reserved;
+  if (writable || !term.released_by(id.node) || term.end != Lsn{}) return false;
+  return node->timeline > cluster->newest_timeline() && node->timeline <= term.reserved;
 }
 
 bool Plan::timeline_too_old() const {
-  if (!on_old_timeline()) return false;
-  // An operator may name a member on an old timeline, because it might have the only copy of the
-  // data that is left.
-  const bool by_hand = named_in_failover();
+  // An operator may name a member on an old timeline: it might have the only copy that is left.
+  if (!on_old_timeline() || named_in_failover()) return false;
   // After a restore from a backup, the store shows an old value of `sync`, which proves nothing.
-  const bool confirmed =
-      (confirmed_every_commit() || relies_on_votes()) && !is_forgotten(cluster_timeline());
-  return !by_hand && !confirmed;
+  return !(confirmed_every_commit() || relies_on_votes()) || is_forgotten(cluster_timeline());
 }
 
 }  // namespace spilo::ha

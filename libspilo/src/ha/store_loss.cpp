@@ -75,13 +75,16 @@ void note_followed(Plan& plan, const ClusterMemory& last) {
   plan.mem.remembered.streamed = streams ? plan.node->timeline : last.streamed;
 }
 
-// Whether this replica is on a newer timeline than its running leader. It has then followed a member
-// that a person has promoted.
-bool has_left_leader(Plan& plan) {
+// Whether this server is on a newer timeline than the leader, which runs as a primary.
+bool is_past_leaders_timeline(const Plan& plan) {
   const auto* leader = plan.leader_member();
-  if (leader == nullptr || leader->role != "primary" || leader->timeline == TimelineId{} ||
-      leader->timeline >= plan.node->timeline)
-    return false;
+  return leader != nullptr && leader->role == "primary" && leader->timeline != TimelineId{} &&
+         leader->timeline < plan.node->timeline;
+}
+
+// Whether this replica has followed a member that a person has promoted beside the leader.
+bool has_left_leader(Plan& plan) {
+  if (!is_past_leaders_timeline(plan)) return false;
   // An older read may lack the grant of a new leader, whose timeline this replica already has.
   if (plan.cluster->read_started >= plan.mem.on_timeline_since) return true;
   if (!plan.f.cluster_stale) plan.read_store();
@@ -91,19 +94,19 @@ bool has_left_leader(Plan& plan) {
 // Whether this agent has found a primary's data here while another node led on failsafe promises.
 // The leader's first request can arrive after this agent has restarted the server as a standby.
 bool found_beside_failsafe_leader(const Plan& plan) {
-  const auto& term = plan.cluster->term;
-  const bool asked = plan.mem.optime_heard_in != 0 && plan.mem.optime_heard_in == term.number;
+  const auto heard_in = plan.mem.optime_heard_in;
+  if (!plan.unlocked || plan.paused || heard_in == 0) return false;
   // A server that follows the leader may have a timeline which the leader could not record.
   const bool joined = plan.mem.shared_history || !plan.node->upstream.empty();
   // A former primary can also get that timeline from the archive.
   const bool begun_here = plan.mem.primary_data_timeline == plan.node->timeline;
-  return plan.unlocked && !plan.paused && asked && begun_here && !joined &&
-         plan.node->remembered.newest_grant != 0;
+  const bool asked = heard_in == plan.cluster->term.number;
+  return asked && begun_here && !joined && plan.node->remembered.newest_grant != 0;
 }
 
-// Whether a person has begun this server's timeline: by a promotion of this server or of its upstream,
-// or by the recovery of a backup. No grant of the lock has begun that timeline.
-// Such a timeline must not keep other members from leading.
+// Whether a person has begun this server's timeline: by a promotion of this server or of its
+// upstream, or by the recovery of a backup. No grant of the lock has begun that timeline. Such a
+// timeline must not keep other members from leading.
 bool has_timeline_by_hand(Plan& plan) {
   if (plan.restored || plan.mem.store_went_back || !plan.f.node_current() ||
       !plan.is_forgotten(plan.node->timeline))
@@ -121,17 +124,121 @@ bool has_timeline_by_hand(Plan& plan) {
   // The server of a paused leader continues without the lock.
   const auto& paused = plan.cluster->status.paused;
   const auto led_at = plan.f.last_primary_led_at;
-  const bool outlived = plan.unlocked && !paused.empty() && paused != plan.id.node &&
-                        led_at != TimePoint{} && led_at >= plan.mem.unlocked_since &&
-                        plan.f.last_primary_refusal.empty();
+  const bool other_paused = plan.unlocked && !paused.empty() && paused != plan.id.node;
+  const bool outlived = other_paused && led_at != TimePoint{} &&
+                        led_at >= plan.mem.unlocked_since && plan.f.last_primary_refusal.empty();
   if (!plan.leader_other && !outlived) return false;
-  // A data directory without the agent's notes can't show a restore of the store. Its timeline counts as
-  // begun by hand only if it runs as a second primary during a pause.
+  // A data directory without the agent's notes can't show a restore of the store. Its timeline
+  // counts as begun by hand only if it runs as a second primary during a pause.
   const auto* leader = plan.leader_member();
-  const bool second = plan.paused && plan.node->accepts_writes() &&
-                      (outlived || (leader != nullptr && leader->role == "primary"));
+  const bool other_leads = outlived || (leader != nullptr && leader->role == "primary");
+  const bool second = plan.paused && plan.node->accepts_writes() && other_leads;
   return (second || plan.node->remembered.newest_grant != 0) &&
          (plan.is_primary() || has_left_leader(plan));
+}
+
+// Whether these data are from before the store was lost, and end after the positions in `losses`
+// and `status`. The last leader may lack them, and a restarted agent has forgotten the comparison.
+bool may_exceed_leader_since_loss(const Plan& plan) {
+  const auto& cluster = *plan.cluster;
+  if (!plan.unlocked || plan.standby != nullptr || cluster.losses.empty()) return false;
+  const auto& origin = cluster.term.origin;
+  const auto& kept = plan.node->remembered.origin;
+  const bool from_before =
+      !origin.empty() && !kept.empty() && kept != origin && plan.mem.remembered.origin != origin;
+  const LogPosition end{plan.node->timeline, plan.node->last_lsn()};
+  return from_before && cluster.term.holder != plan.id.node && end.lsn > cluster.status.optime &&
+         is_older(cluster.losses.back(), end, false);
+}
+
+void note_members_with_data(Plan& plan) {
+  auto& seen = plan.mem.members_seen;
+  for (const auto& name : plan.node->remembered.members) seen.try_emplace(name, plan.now);
+  // While there is no leader, forget no member: the store may have lost the keys of all members.
+  // The keys in a restored store show neither that a node leads nor that a member has no data.
+  if (!plan.cluster->leader || plan.restored)
+    for (auto& [name, at] : seen) at = plan.now;
+  for (const auto& [name, member] : plan.f.known_members) {
+    if (has_data(member)) seen[name] = plan.now;
+    if (!has_data(member) && !member.data_unusable && !plan.restored) seen.erase(name);
+  }
+  seen.erase(plan.id.node);
+}
+
+// Whether the notes must keep what they say about the store, because a restored or emptied store
+// lacks the last grant. Only these notes show the restore to the next run of this agent.
+bool keeps_old_store_notes(const Plan& plan) {
+  if (plan.restored || !plan.cluster->term.has_grant()) return true;
+  // Keep them until this server has the leader's history, or `losses` has this node's positions.
+  if (!plan.mem.store_went_back || plan.standby != nullptr || plan.id.tags.nostream) return false;
+  return !plan.mem.own_history || losses_before_leader(plan) != plan.cluster->losses;
+}
+
+void note_keys_of_store(Plan& plan, const ClusterMemory& last, bool forgotten) {
+  auto& next = plan.mem.remembered;
+  const auto& term = plan.cluster->term;
+  const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
+  next.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
+  next.elected = forgotten || !belongs ? last.elected : term.election.session;
+  next.sync = forgotten ? last.sync : plan.cluster->sync.version;
+  const bool has_config = !forgotten && plan.cluster->config_version != dcs::Version{};
+  next.config = has_config ? plan.cluster->config_version : last.config;
+}
+
+// Whether this server has shown that its data belong to the cluster's present history.
+bool has_proven_history(const Plan& plan, const ClusterMemory& last) {
+  // A stream from another replica proves nothing, because that replica may have the same old data.
+  const bool cascades = plan.leader_other && !last.origin.empty() &&
+                        !plan.cluster->losses.empty() && !follows(plan, leader_of(plan));
+  if (cascades || !shares_history(plan)) return false;
+  // In a standby cluster only a stream shows this. A server with kept data streams briefly, too.
+  return plan.standby == nullptr || (plan.node->streaming && !plan.mem.own_history);
+}
+
+// Notes under which store these data were last up to date, and whether a person began a timeline.
+void note_origin_of_data(Plan& plan, const ClusterMemory& last) {
+  auto& next = plan.mem.remembered;
+  const auto& term = plan.cluster->term;
+  // A standby also streams briefly from another timeline with the same number, but can't replay it.
+  const auto reached = std::max(plan.node->flushed, plan.node->replayed);
+  const bool proven = has_proven_history(plan, last);
+  // The first leader of a standby cluster in this store may get its WAL only from an archive.
+  const bool first =
+      plan.standby != nullptr && plan.lock_held && term.origin == plan.f.session.str();
+  const bool current = std::exchange(plan.mem.just_copied, false) || first ||
+                       (proven && reached >= plan.cluster->status.optime);
+  next.origin = current ? term.origin : last.origin;
+  // A restored store keeps its origin, and the other notes no longer show the restore. So give kept
+  // data another origin, and the agent's next run protects them: see needs_leader_to_compare().
+  const auto& own = plan.mem.own_history;
+  const bool kept = own && !own->promoted_by_hand() && (plan.standby == nullptr || !own->outside);
+  if (!current && plan.mem.store_went_back && kept) next.origin = "before-restore";
+  // A leader in failsafe mode can record its timeline late. If this replica has caught up with the
+  // leader on that timeline, no person has begun the timeline.
+  const auto by_hand = [&] { return own && own->what == Member::by_hand; };
+  const bool caught_up = proven && current && plan.leader_other;
+  if (by_hand() && caught_up && !plan.is_forgotten(plan.node->timeline) && !plan.on_other_branch())
+    plan.mem.own_history.reset();
+  const auto before = current ? TimelineId{} : last.by_hand;
+  next.by_hand = by_hand() && plan.is_forgotten(plan.node->timeline) ? plan.node->timeline : before;
+}
+
+// Notes which servers may have led: this node's own, and those of the other members.
+void note_possible_leaders(Plan& plan, const ClusterMemory& last) {
+  auto& next = plan.mem.remembered;
+  const auto& server = *plan.node;
+  const bool leads = server.accepts_writes() && !server.start_time.empty() &&
+                     plan.now < safe_until(plan.id, plan.f, plan.mem);
+  next.led_server = leads ? server.start_time : last.led_server;
+  next.failsafe = plan.cluster->failsafe.value_or(last.failsafe);
+  if (plan.restored) next.failsafe.insert(last.failsafe.begin(), last.failsafe.end());
+  for (const auto& [name, at] : plan.mem.members_seen)
+    if (plan.now < at + forgotten_after) next.members.insert(name);
+  for (const auto& [name, one] : plan.mem.servers_of_pause) {
+    next.servers_of_pause[name] = one.conn_url;
+    if (one.led_at != TimePoint{}) next.promoted_in_pause = name;
+    if (one.refused_at != TimePoint{}) next.refused_after_pause.insert(name);
+  }
 }
 
 }  // namespace
@@ -152,8 +259,8 @@ bool may_differ_after_restore(const Plan& plan) {
 
 void remember_cluster(Plan& plan) {
   if (plan.cluster == nullptr || plan.node == nullptr) return;
-  // The next data may come from a backup, see may_be_backup(). An observation from before the end of
-  // a copy does not show the new data.
+  // The next data may come from a backup, see may_be_backup(). An observation from before the end
+  // of a copy does not show the new data.
   if (plan.node->data_dir == NodeView::DataDir::empty && plan.f.node_current()) {
     plan.mem.remembered.newest_grant = 0;
     plan.mem.shared_history = false;
@@ -164,128 +271,54 @@ void remember_cluster(Plan& plan) {
     plan.mem.had_primary_data = true;
     plan.mem.primary_data_timeline = plan.node->timeline;
   }
-  auto& seen = plan.mem.members_seen;
   const auto& kept = plan.node->remembered;
   if (!plan.mem.own_history && has_timeline_by_hand(plan))
     plan.mem.own_history = OwnHistory{.what = std::string(Member::by_hand)};
-  // A restarted agent has forgotten the last comparison. These data are from before the store was
-  // lost, and end after the positions in `losses` and `status`. So the last leader may lack them.
-  const auto& lost = plan.cluster->losses;
-  const auto& origin = plan.cluster->term.origin;
-  if (plan.unlocked && !plan.mem.own_history && plan.standby == nullptr && !lost.empty() &&
-      !origin.empty() && !kept.origin.empty() && kept.origin != origin &&
-      plan.mem.remembered.origin != origin && plan.cluster->term.holder != plan.id.node &&
-      plan.node->last_lsn() > plan.cluster->status.optime &&
-      is_older(lost.back(), {plan.node->timeline, plan.node->last_lsn()}, false))
+  if (!plan.mem.own_history && may_exceed_leader_since_loss(plan))
     plan.mem.own_history =
         OwnHistory{.what = "its data are from before the loss of the store, and were not compared"};
-  for (const auto& name : kept.members) seen.try_emplace(name, plan.now);
-  // While there is no leader, forget no member: the store may have lost the keys of all members.
-  // The keys in a restored store show neither that a node leads nor that a member has no data.
-  if (!plan.cluster->leader || plan.restored)
-    for (auto& [name, at] : seen) at = plan.now;
-  for (const auto& [name, member] : plan.f.known_members) {
-    if (has_data(member)) seen[name] = plan.now;
-    if (!has_data(member) && !member.data_unusable && !plan.restored) seen.erase(name);
-  }
-  seen.erase(plan.id.node);
+  note_members_with_data(plan);
   auto losses = plan.cluster->losses;
   // A backup from before a loss lacks the position that protects the data of absent members.
   if (plan.store_is_blank() || plan.restored) {
     unite(losses, plan.mem.remembered.losses);
     unite(losses, kept.losses);
   }
-  // A store that was restored or emptied does not have the number of the last grant of the lock.
-  // Then keep the number that this node remembers.
   const auto before = std::exchange(
       plan.mem.remembered,
       ClusterMemory{.losses = std::move(losses), .from_outside = plan.last_followed_outside()});
   const auto& last = before.newest_grant != 0 ? before : kept;
-  const auto& term = plan.cluster->term;
   if (shares_history(plan)) {
     plan.mem.store_went_back = false;
     plan.mem.shared_history = true;
   }
-  // Keep the old notes until this server has the leader's history, or until the key `losses` has the
-  // positions that this node reports.
-  // Only these notes show the restore to the next run of this agent.
-  const bool uncompared =
-      plan.mem.store_went_back && plan.standby == nullptr && !plan.id.tags.nostream &&
-      !(plan.mem.own_history && losses_before_leader(plan) == plan.cluster->losses);
-  const bool forgotten = plan.restored || uncompared || !term.has_grant();
-  const bool belongs = last.newest_grant != 0 || plan.mem.shared_history || plan.id.tags.nostream;
-  plan.mem.remembered.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
-  plan.mem.remembered.elected = forgotten || !belongs ? last.elected : term.election.session;
-  plan.mem.remembered.sync = forgotten ? last.sync : plan.cluster->sync.version;
-  const bool has_config = !forgotten && plan.cluster->config_version != dcs::Version{};
-  plan.mem.remembered.config = has_config ? plan.cluster->config_version : last.config;
-  // A standby also streams for a moment from another timeline with the same number, but can't replay it.
-  const auto reached = std::max(plan.node->flushed, plan.node->replayed);
-  // In a standby cluster, only a stream shows that this server has the cluster's history. A server with
-  // kept data streams for a moment, too.
-  // A stream from another replica proves nothing, because that replica may have the same old data.
-  const bool cascades = plan.leader_other && !last.origin.empty() &&
-                        !plan.cluster->losses.empty() && !follows(plan, leader_of(plan));
-  const bool proven = shares_history(plan) && !cascades &&
-                      (plan.standby == nullptr || (plan.node->streaming && !plan.mem.own_history));
-  // The first leader of a standby cluster in this store may get its WAL only from an archive.
-  const bool first =
-      plan.standby != nullptr && plan.lock_held && term.origin == plan.f.session.str();
-  const bool current = std::exchange(plan.mem.just_copied, false) || first ||
-                       (proven && reached >= plan.cluster->status.optime);
-  plan.mem.remembered.origin = current ? term.origin : last.origin;
-  // A restored store keeps its origin, and the notes above no longer show the restore. So give kept
-  // data another origin. The next run of this agent then protects them, see needs_leader_to_compare().
-  const auto& own = plan.mem.own_history;
-  if (!current && plan.mem.store_went_back && own && !own->promoted_by_hand() &&
-      (plan.standby == nullptr || !own->outside))
-    plan.mem.remembered.origin = "before-restore";
-  // A leader in failsafe mode can record its timeline late. If this replica has caught up with the
-  // leader on that timeline, no person has begun the timeline.
-  if (own && own->what == Member::by_hand && proven && current && plan.leader_other &&
-      !plan.is_forgotten(plan.node->timeline) && !plan.on_other_branch())
-    plan.mem.own_history.reset();
-  const auto unrecorded = current ? TimelineId{} : last.by_hand;
-  plan.mem.remembered.by_hand =
-      own && own->what == Member::by_hand && plan.is_forgotten(plan.node->timeline)
-          ? plan.node->timeline
-          : unrecorded;
+  const bool forgotten = keeps_old_store_notes(plan);
+  note_keys_of_store(plan, last, forgotten);
+  note_origin_of_data(plan, last);
   plan.mem.remembered.led_itself = plan.f.led_itself;
-  plan.mem.remembered.own_history = forgotten ? last.own_history : term.own_history;
+  plan.mem.remembered.own_history = forgotten ? last.own_history : plan.cluster->term.own_history;
   // A replica with the tag nostream gets no other task that would apply Task::own_wal_first.
   if (plan.id.tags.nostream && plan.mem.remembered.own_history != last.own_history)
     plan.mem.reload_due = true;
-  const auto& server = *plan.node;
-  const bool leads = server.accepts_writes() && !server.start_time.empty() &&
-                     plan.now < safe_until(plan.id, plan.f, plan.mem);
-  plan.mem.remembered.led_server = leads ? server.start_time : last.led_server;
-  plan.mem.remembered.failsafe = plan.cluster->failsafe.value_or(last.failsafe);
-  if (plan.restored)
-    plan.mem.remembered.failsafe.insert(last.failsafe.begin(), last.failsafe.end());
-  for (const auto& [name, at] : seen)
-    if (plan.now < at + forgotten_after) plan.mem.remembered.members.insert(name);
-  for (const auto& [name, one] : plan.mem.servers_of_pause) {
-    plan.mem.remembered.servers_of_pause[name] = one.conn_url;
-    if (one.led_at != TimePoint{}) plan.mem.remembered.promoted_in_pause = name;
-    if (one.refused_at != TimePoint{}) plan.mem.remembered.refused_after_pause.insert(name);
-  }
+  note_possible_leaders(plan, last);
   note_status(plan, last, forgotten);
   note_followed(plan, last);
-  std::erase_if(seen, [&](const auto& one) {
+  std::erase_if(plan.mem.members_seen, [&](const auto& one) {
     return !plan.mem.remembered.members.contains(one.first) && !kept.members.contains(one.first);
   });
 }
 
 bool is_outdated_backup(const Plan& plan) {
-  // After a restore into the existing directory, the notes from the backup are valid again. But the last
-  // leader's own data never leave its timeline before its last heartbeat.
+  if (plan.standby != nullptr || plan.mem.store_went_back || plan.mem.bootstrapped_here)
+    return false;
+  // After a restore into the existing directory, the notes from the backup are valid again. But the
+  // last leader's own data never leave its timeline before its last heartbeat.
   const bool led_last = plan.cluster->term.holder == plan.id.node && !plan.restored;
-  // The same restore is possible on a replica. Notes from a later leader would show a restore of the store.
-  const bool uncompared = plan.unlocked && !plan.restored && !plan.mem.shared_history &&
-                          plan.node->remembered.newest_grant != 0 &&
-                          plan.node->remembered.origin == plan.cluster->term.origin;
-  if (plan.standby != nullptr || plan.mem.store_went_back || plan.mem.bootstrapped_here ||
-      !(may_be_backup(plan) || led_last || uncompared) || !plan.is_forgotten(plan.node->timeline))
+  // A replica can be restored in the same way. Notes from a later leader show a restored store.
+  const auto& kept = plan.node->remembered;
+  const bool same_store = kept.newest_grant != 0 && kept.origin == plan.cluster->term.origin;
+  const bool uncompared = plan.unlocked && !plan.restored && !plan.mem.shared_history && same_store;
+  if (!(may_be_backup(plan) || led_last || uncompared) || !plan.is_forgotten(plan.node->timeline))
     return false;
   const auto last = std::max(plan.cluster->newest_timeline(), TimelineId{1});
   const auto branch = left_at(plan.node->history, last);
@@ -299,11 +332,11 @@ bool may_be_backup(const Plan& plan) {
   // synchronous standby has all WAL that the leader had at its last heartbeat.
   const bool patroni_led = term.holder.empty();
   const bool is_current = plan.node->last_lsn() >= plan.cluster->status.optime;
-  // The first release kept no notes, and its leaders wrote `term` without a ttl. So after an upgrade
-  // of all nodes the missing notes show nothing.
+  // The first release kept no notes, and its leaders wrote `term` without a ttl. So after an
+  // upgrade of all nodes the missing notes show nothing.
   const bool noted = term.ttl > Duration{} && !(patroni_led && is_current);
-  return noted && !plan.mem.shared_history && plan.mem.remembered.newest_grant == 0 &&
-         plan.cluster->term.has_grant() && !plan.restored;
+  const bool never_joined = !plan.mem.shared_history && plan.mem.remembered.newest_grant == 0;
+  return noted && never_joined && term.has_grant() && !plan.restored;
 }
 
 const ClusterMemory* memory_to_store(const Facts& facts, const Memory& memory) noexcept {
@@ -385,27 +418,26 @@ bool parted_before_loss(const Plan& plan) {
 
 std::vector<LogPosition> losses_before_leader(const Plan& plan) {
   auto losses = plan.cluster->losses;
+  if (!plan.mem.store_went_back) return losses;
   const auto& term = plan.cluster->term;
-  // This node saw the leader's election before the restore, and is still on an older timeline. So it
-  // is rewound as after any failover, unless it already keeps data from an earlier restore. The notes
-  // of a `nostream` replica always name the present election.
+  // This node saw the leader's election before the restore, and is still on an older timeline. So
+  // it is rewound as after any failover, unless it already keeps data from an earlier restore. The
+  // notes of a `nostream` replica always name the present election.
   const auto* leader = plan.leader_member();
-  const bool knows_leader = !may_differ_after_restore(plan) && plan.standby == nullptr &&
-                            leader != nullptr && leader->timeline > plan.node->timeline &&
-                            !plan.id.tags.nostream && !plan.mem.own_history &&
-                            plan.mem.remembered.origin == term.origin;
-  if (!plan.mem.store_went_back || knows_leader) return losses;
+  const bool saw_election =
+      !may_differ_after_restore(plan) && plan.standby == nullptr && !plan.id.tags.nostream;
+  const bool keeps_data = plan.mem.own_history || plan.mem.remembered.origin != term.origin;
+  if (saw_election && !keeps_data && leader != nullptr && leader->timeline > plan.node->timeline)
+    return losses;
   if (term.lsn != Lsn{}) unite(losses, {{term.timeline, term.lsn}});
-  // Each later grant writes a newer timeline into `term`. So take the end of our timeline from `history`.
+  // Each later grant writes a newer timeline into `term`, so only `history` has the end of ours.
   if (plan.cluster->history && plan.standby == nullptr)
     for (const auto& line : *plan.cluster->history)
       if (line.timeline == plan.node->timeline) unite(losses, {{line.timeline, line.switch_lsn}});
-  // A leader that was not promoted after the restore continues its old timeline, and its grant has no
-  // new position. The store has forgotten our later timeline, wherever that has begun.
+  // A leader that was not promoted after the restore continues its old timeline, and its grant has
+  // no new position. The store has forgotten our later timeline, wherever that has begun.
   constexpr Lsn anywhere{std::numeric_limits<std::int64_t>::max()};
-  if (leader != nullptr && leader->role == "primary" && leader->timeline != TimelineId{} &&
-      leader->timeline < plan.node->timeline)
-    unite(losses, {{leader->timeline, anywhere}});
+  if (is_past_leaders_timeline(plan)) unite(losses, {{leader->timeline, anywhere}});
   return losses;
 }
 
@@ -423,8 +455,7 @@ void tell_losses(Plan& plan) {
 std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) {
   auto losses = plan.mem.remembered.losses;
   unite(losses, plan.cluster->losses);
-  // A primary that led until the store lost its keys has the newest data, so its grant adds nothing
-  // to `losses`.
+  // A primary that led until the store lost its keys has the newest data, and adds nothing.
   const bool led_until_then = plan.writable && plan.mem.was_primary;
   const bool remembers = plan.mem.shared_history || plan.mem.remembered.newest_grant != 0;
   // A standby cluster may have been promoted while this member was away.
@@ -435,11 +466,11 @@ std::optional<std::vector<LogPosition>> losses_with_our_grant(const Plan& plan) 
   // The first holder of the lock after the loss may have failed before it wrote its position.
   const bool none_has_led = plan.standby == nullptr && !plan.cluster->losses.empty() &&
                             plan.cluster->status.optime == Lsn{};
-  if ((plan.store_is_blank() || none_has_led) && !plan.lock_mine && may_lack_data &&
-      !led_until_then) {
-    // If this node does not remember the cluster, its data may be from a backup. A recovery may have
-    // begun any of its timelines, because it follows those of earlier attempts in the archive. So
-    // other members may have newer data on each earlier timeline.
+  const bool first_since_loss = (plan.store_is_blank() || none_has_led) && !plan.lock_mine;
+  if (first_since_loss && may_lack_data && !led_until_then) {
+    // If this node does not remember the cluster, its data may be from a backup. A recovery may
+    // have begun any of its timelines, because it follows those of earlier attempts in the archive.
+    // So other members may have newer data on each earlier timeline.
     const auto& history = plan.node->history;
     if (!remembers || copied)
       for (const auto& line : history) unite(losses, {LogPosition{line.timeline, line.switch_lsn}});
