@@ -14,28 +14,23 @@ bool was_in_production(const NodeView& node) {
   return node.role == NodeView::Role::primary && has_state_of_primary(node);
 }
 
-// Whether another node should lead, because this primary has crashed too often, or was down,
-// starting or hung for too long.
-bool patience_over(const Plan& plan, TimePoint since) {
-  return plan.mem.crash_count > crashes_in_place ||
-         plan.now >= since + plan.config.primary_start_timeout;
+// Whether the crashed primary gets more time to start again before another node should lead.
+bool waits_after_crash(Plan& plan) {
+  return plan.mem.crash_count <= crashes_in_place &&
+         plan.waits_until(plan.mem.crashed_at + plan.config.primary_start_timeout);
 }
 
 bool down_while_paused(Plan& plan) {
   if (!plan.paused || !plan.node->down() || plan.starts_by_request()) return false;
   // A handover that an operator requested continues while the cluster is paused: the candidate must
   // get all commits, and this node must follow it.
-  const auto& last = plan.f.last_task;
-  const bool handed_over = last && last->task.kind == TaskKind::stop && !plan.lock_mine &&
-                           plan.mem.released_at >= last->started;
-  // Our server was stopped so that it could follow an external server, but it can't follow that
-  // server. So our server is started again.
-  const bool called_off = last && last->failure && last->task.kind == TaskKind::stop &&
-                          last->task.upstream.remote && plan.mem.crashed_at == TimePoint{};
-  // An operator wants this node to lead, so its server must run.
-  const bool named = plan.unlocked && plan.named_in_failover();
-  if (plan.mem.handover || handed_over || plan.stopped_to_follow() || called_off || named)
+  const auto* stop = plan.last_task(TaskKind::stop);
+  const bool handed_over = stop && !plan.lock_mine && plan.mem.released_at >= stop->started;
+  if (plan.mem.handover || handed_over || plan.stopped_to_follow()) return false;
+  // A server that was stopped to follow an external server starts again if it can't follow.
+  if (stop && stop->failure && stop->task.upstream.remote && plan.mem.crashed_at == TimePoint{})
     return false;
+  if (plan.unlocked && plan.named_in_failover()) return false;  // its server must run to lead
   if (plan.lock_mine) {
     release_with_status(plan);
     return plan.say("removed leader lock because postgres is not running");
@@ -71,26 +66,22 @@ bool note_following(Plan& plan) {
 }
 
 bool fail_over_after_crash(Plan& plan) {
+  if (!plan.lock_held || !plan.node->down()) return false;
   // Without a guard, this server is never started as a primary. So another node should lead.
   const bool unguarded = plan.guard_missing() && plan.standby == nullptr;
   // If the server ends at each start, or can't follow the external server, another node might be
-  // able to lead. A long recovery does not count as such a failure, because primary_start_timeout
-  // limits it.
+  // able to lead. A long recovery does not count: primary_start_timeout limits it.
   const auto& attempt = plan.f.last_task;
+  const bool crashed = plan.mem.crashed_at != TimePoint{};
   const bool refuses = attempt && attempt->failure && attempt->failure->is(errc::command_failed);
-  const bool stuck = plan.mem.attempt_failures >= 3 &&
-                     (plan.standby != nullptr || plan.mem.crashed_at == TimePoint{} || refuses);
-  if (!plan.lock_held || !plan.node->down()) return false;
-  if (plan.mem.crashed_at == TimePoint{} && !unguarded && !stuck) return false;
-  if (!unguarded && !stuck && !patience_over(plan, plan.mem.crashed_at)) {
-    plan.wake_at(plan.mem.crashed_at + plan.config.primary_start_timeout);
-    return false;
-  }
+  const bool stuck =
+      plan.mem.attempt_failures >= 3 && (plan.standby != nullptr || !crashed || refuses);
+  if (!unguarded && !stuck && (!crashed || waits_after_crash(plan))) return false;
   const auto checkpoint = std::max(plan.node->checkpoint_end, plan.node->checkpoint_lsn);
   const auto last = std::max(checkpoint, plan.cluster->status.optime);
-  const auto since = unguarded                   ? plan.unguarded_round()
-                     : stuck && plan.f.last_task ? plan.f.last_task->finished
-                                                 : plan.mem.crashed_at;
+  const auto since = unguarded          ? plan.unguarded_round()
+                     : stuck && attempt ? attempt->finished
+                                        : plan.mem.crashed_at;
   if (unguarded) plan.wake_at(since + plan.t.loop_wait);
   const auto candidates = find_candidate(plan, {}, plan.within_lag_of(last), since);
   if (candidates.best != nullptr) {
@@ -120,15 +111,15 @@ bool fail_over_after_crash(Plan& plan) {
 // stop the cluster.
 bool yield_to_outside(Plan& plan) {
   const auto& node = *plan.node;
-  const bool opens = node.down() ? was_in_production(node)
-                                 : node.has_started() && node.role == NodeView::Role::replica;
+  const bool opens =
+      node.down() ? was_in_production(node) : node.has_started() && plan.is_replica();
   if (!opens || !plan.lock_held || plan.mem.handover) return false;
   // During a pause only a named candidate is promoted. That candidate must ask, too.
   if (plan.paused && plan.request.candidate != plan.id.node) return false;
   if (plan.outside == nullptr || plan.standby != nullptr || plan.outside->host.empty() ||
       plan.goes_on_beside())
     return false;
-  // A server that is starting does not tell its role yet. Do not wait for long: it may need our WAL.
+  // A starting server does not tell its role yet. Do not wait for long: it may need our WAL.
   const auto& asked_at = plan.f.outside_asked_at;
   const auto starts = plan.f.outside_starts_since;
   const bool waits = starts != TimePoint{} && plan.now < starts + plan.t.retry_timeout;
@@ -148,8 +139,8 @@ bool yield_to_outside(Plan& plan) {
 
 // A leader whose network port fails every few seconds loses its lease, and gets its lock back when
 // the port works again. Clients could then hardly ever write. So after the second or third time,
-// another member leads. This server must be down before that: otherwise the other members would wait
-// for the end of its log.
+// another member leads. This server must be down before that: otherwise the other members would
+// wait for the end of its log.
 bool lease_lost_again(Plan& plan) {
   if (!plan.loses_leases() || plan.writable || plan.f.task || plan.paused) return false;
   if (plan.standby != nullptr || plan.mem.handover || !plan.may_open_for_writes()) return false;
@@ -159,7 +150,7 @@ bool lease_lost_again(Plan& plan) {
   // That is no reason to lose commits that this node has. So the candidate needs the whole log. In
   // synchronous mode a candidate has every acknowledged commit anyway.
   const bool may_lack_some = plan.synchronous || plan.mem.lease_lost_thrice;
-  const bool end_known = node.role == NodeView::Role::replica || node.checkpoint_end != Lsn{};
+  const bool end_known = plan.is_replica() || node.checkpoint_end != Lsn{};
   if (!may_lack_some && !end_known) return false;
   const auto required = may_lack_some ? plan.within_lag_of(last) : last;
   // Answers from before the last renewal may be from a time when the network failed.
@@ -169,11 +160,10 @@ bool lease_lost_again(Plan& plan) {
     return plan.say("the lease was lost twice within ten minutes; asking {} whether it can lead",
                     candidates.waiting_for.str());
   if (candidates.best == nullptr) return false;
-  if (!node.down()) {
-    plan.kill("its node loses its lease again and again, and another one is to lead");
-  } else {
+  if (node.down())
     release_with_status(plan);
-  }
+  else
+    plan.kill("its node loses its lease again and again, and another one is to lead");
   return plan.say(
       "giving the lock away: this node has lost its lease twice within ten minutes; {} or another "
       "member can lead",
@@ -183,17 +173,16 @@ bool lease_lost_again(Plan& plan) {
 // Whether a crashed primary may start again although its lease has expired during an outage of the
 // store: all members have promised not to take the lock.
 bool restarts_on_promises(const Plan& plan) {
-  if (plan.mem.promises_given_up) return false;
+  if (plan.mem.promises_given_up || plan.outside != nullptr) return false;
+  if (!plan.lock_on_promises() || plan.lock_is_old() || !plan.deadline) return false;
   const auto least = times::least_for_promotion(plan.lease_length - plan.f.watchdog_margin);
-  return plan.lock_mine && !plan.lock_is_old() && plan.outside == nullptr && plan.deadline &&
-         plan.now < plan.mem.failsafe_until && plan.now + least < *plan.deadline;
+  return plan.now + least < *plan.deadline;
 }
 
 bool restart_in_place(Plan& plan) {
-  const bool promised = !plan.lock_held && restarts_on_promises(plan);
-  if (!(plan.lock_held || promised) || !plan.node->down() || !was_in_production(*plan.node) ||
-      plan.standby != nullptr)
-    return false;
+  const bool promised = restarts_on_promises(plan);
+  if (!plan.lock_held && !promised) return false;
+  if (!plan.node->down() || !was_in_production(*plan.node) || plan.standby != nullptr) return false;
   if (plan.waits_until(plan.mem.attempt_not_before))
     return plan.say("waiting before starting PostgreSQL again");
   if (!plan.f.guard_ready) return plan.say("waiting for the guard: {}", plan.f.guard_problem);
@@ -210,31 +199,25 @@ bool restart_in_place(Plan& plan) {
 // After a failed promotion the server was killed, because it might have become a primary later.
 // Release the lock, so that another node can try first.
 bool promotion_failed(Plan& plan) {
-  const auto& last = plan.f.last_task;
-  if (!plan.lock_mine || !plan.node->down() || !last || !last->failure ||
-      last->task.kind != TaskKind::promote || plan.mem.promote_failed_at < plan.f.lock_changed_at)
-    return false;
+  const auto* failed = plan.failed_task(TaskKind::promote);
+  if (!plan.lock_mine || !plan.node->down() || !failed) return false;
+  if (plan.mem.promote_failed_at < plan.f.lock_changed_at) return false;  // under an earlier grant
   plan.release();
-  return plan.say("giving the lock away: the promotion failed: {}", last->failure->text());
+  return plan.say("giving the lock away: the promotion failed: {}", failed->failure->text());
 }
 
+// A server that starts just after the release of its lock would only compete with the candidate.
 bool wait_for_candidate(Plan& plan) {
-  // This node has just released the lock. Do not start its server yet: it would only compete with
-  // the candidate that is to take the lock.
-  const auto until = plan.mem.released_at + times::successor(plan.t.loop_wait);
-  if (!plan.node->down() || !plan.unlocked || plan.mem.released_at == TimePoint{} ||
-      plan.now >= until)
-    return false;
-  plan.wake_at(until);
+  if (!plan.node->down() || !plan.unlocked || plan.mem.released_at == TimePoint{}) return false;
+  if (!plan.waits_until(plan.mem.released_at + times::successor(plan.t.loop_wait))) return false;
   return plan.say("the lock was given away, waiting for a new leader");
 }
 
-// The recovery of a backup begins a new timeline. The cluster would take it for newer than the other
-// members' data, although these may have more commits. So run this recovery only if an operator has
-// chosen these data, or if neither the store nor a member knows the cluster.
+// The recovery of a backup begins a new timeline. The cluster would take it for newer than the
+// other members' data, although these may have more commits. So run this recovery only if an
+// operator has chosen these data, or if neither the store nor a member knows the cluster.
 bool waits_with_backup(Plan& plan) {
-  const bool named = plan.named_in_failover();
-  if (!plan.unlocked || !plan.node->from_backup || named) return false;
+  if (!plan.unlocked || !plan.node->from_backup || plan.named_in_failover()) return false;
   if (!plan.store_is_blank() || member_with_data(plan) != nullptr)
     return plan.say(
         "waiting for a leader to follow: the data here are from a backup, and other members may "
@@ -253,15 +236,14 @@ bool has_own_wal(const Plan& plan) {
   return ran_without_standby_signal(*plan.node, plan.id.node, plan.cluster->term);
 }
 
-// A promotion begins a new timeline. But a replica that runs without standby.signal writes its own WAL on
-// the leader's timeline. It can then have the longest log, although it lacks commits. Only the control
-// file shows this, and a start as a standby would overwrite that file.
+// A promotion begins a new timeline. But a replica that runs without standby.signal writes its own
+// WAL on the leader's timeline. It can then have the longest log, although it lacks commits. Only
+// the control file shows this, and a start as a standby would overwrite that file.
 bool waits_with_own_wal(Plan& plan) {
   // A synchronous standby can be elected from an old timeline, too.
   const bool outdated = plan.on_old_timeline() && !plan.synchronous;
-  if (!plan.unlocked || !has_own_wal(plan) || plan.standby != nullptr || outdated ||
-      plan.named_in_failover())
-    return false;
+  if (!plan.unlocked || plan.standby != nullptr || plan.named_in_failover()) return false;
+  if (!has_own_wal(plan) || outdated) return false;
   return plan.say(
       "waiting for a leader to follow: this replica has run without standby.signal, so its WAL "
       "position does not show which commits it has. If no other member has the data: `spiloctl "
@@ -269,87 +251,65 @@ bool waits_with_own_wal(Plan& plan) {
       plan.id.node.str());
 }
 
-bool start_server(Plan& plan) {
-  if (!plan.node->down()) return false;
-  if (plan.backing_off()) {
-    const auto& last = plan.f.last_task;
-    // The data can be damaged, for example by a copy that was interrupted. The agent does not
-    // replace them by itself, because most other causes have a better cure.
-    const bool lasts = plan.mem.attempt_failures > 3 && plan.leader_other && plan.is_replica();
-    return plan.say(
-        "waiting before the next attempt: {}{}",
-        last && last->failure ? last->failure->text() : "the last one failed",
-        lasts ? fmt::format(
-                    ". If the data here are damaged, copy them again: `spiloctl reinit {} {}`",
-                    plan.id.scope.str(),
-                    plan.id.node.str())
-              : "");
-  }
-  // A former primary first compares its history with the history of the leader. This also applies
-  // if the node will follow another member.
-  const bool was_primary = (plan.is_primary() || has_own_wal(plan)) && plan.leader_other;
-  // A comparison with the external server can need a crash recovery, which writes WAL. Older data
-  // would then look complete in the election. So start such a server without an upstream.
-  const bool older = plan.unlocked && plan.cluster->term.own_history && plan.is_primary() &&
-                     may_lack_wal_of_site(plan);
-  const auto tagged = older ? Upstream{} : upstream_of(plan);
-  const auto upstream =
-      was_primary && !tagged.remote && !tagged.conn_url.empty() ? leader_of(plan) : tagged;
-  if (!upstream.conn_url.empty()) {
-    if (waits_with_own_wal(plan)) return true;
-    const auto* leader = plan.leader_member();
-    if (leader != nullptr && !upstream.remote && leader->name == upstream.name &&
-        leader->role != "primary" && leader->role != "promoted" &&
-        leader->role != "standby_leader" && !answers_as_primary(plan, *leader))
-      return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
-    // Another member may have commits that the external server lacks, for example because that server
-    // was restored from a backup. With WAL of that server, this node would seem to be ahead of that
-    // member. But a backup needs this WAL to become consistent.
-    const bool needs_wal = plan.node->from_backup && !upstream.own_history;
-    plan.start(Task{.kind = TaskKind::rejoin,
-                    .upstream = upstream,
-                    .follow = !upstream.remote || plan.lock_mine || needs_wal,
-                    .synchronous = plan.synchronous && upstream.name == leader_of(plan).name,
-                    .reason = "the server was down"});
-    return plan.say("starting as a secondary of {}", upstream.name.str());
-  }
-  const bool archive_only = plan.id.tags.nostream;  // such a replica has no upstream
-  if (plan.leader_other && !archive_only)
-    return plan.say("waiting for {}, the leader, to publish its address",
-                    plan.cluster->leader->holder.str());
-  if (was_primary || has_passed_timeline_end(plan)) {
-    // This server might have WAL that no other node has, and an archive does not show that. So
-    // compare its history with the leader's before it restores from the archive.
-    const auto leader = leader_of(plan);
-    if (leader.conn_url.empty())
-      return plan.say("waiting for {}, the leader, to publish its address",
-                      plan.cluster->leader->holder.str());
-    plan.start(Task{.kind = TaskKind::rejoin,
-                    .upstream = leader,
-                    .follow = false,
-                    .reason = was_primary ? "it was a primary, and is tagged nostream"
-                                          : "it has restored WAL that the leader lacks"});
-    return plan.say("comparing histories with {}, before this server goes on from the archive",
-                    leader.name.str());
-  }
-  if (waits_with_backup(plan) || waits_with_own_wal(plan)) return true;
-  // The store does not know the cluster yet, and a replica can't register it there. So do not start
-  // a former primary as a replica.
+bool waits_after_failed_start(Plan& plan) {
+  if (!plan.backing_off()) return false;
+  // The data can be damaged, for example by a copy that was interrupted. The agent does not
+  // replace them by itself, because most other causes have a better cure.
+  std::string advice;
+  if (plan.mem.attempt_failures > 3 && plan.leader_other && plan.is_replica())
+    advice = fmt::format(". If the data here are damaged, copy them again: `spiloctl reinit {} {}`",
+                         plan.id.scope.str(),
+                         plan.id.node.str());
+  const auto& last = plan.f.last_task;
+  return plan.say("waiting before the next attempt: {}{}",
+                  last && last->failure ? last->failure->text() : "the last one failed",
+                  advice);
+}
+
+bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {
+  const auto* leader = plan.leader_member();
+  if (leader == nullptr || upstream.remote || leader->name != upstream.name) return false;
+  const bool leads =
+      leader->role == "primary" || leader->role == "promoted" || leader->role == "standby_leader";
+  if (leads || answers_as_primary(plan, *leader)) return false;
+  return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
+}
+
+// A replica can't register the cluster in the store, so a former primary must not start as one yet.
+bool waits_for_registration(Plan& plan) {
   const auto& initialize = plan.cluster->initialize;
-  if (plan.unlocked && plan.is_primary() && (!initialize || !is_valid(SystemId(*initialize))))
-    return plan.say(
-        "waiting: this server was a primary, and the store does not know its cluster yet{}",
-        initialize ? ": a node has claimed to create one" : "");
+  if (!plan.unlocked || !plan.is_primary() || (initialize && is_valid(SystemId(*initialize))))
+    return false;
+  return plan.say(
+      "waiting: this server was a primary, and the store does not know its cluster yet{}",
+      initialize ? ": a node has claimed to create one" : "");
+}
+
+bool start_with_upstream(Plan& plan, const Upstream& upstream) {
+  // Another member may have commits that the external server lacks, for example because that server
+  // was restored from a backup. With WAL of that server, this node would seem to be ahead of that
+  // member. But a backup needs this WAL to become consistent.
+  const bool needs_wal = plan.node->from_backup && !upstream.own_history;
+  plan.start(Task{.kind = TaskKind::rejoin,
+                  .upstream = upstream,
+                  .follow = !upstream.remote || plan.lock_mine || needs_wal,
+                  .synchronous = plan.synchronous && upstream.name == leader_of(plan).name,
+                  .reason = "the server was down"});
+  return plan.say("starting as a secondary of {}", upstream.name.str());
+}
+
+bool start_without_upstream(Plan& plan) {
   // The recovery of a backup begins a timeline, on which a standby cluster would get no more WAL.
   const bool follows = plan.leader_other || plan.standby != nullptr;
+  const bool demoted = plan.lock_mine && plan.standby != nullptr &&
+                       plan.cluster->term.follows_outside && plan.is_primary();
   plan.start(Task{.kind = TaskKind::start,
-                  .follow = !archive_only,
+                  .follow = !plan.id.tags.nostream,
                   .recovers_backup = plan.node->from_backup && !follows,
                   .reason = plan.lock_mine      ? "we hold the lock"
                             : plan.leader_other ? "it was down, and is tagged nostream"
                                                 : "no node leads yet",
-                  .hands_over_by_archive = plan.lock_mine && plan.standby != nullptr &&
-                                           plan.cluster->term.follows_outside && plan.is_primary(),
+                  .hands_over_by_archive = demoted,
                   .keeps_log_end = !plan.mem.older_data.empty() ||
                                    plan.node->last_lsn() < plan.cluster->status.optime});
   return plan.say("{}",
@@ -359,22 +319,53 @@ bool start_server(Plan& plan) {
                       : "starting as a secondary, no node leads yet");
 }
 
+bool start_server(Plan& plan) {
+  if (!plan.node->down()) return false;
+  if (waits_after_failed_start(plan)) return true;
+  // A former primary compares its history with the leader's, even if it follows another member.
+  const bool was_primary = (plan.is_primary() || has_own_wal(plan)) && plan.leader_other;
+  // A comparison with the external server can need a crash recovery, which writes WAL. Older data
+  // would then look complete in the election. So start such a server without an upstream.
+  const bool older = plan.unlocked && plan.cluster->term.own_history && plan.is_primary() &&
+                     may_lack_wal_of_site(plan);
+  const auto tagged = older ? Upstream{} : upstream_of(plan);
+  const auto leader = leader_of(plan);
+  const auto& upstream =
+      was_primary && !tagged.remote && !tagged.conn_url.empty() ? leader : tagged;
+  if (!upstream.conn_url.empty())
+    return waits_with_own_wal(plan) || waits_for_leader_role(plan, upstream) ||
+           start_with_upstream(plan, upstream);
+  // This server might have WAL that no other node has, and an archive does not show that.
+  const bool compares = was_primary || has_passed_timeline_end(plan);
+  if ((plan.leader_other && !plan.id.tags.nostream) || (compares && leader.conn_url.empty()))
+    return plan.say("waiting for {}, the leader, to publish its address",
+                    plan.cluster->leader->holder.str());
+  if (!compares)
+    return waits_with_backup(plan) || waits_with_own_wal(plan) || waits_for_registration(plan) ||
+           start_without_upstream(plan);
+  plan.start(Task{.kind = TaskKind::rejoin,
+                  .upstream = leader,
+                  .follow = false,
+                  .reason = was_primary ? "it was a primary, and is tagged nostream"
+                                        : "it has restored WAL that the leader lacks"});
+  return plan.say("comparing histories with {}, before this server goes on from the archive",
+                  leader.name.str());
+}
+
 // A hung replica does not race for the lock, but it may be the only member that can lead. Its next
-// start replays all WAL on its disk. While a node leads, the replica may still confirm commits, so it
-// is left alone.
+// start replays all WAL on its disk. While a node leads, the replica may still confirm commits, so
+// it is left alone.
 bool replica_hung(Plan& plan) {
-  const auto& node = *plan.node;
-  if (node.process != NodeView::Process::hung || node.role != NodeView::Role::replica ||
-      node.data_dir != NodeView::DataDir::initialized || !plan.unlocked || plan.paused)
-    return false;
+  if (plan.node->process != NodeView::Process::hung) return false;
+  if (!plan.is_replica() || !plan.is_initialized()) return false;
   // A leader without a key may still lead on our promise.
-  if (plan.promised_leader() != nullptr) return false;
+  if (!plan.unlocked || plan.paused || plan.promised_leader() != nullptr) return false;
   // A server that was started again gets the whole time again.
   const auto& last = plan.f.last_task;
   const auto since =
       std::max({plan.mem.hung_since, plan.mem.unlocked_since, last ? last->finished : TimePoint{}});
   const auto limit = std::max<Duration>(plan.config.primary_start_timeout, plan.t.retry_timeout);
-  if (node.observed_at < since + limit) return false;
+  if (plan.node->observed_at < since + limit) return false;
   plan.kill("it does not answer, and no node leads");
   return plan.say("ending PostgreSQL at once: no node leads, and it has not answered for {:.0f}s",
                   in_seconds(plan.now - plan.mem.hung_since));
@@ -392,27 +383,23 @@ bool server_hung(Plan& plan) {
 bool stop_stuck(Plan& plan) {
   if (plan.node->process != NodeView::Process::stopping || plan.paused) return false;
   if (plan.mem.stopping_since == TimePoint{}) return false;
-  const auto patience = plan.mem.stopping_since + plan.t.retry_timeout;
-  if (plan.waits_until(patience)) return false;
+  if (plan.waits_until(plan.mem.stopping_since + plan.t.retry_timeout)) return false;
   plan.kill("its stop does not end");
   plan.mem.killed_to_restart = true;
   return plan.say("ending PostgreSQL at once: it has been stopping for {:.0f}s",
                   in_seconds(plan.now - plan.mem.stopping_since));
 }
 
-// Whether a comparison in the last minute has shown that this replica has data that the leader lacks. The
-// rule own-history then tells the operator to choose.
+// Whether a comparison in the last minute has shown that this replica has data that the leader
+// lacks. The rule own-history then tells the operator to choose.
 bool keeps_own_data(Plan& plan) {
   const auto& own = plan.mem.own_history;
-  if (!own || own->term != plan.cluster->term.number) return false;
-  const auto until = own->compared_at + 1min;
-  plan.wake_at(until);
-  return plan.now < until;
+  return own && own->term == plan.cluster->term.number && plan.waits_until(own->compared_at + 1min);
 }
 
 // A replica that waits for WAL was started while no node led, or while another node led. Its next
-// start compares its history with the leader's. Stop it in order: otherwise its files do not show the
-// end of its log, and the comparison would find no difference.
+// start compares its history with the leader's. Stop it in order: otherwise its files do not show
+// the end of its log, and the comparison would find no difference.
 bool started_alone(Plan& plan) {
   if (!plan.leader_other || !waits_in_vain(plan) || keeps_own_data(plan)) return false;
   // During the leader's promotion, the next start would get no upstream either.
@@ -424,8 +411,8 @@ bool started_alone(Plan& plan) {
                   plan.cluster->leader->holder.str());
 }
 
-// A replica that needs more WAL to start waits for ever if its upstream has removed this WAL. A rejoin
-// checks this, and stops the server only for a copy.
+// A replica that needs more WAL to start waits for ever if its upstream has removed this WAL. A
+// rejoin checks this, and stops the server only for a copy.
 bool start_lacks_wal(Plan& plan) {
   constexpr Duration pause = 30s;
   if (!plan.leader_other || plan.paused || !plan.node->waits_for_primary) return false;
@@ -433,8 +420,7 @@ bool start_lacks_wal(Plan& plan) {
   if (plan.node->has_started() && plan.node->streaming) return false;
   if (upstream.conn_url.empty() || !follows(plan, upstream)) return false;
   const auto& last = plan.f.last_task;
-  const auto at = (last ? last->finished : plan.mem.started_at) + pause;
-  if (plan.waits_until(at)) return false;
+  if (plan.waits_until((last ? last->finished : plan.mem.started_at) + pause)) return false;
   plan.start(
       Task{.kind = TaskKind::rejoin, .upstream = upstream, .reason = "its start waits for WAL"});
   return plan.say("checking whether {} has the WAL that PostgreSQL needs to start",
@@ -449,6 +435,76 @@ bool server_starting(Plan& plan) {
   return plan.say(
       "PostgreSQL is {}",
       plan.node->process == NodeView::Process::stopping ? "stopping" : "still starting up");
+}
+
+// A leader's server that hangs or does not finish its start.
+struct Stall {
+  TimePoint since;
+  TimePoint over;  // from then on another member may lead without an operator's request
+  bool hung;       // false: it starts
+  bool asked;      // an operator has requested a failover to another member
+};
+
+std::optional<Stall> stall_of_leader(const Plan& plan) {
+  const auto& node = *plan.node;
+  const bool disk_hangs = plan.disk_hangs();
+  const bool hung = node.process == NodeView::Process::hung || disk_hangs;
+  const bool starting =
+      node.process == NodeView::Process::starting && !node.has_started() && plan.standby == nullptr;
+  // On a failed file system the server can't commit or accept clients, but it ends itself only when
+  // it writes WAL the next time.
+  if (!(starting || hung) || !(plan.is_initialized() || node.disk_failed)) return {};
+  if (!plan.lock_held && !plan.lock_on_promises()) return {};
+  // If the disk hangs, the orderly stop of a handover does not end.
+  if (plan.paused || (plan.mem.handover && !disk_hangs)) return {};
+  // Only a manual failover may end a server early. A switchover promises that no commit is lost.
+  const auto& request = plan.request;
+  const bool asked = request.requested() && request.leader.empty() &&
+                     request.version != plan.mem.served_request &&
+                     request.candidate != plan.id.node;
+  if (hung && !disk_hangs && !asked && plan.f.task) return {};  // the task might end the hang
+  // A server that starts without a task of the agent is recovering from a crash, and gets only
+  // primary_start_timeout. In all other cases the limit is at least retry_timeout.
+  auto limit = node.disk_failed ? Duration{} : Duration(plan.config.primary_start_timeout);
+  if (!starting || plan.f.task) limit = std::max<Duration>(limit, plan.t.retry_timeout);
+  const auto since = disk_hangs ? plan.mem.disk_waits_since : plan.mem.hung_since;
+  return Stall{.since = since, .over = since + limit, .hung = hung, .asked = asked};
+}
+
+// While this server hangs, the agent can't replace a lost synchronous standby, so all commits wait.
+// A restart ends this, unless the disk hangs or has failed. If commits do not wait, leave the
+// server alone: it may only be too busy to answer the agent.
+bool restart_frees_commits(const Plan& plan) {
+  if (!plan.synchronous || !plan.lock_held || plan.f.task) return false;
+  if (plan.node->disk_failed || plan.mem.disk_waits_since != TimePoint{}) return false;
+  const auto lost = std::ranges::count_if(plan.cluster->sync.voters, [&](const NodeName& voter) {
+    const auto* member = plan.cluster->member(voter);
+    return member == nullptr || member->imported() || member->state != "running";
+  });
+  return lost > plan.cluster->sync.quorum;
+}
+
+bool end_stalled_primary(Plan& plan, const Stall& stall, const PeerStatus& candidate) {
+  if (plan.lock_on_promises()) plan.mem.promises_given_up = true;
+  plan.kill("another node is to lead");
+  plan.mem.handover.reset();
+  plan.mem.crash_count = crashes_in_place + 1;  // not to be started in place
+  // If a task is stopping the server now, its end would not count as a crash.
+  plan.mem.crash_window = plan.mem.crashed_at = plan.now;
+  return plan.say(
+      "PostgreSQL has not been ready for {:.0f}s, ending it {}; {} or another member can lead",
+      in_seconds(plan.now - stall.since),
+      stall.asked ? "for the requested failover" : "to fail over",
+      candidate.node.str());
+}
+
+// A candidate that has lost the store can't take the lock. An agent reports this only after a ttl,
+// and a Patroni node, which has no `home`, never does. A valid session of this node shows that the
+// store works. Its renewals move `lease_end`, so a wait for the ttl would never end.
+bool candidate_reaches_store(const Plan& plan, const PeerStatus& candidate) {
+  const bool renews = plan.now < plan.f.session_valid_until;
+  const bool waited = renews || candidate.asked_at >= plan.f.lease_end + plan.t.ttl;
+  return !candidate.home.empty() && waited && !candidate.read_failed;
 }
 
 constexpr std::array crash_table = {
@@ -515,42 +571,16 @@ void ask_outside(Plan& plan) {
 }
 
 bool makes_room(Plan& plan) {
-  const bool disk_hangs = plan.disk_hangs();
-  const bool hung = plan.node->process == NodeView::Process::hung || disk_hangs;
-  const bool starting = plan.node->process == NodeView::Process::starting &&
-                        !plan.node->has_started() && plan.standby == nullptr;
-  // If the file system has failed, the server can't commit any more. It ends itself only when it
-  // writes WAL the next time. But new clients can't even connect to it.
-  const bool disk_failed = plan.node->disk_failed;
-  if (!(starting || hung)) return false;
-  if (!plan.is_initialized() && !disk_failed) return false;
-  const bool on_promises = plan.lock_on_promises();
-  if (!plan.lock_held && !on_promises) return false;
-  // If the disk hangs, the orderly stop of a handover does not end.
-  if (plan.paused || (plan.mem.handover && !disk_hangs)) return false;
-  // Only a manual failover may end a server early. A switchover waits, because it promises that no
-  // commit is lost.
-  const auto& request = plan.request;
-  const bool asked = request.requested() && request.leader.empty() &&
-                     request.version != plan.mem.served_request &&
-                     request.candidate != plan.id.node;
-  // The running task might end the hang.
-  if (hung && !disk_hangs && !asked && plan.f.task) return false;
-  const auto& since = disk_hangs ? plan.mem.disk_waits_since : plan.mem.hung_since;
-  // A server that starts without a task of the agent is recovering from a crash, and gets only
-  // primary_start_timeout. In all other cases the limit is at least retry_timeout.
-  const auto limit = disk_failed ? Duration{} : Duration(plan.config.primary_start_timeout);
-  const bool crashed = starting && !plan.f.task;
-  const auto over = since + (crashed ? limit : std::max<Duration>(limit, plan.t.retry_timeout));
-  // Even if a failover was requested, a hung server gets retry_timeout: one slow answer is no
-  // reason to end it.
+  const auto stall = stall_of_leader(plan);
+  if (!stall) return false;
+  const auto [since, over, hung, asked] = *stall;
+  // Even after a request a hung server gets retry_timeout: one slow answer is no reason to end it.
   const auto patience = !asked ? over : hung ? since + plan.t.retry_timeout : since;
   if (plan.waits_until(patience)) return false;
-  // If the latest observation is older than a heartbeat, the agent has not run since, and the
-  // server might be ready by now.
+  // After a heartbeat without an observation the agent has not run, and the server may be ready.
   const bool stale = plan.now >= plan.node->observed_at + plan.t.loop_wait;
   // The disk may have worked again since the last observation.
-  if (disk_hangs && plan.node->observed_at < patience) {
+  if (plan.disk_hangs() && plan.node->observed_at < patience) {
     if (!stale) plan.observe();
     return false;
   }
@@ -559,49 +589,21 @@ bool makes_room(Plan& plan) {
   plan.wake_at(round + plan.t.loop_wait);
   const auto required = plan.within_lag_of(
       std::max({plan.node->flushed, plan.cluster->status.optime, plan.mem.optime_heard}));
-  auto candidates = find_candidate(plan, asked ? request.candidate : NodeName(), required, round);
-  if (asked && candidates.best == nullptr && plan.now >= over)
-    candidates = find_candidate(plan, {}, required, round);
-  // While this server hangs, the agent can't replace a lost synchronous standby, so all commits wait. A
-  // restart ends this, unless the disk hangs or has failed. If commits do not wait, leave the server
-  // alone: it may only be too busy to answer the agent.
-  const auto& sync = plan.cluster->sync;
-  const auto lost = std::ranges::count_if(sync.voters, [&](const NodeName& voter) {
-    const auto* member = plan.cluster->member(voter);
-    return member == nullptr || member->imported() || member->state != "running";
-  });
-  const bool restart_helps = plan.synchronous && lost > sync.quorum && hung && !disk_failed &&
-                             plan.mem.disk_waits_since == TimePoint{} && !plan.f.task;
-  const bool alone = candidates.best == nullptr && candidates.waiting_for.empty();
-  if (restart_helps && alone && plan.lock_held && plan.now >= over && !stale) {
-    const auto silent_for = plan.now - since;
-    plan.kill("it does not answer, and no other member can lead");
-    plan.mem.hung_since = plan.now;  // the next start gets the whole time again
-    return plan.say("PostgreSQL has not answered for {:.0f}s, ending it to start it again: {}",
-                    in_seconds(silent_for),
-                    candidates.problems);
+  auto found = find_candidate(plan, asked ? plan.request.candidate : NodeName(), required, round);
+  if (asked && found.best == nullptr && plan.now >= over)
+    found = find_candidate(plan, {}, required, round);
+  if (stale) return false;
+  if (found.best != nullptr) {
+    if (plan.lock_on_promises() && !candidate_reaches_store(plan, *found.best)) return false;
+    return end_stalled_primary(plan, *stall, *found.best);
   }
-  if (candidates.best == nullptr || stale) return false;
-  // If the candidate has lost the store, too, it can't take the lock. An agent reports this only after
-  // a ttl, and a Patroni node never does. Only libspilo's nodes report `home`.
-  // A valid session of this node shows that the store works. The renewals of that session move `lease_end`,
-  // so a wait for the ttl would never end.
-  const auto& best = *candidates.best;
-  const bool renews = plan.now < plan.f.session_valid_until;
-  const bool waited = renews || best.asked_at >= plan.f.lease_end + plan.t.ttl;
-  const bool tells = !best.home.empty() && waited;
-  if (on_promises && (!tells || best.read_failed)) return false;
-  if (on_promises) plan.mem.promises_given_up = true;
-  plan.kill("another node is to lead");
-  plan.mem.handover.reset();
-  plan.mem.crash_count = crashes_in_place + 1;  // not to be started in place
-  // If a task is stopping the server now, its end would not count as a crash.
-  plan.mem.crash_window = plan.mem.crashed_at = plan.now;
-  return plan.say(
-      "PostgreSQL has not been ready for {:.0f}s, ending it {}; {} or another member can lead",
-      in_seconds(plan.now - since),
-      asked ? "for the requested failover" : "to fail over",
-      candidates.best->node.str());
+  if (!found.waiting_for.empty() || !hung || plan.now < over || !restart_frees_commits(plan))
+    return false;
+  plan.kill("it does not answer, and no other member can lead");
+  plan.mem.hung_since = plan.now;  // the next start gets the whole time again
+  return plan.say("PostgreSQL has not answered for {:.0f}s, ending it to start it again: {}",
+                  in_seconds(plan.now - since),
+                  found.problems);
 }
 
 std::span<const RuleEntry> crash_rules() noexcept {

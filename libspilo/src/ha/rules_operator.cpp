@@ -13,8 +13,8 @@ const char* verb(Kind kind) {
   return kind == Kind::restart ? "restart" : "reinitialize";
 }
 
+// "15.4" becomes 150004, as in server_version_num.
 int server_version_number(std::string_view text) {
-  // "15.4" becomes 150004, as in server_version_num.
   int major = 0;
   int minor = 0;
   const auto dot = text.find('.');
@@ -36,16 +36,15 @@ bool restart_matches(const Plan& plan, const OperatorRequest& request) {
 // Whether an operator may reinitialize this node although it leads: it leads a standby cluster, and
 // a new copy of the external server contains everything. With `force`, it may also lack commits.
 bool copies_outside(const Plan& plan, bool force) {
+  if (plan.standby == nullptr || !plan.lock_held || plan.node == nullptr) return false;
+  const auto& term = plan.cluster->term;
+  if (!plan.is_replica() || !term.follows_outside || !upstream_of(plan).remote) return false;
+  if (force) return true;
   // During a pause the histories are not compared, so `own_history` can be outdated.
-  if (!force && plan.paused && (plan.node == nullptr || !plan.streams_from_outside())) return false;
-  // `own_history` is not set if the external server only lags. A copy of that server would lack commits.
-  // The same may be true if that server has not told its position yet.
-  if (!force && plan.node != nullptr && !plan.node->streaming &&
-      plan.node->upstream_end < plan.node->end_of_wal_files())
-    return false;
-  return plan.standby != nullptr && plan.lock_held && plan.node != nullptr && plan.is_replica() &&
-         plan.cluster->term.follows_outside && (force || !plan.cluster->term.own_history) &&
-         upstream_of(plan).remote;
+  if (term.own_history || (plan.paused && !plan.streams_from_outside())) return false;
+  // `own_history` is not set if the external server only lags, or has not told its position yet. A
+  // copy of that server may then lack commits.
+  return plan.node->streaming || plan.node->upstream_end >= plan.node->end_of_wal_files();
 }
 
 // Whether this replica has WAL that the leader of its standby cluster has not received.
@@ -59,13 +58,11 @@ bool is_ahead_of_standby_leader(const Plan& plan) {
          (node.timeline == leader->timeline && node.end_of_wal_files() > leader->xlog_location);
 }
 
-// The answer to an operator's request that is refused.
 struct Refusal {
   int status;
   std::string text;
 };
-// Refuses to copy this node anew if it may have data that exist nowhere else, unless the operator
-// gives them up.
+// Refuses a copy that may delete data which exist nowhere else, unless the operator forces it.
 std::optional<Refusal> keeps_data(const Plan& plan, const OperatorRequest& request) {
   if (request.kind != Kind::reinitialize || request.force) return {};
   if (plan.lock_mine && !copies_outside(plan, false) && copies_outside(plan, true))
@@ -73,16 +70,16 @@ std::optional<Refusal> keeps_data(const Plan& plan, const OperatorRequest& reque
         503,
         "this standby cluster may have commits that the external server lacks. To delete "
         "them, repeat the command with --force"};
-  const bool whole = plan.node != nullptr && plan.is_initialized();
-  if (plan.leader_other && whole && is_ahead_of_standby_leader(plan))
+  if (!plan.leader_other || plan.node == nullptr || !plan.is_initialized()) return {};
+  if (is_ahead_of_standby_leader(plan))
     return Refusal{
         503,
         fmt::format(
             "this member has more WAL than the standby leader {} has reported. If the other site "
             "is lost, that WAL may exist only here. To delete it, repeat the command with --force",
             plan.cluster->leader->holder.str())};
-  const bool follows = whole && plan.node->streaming && !plan.mem.own_history;
-  if (plan.leader_other && whole && !follows && parted_before_loss(plan))
+  const bool follows = plan.node->streaming && !plan.mem.own_history;
+  if (!follows && parted_before_loss(plan))
     return Refusal{
         503,
         fmt::format("the store has lost everything once, and this member may have data that {} "
@@ -91,14 +88,34 @@ std::optional<Refusal> keeps_data(const Plan& plan, const OperatorRequest& reque
   return {};
 }
 
+std::optional<Refusal> refusal_of_restart(const Plan& plan, const OperatorRequest& request) {
+  if (!restart_matches(plan, request)) return Refusal{503, "restart conditions are not satisfied"};
+  if (plan.mem.handover) return Refusal{503, "switchover already in progress"};
+  // A restart removes recovery.signal, and the restore_command and target in postgresql.auto.conf.
+  if (!plan.node->down() && plan.node->recovers_backup && !plan.leader_other)
+    return Refusal{503,
+                   "PostgreSQL recovers a backup. Wait for the end of this recovery, or restart "
+                   "PostgreSQL with pg_ctl"};
+  if (!plan.node->down()) return {};
+  if (!plan.paused) return Refusal{503, "PostgreSQL is not running, there is nothing to restart"};
+  // In a pause, start a stopped server only if it is a replica of the leader. An old primary might
+  // have commits that exist nowhere else, and following the leader would remove them.
+  if (!leader_of(plan).conn_url.empty() && plan.is_initialized() && plan.is_replica()) return {};
+  return Refusal{503,
+                 "PostgreSQL is not running, and while the cluster is paused only a replica of a "
+                 "leader is started: resume the cluster"};
+}
+
+bool forces_copy(const OperatorRequest& request) {
+  return request.kind == Kind::reinitialize && request.force;
+}
+
 std::optional<Refusal> refusal(const Plan& plan, const OperatorRequest& request) {
   if (plan.f.stop_requested) return Refusal{503, "the agent is stopping"};
-  // Check this before the running task: spiloctl offers to cancel that task, and then sends `force`.
+  // Check this before the running task: spiloctl offers to cancel it, and then sends `force`.
   if (auto kept = keeps_data(plan, request)) return kept;
-  // Do not refuse a request because of a running reload: it takes only a moment, and the request is
-  // served after it.
-  const bool busy = plan.f.task && plan.f.task->task.kind != TaskKind::reload;
-  if (busy && !(request.kind == Kind::reinitialize && request.force))
+  // A running reload takes only a moment, so the request is served after it.
+  if (plan.f.task && !plan.task_running(TaskKind::reload) && !forces_copy(request))
     return Refusal{503,
                    fmt::format("{} already in progress",
                                plan.mem.serving ? std::string_view(verb(plan.mem.serving->kind))
@@ -108,31 +125,7 @@ std::optional<Refusal> refusal(const Plan& plan, const OperatorRequest& request)
                    fmt::format("switchover already in progress. To withdraw it: `spiloctl flush {} "
                                "switchover`",
                                plan.id.scope.str())};
-  if (request.kind == Kind::restart) {
-    if (!restart_matches(plan, request))
-      return Refusal{503, "restart conditions are not satisfied"};
-    if (plan.mem.handover) return Refusal{503, "switchover already in progress"};
-    const auto& node = *plan.node;
-    // A restart removes recovery.signal, and the restore_command and target in postgresql.auto.conf.
-    if (!node.down() && node.recovers_backup && !plan.leader_other)
-      return Refusal{503,
-                     "PostgreSQL recovers a backup. Wait for the end of this recovery, or restart "
-                     "PostgreSQL with pg_ctl"};
-    if (!node.down()) return {};
-    if (!plan.paused) return Refusal{503, "PostgreSQL is not running, there is nothing to restart"};
-    // While the cluster is paused, start a stopped server only if it is a replica of the leader. An
-    // old primary might have commits that exist nowhere else, and following the leader would remove
-    // them.
-    const bool may_follow = !leader_of(plan).conn_url.empty() &&
-                            node.data_dir == NodeView::DataDir::initialized &&
-                            node.role == NodeView::Role::replica;
-    if (!may_follow)
-      return Refusal{
-          503,
-          "PostgreSQL is not running, and while the cluster is paused only a replica of a "
-          "leader is started: resume the cluster"};
-    return {};
-  }
+  if (request.kind == Kind::restart) return refusal_of_restart(plan, request);
   if (plan.lock_mine && copies_outside(plan, request.force)) return {};
   if (plan.lock_mine) return Refusal{503, "I am the leader, can not reinitialize"};
   if (plan.cluster == nullptr || !plan.cluster->leader)
@@ -142,13 +135,14 @@ std::optional<Refusal> refusal(const Plan& plan, const OperatorRequest& request)
   return {};
 }
 
-// The client of a reinitialization gets its answer when this standby begins to leave `sync`. So report a
-// later refusal as a failed copy. Otherwise `spiloctl reinit` would wait for a copy that never begins.
+// The client of a reinitialization gets its answer when this standby begins to leave `sync`. So
+// report a later refusal as a failed copy. Otherwise `spiloctl reinit` would wait for a copy that
+// never begins.
 void note_refused_copy(Plan& plan, const std::string& why) {
-  auto& mem = plan.mem;
-  if (mem.leaving_sync_since == TimePoint{} || plan.f.task) return;
-  mem.last_copy = mem.last_task_id = TaskId{static_cast<std::uint64_t>(mem.last_task_id) + 1};
-  mem.last_copy_problem = why;
+  if (plan.mem.leaving_sync_since == TimePoint{} || plan.f.task) return;
+  plan.mem.last_task_id = TaskId{static_cast<std::uint64_t>(plan.mem.last_task_id) + 1};
+  plan.mem.last_copy = plan.mem.last_task_id;
+  plan.mem.last_copy_problem = why;
   plan.emit(Warn{"not reinitializing: " + why});
 }
 
@@ -178,23 +172,25 @@ void cancel_restart(Plan& plan, const OperatorRequest& request) {
 // is not cancelled: it ends when its connection breaks, and the operator gets the error.
 bool source_was_replaced(const Plan& plan) {
   const auto& running = *plan.f.task;
-  const auto kind = running.task.kind;
   const auto& source = running.task.upstream;
-  return (kind == TaskKind::rejoin || kind == TaskKind::clone) && !source.remote &&
-         !source.name.empty() && !running.task.force && plan.leader_other &&
-         running.leader == source.name && plan.cluster->leader->holder != source.name;
+  if (!plan.task_running(TaskKind::rejoin) && !plan.task_running(TaskKind::clone)) return false;
+  const bool from_leader = !source.remote && !source.name.empty() && running.leader == source.name;
+  return from_leader && !running.task.force && plan.leader_other &&
+         plan.cluster->leader->holder != source.name;
 }
 
 // Whether a rewind or a copy that the agent has begun by itself may be cancelled. A short one may
-// finish. So may a pg_rewind that has begun to change the only copy of the data: `problem` shows this.
+// finish. So may a pg_rewind that has begun to change the only copy of the data: `problem` shows
+// this.
 bool may_cancel_repair(const Plan& plan) {
   const auto& running = *plan.f.task;
   // The member that had the data when the task began may be gone by now.
   const bool other_can_lead = std::ranges::any_of(plan.cluster->members, [&](const Member& member) {
     return member.name != plan.id.node && member.state == "running" && !member.tags.nofailover;
   });
-  return plan.node->down() && plan.node->observed_at >= running.started + plan.t.retry_timeout &&
-         ((!running.task.only_copy && other_can_lead) || plan.node->problem.empty());
+  const bool lasts = plan.node->observed_at >= running.started + plan.t.retry_timeout;
+  const bool replaceable = !running.task.only_copy && other_can_lead;
+  return plan.node->down() && lasts && (replaceable || plan.node->problem.empty());
 }
 
 // Returns why the leader of a standby cluster must give up its copy of the external server, or its
@@ -214,93 +210,94 @@ std::string_view copy_blocks_cluster(const Plan& plan) {
   return fails_over ? "an operator has requested a failover" : "";
 }
 
+// Whether the cluster needs a new leader. A leader without a key may still lead on our promise.
+bool election_is_open(const Plan& plan) {
+  return plan.unlocked && !plan.paused && plan.promised_leader() == nullptr;
+}
+
 // Whether a copy hangs while the cluster may need this node's old data. A copy that makes progress
-// goes on, because it can bring newer data. The other members have `retry_timeout` for their election.
+// goes on, because it can bring newer data. The others have `retry_timeout` for their election.
 bool copy_hangs_without_leader(const Plan& plan) {
   const auto& running = *plan.f.task;
-  if (running.task.kind != TaskKind::rejoin || running.leader.empty() || !plan.unlocked ||
-      plan.paused || plan.id.tags.nofailover || plan.promised_leader() != nullptr)
-    return false;
-  return plan.node->copy_hangs &&
-         plan.node->observed_at >=
-             std::max(running.started, plan.mem.unlocked_since) + plan.t.retry_timeout;
+  if (running.task.kind != TaskKind::rejoin || running.leader.empty()) return false;
+  if (plan.id.tags.nofailover || !election_is_open(plan) || !plan.node->copy_hangs) return false;
+  const auto since = std::max(running.started, plan.mem.unlocked_since);
+  return plan.node->observed_at >= since + plan.t.retry_timeout;
+}
+
+// This function and the next three judge whether the running task must be cancelled, and say why.
+bool task_blocks_forced_copy(Plan& plan) {
+  for (const auto& request : plan.f.requests) {
+    const bool served = plan.mem.serving && plan.mem.serving->id == request.id;
+    if (forces_copy(request) && !refusal(plan, request) && !served)
+      return plan.say("cancelling {} to reinitialize", to_text(plan.f.task->task.kind));
+  }
+  return false;
+}
+
+bool copy_is_unwanted(Plan& plan) {
+  const auto& task = plan.f.task->task;
+  if (const auto why = copy_blocks_cluster(plan); !why.empty())
+    return plan.say("cancelling the copy from {}: {}", task.upstream.name.str(), why);
+  if (copy_hangs_without_leader(plan))
+    return plan.say("cancelling the copy: it makes no progress, and no node leads");
+  if (!source_was_replaced(plan)) return false;
+  return plan.say("cancelling {} from {}: {} leads now",
+                  to_text(task.kind),
+                  task.upstream.name.str(),
+                  plan.cluster->leader->holder.str());
+}
+
+bool new_history_is_unwanted(Plan& plan) {
+  // The recovery of a backup would end with a new timeline in the WAL archive. A later restore
+  // would follow that timeline instead of the leader's.
+  if (plan.f.task->task.recovers_backup && plan.leader_other)
+    return plan.say("cancelling the recovery of the backup: {} leads now",
+                    plan.cluster->leader->holder.str());
+  if (!plan.task_running(TaskKind::bootstrap)) return false;
+  // An emptied store looks like a new one until the members have written their keys again. After
+  // two ttls the creation goes on, because a restore from a backup may have taken hours.
+  const bool just_begun = plan.unlocked && plan.now < plan.f.task->started + 2 * plan.t.ttl;
+  if (const auto* member = just_begun ? member_with_data(plan) : nullptr)
+    return plan.say("cancelling the creation of a cluster: {} has data of an existing cluster",
+                    member->name.str());
+  // The guard would not end this node's new primary, because this node's session is still valid.
+  const auto& cluster = *plan.cluster;
+  if (!cluster.initialize || !cluster.initialize->empty()) return false;
+  return cluster.read_started >= plan.mem.claim_written_at &&
+         cluster.initialize_session != plan.mem.claim_session &&
+         plan.say("cancelling the creation of a cluster: another node has claimed it");
+}
+
+bool task_cannot_succeed(Plan& plan) {
+  const auto kind = plan.f.task->task.kind;
+  const bool observed = plan.node->observed_at > plan.f.task->started;
+  // Such a task only delays the next start of a server that has died.
+  if ((kind == TaskKind::reload || kind == TaskKind::follow) && plan.node->down() && observed)
+    return plan.say("cancelling {}, the server is down", to_text(kind));
+  // The start of a replica does not end while its server waits for WAL that no primary sends. A
+  // rejoin can also start the server without an upstream for a while, to make its data consistent.
+  const bool only_starts = kind == TaskKind::start || kind == TaskKind::restart;
+  const bool starts =
+      only_starts || (starts_server(kind) && (plan.unlocked || follows(plan, upstream_of(plan))));
+  if (!starts || !waits_in_vain(plan) || !observed) return false;
+  return plan.say("not waiting for the end of {}: PostgreSQL needs WAL from a primary first",
+                  to_text(kind));
 }
 
 bool task_running(Plan& plan) {
   if (!plan.f.task) return false;
   const auto& running = *plan.f.task;
-  // If an operator forces a reinitialization, cancel the running task.
-  for (const auto& request : plan.f.requests)
-    if (request.kind == Kind::reinitialize && request.force && !refusal(plan, request) &&
-        !(plan.mem.serving && plan.mem.serving->id == request.id)) {
-      plan.emit(CancelTask{running.id});
-      return plan.say("cancelling {} to reinitialize", to_text(running.task.kind));
-    }
-  if (const auto why = copy_blocks_cluster(plan); !why.empty()) {
+  if (task_blocks_forced_copy(plan) || copy_is_unwanted(plan) || new_history_is_unwanted(plan) ||
+      task_cannot_succeed(plan)) {
     plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the copy from {}: {}", running.task.upstream.name.str(), why);
+    return true;
   }
-  if (copy_hangs_without_leader(plan)) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the copy: it makes no progress, and no node leads");
-  }
-  if (source_was_replaced(plan)) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling {} from {}: {} leads now",
-                    to_text(running.task.kind),
-                    running.task.upstream.name.str(),
-                    plan.cluster->leader->holder.str());
-  }
-  // The recovery of a backup would end with a new timeline in the WAL archive. A later restore would
-  // follow that timeline instead of the leader's.
-  if (running.task.recovers_backup && plan.leader_other) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the recovery of the backup: {} leads now",
-                    plan.cluster->leader->holder.str());
-  }
-  // A store that was just emptied looks like a new one, until the members have written their keys again: see claim_cluster().
-  // After two ttls the creation is no longer cancelled, because a restore from a backup may have taken hours.
-  const bool just_begun = running.task.kind == TaskKind::bootstrap && plan.unlocked &&
-                          plan.now < running.started + 2 * plan.t.ttl;
-  if (const auto* member = just_begun ? member_with_data(plan) : nullptr) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the creation of a cluster: {} has data of an existing cluster",
-                    member->name.str());
-  }
-  // Cancel the creation if another node has claimed the cluster. The guard would not end this node's
-  // new primary, because this node's session is still valid.
-  if (running.task.kind == TaskKind::bootstrap && plan.cluster->initialize &&
-      plan.cluster->initialize->empty() &&
-      plan.cluster->read_started >= plan.mem.claim_written_at &&
-      plan.cluster->initialize_session != plan.mem.claim_session) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling the creation of a cluster: another node has claimed it");
-  }
-  // If PostgreSQL has died since the task began, cancel a reload or a change of the upstream
-  // server. The task can no longer succeed, and delays the next start of PostgreSQL.
-  const bool needs_server =
-      running.task.kind == TaskKind::reload || running.task.kind == TaskKind::follow;
-  if (needs_server && plan.node->down() && plan.node->observed_at > running.started) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("cancelling {}, the server is down", to_text(running.task.kind));
-  }
-  // The start of a replica does not end while its server waits for WAL that no primary sends.
-  // A rejoin can also start the server without an upstream for a while, to make its data consistent.
-  const bool starts =
-      running.task.kind == TaskKind::start || running.task.kind == TaskKind::restart ||
-      (starts_server(running.task.kind) && (plan.unlocked || follows(plan, upstream_of(plan))));
-  if (starts && waits_in_vain(plan) && plan.node->observed_at > running.started) {
-    plan.emit(CancelTask{running.id});
-    return plan.say("not waiting for the end of {}: PostgreSQL needs WAL from a primary first",
-                    to_text(running.task.kind));
-  }
-  // If the cluster has lost its leader, cancel the restart of a replica, because this replica might
-  // be the next leader. This is possible as long as the server still runs, while it writes the
-  // checkpoint before the restart.
+  // This replica might be the next leader. Its restart can be cancelled while the server still
+  // writes the checkpoint before the restart.
   const bool serves =
       plan.node->running() && plan.is_replica() && plan.node->observed_at > running.started;
-  if (running.task.kind == TaskKind::restart && serves && plan.unlocked && !plan.paused &&
-      plan.promised_leader() == nullptr) {
+  if (running.task.kind == TaskKind::restart && serves && election_is_open(plan)) {
     if (!running.task.copy_slots.empty()) plan.mem.copied_slots_at = TimePoint{};
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling the restart, no node leads");
@@ -368,16 +365,14 @@ bool restart(Plan& plan) {
   return plan.say("restarting PostgreSQL as scheduled");
 }
 
-// A service of the operating system can restart the leader's PostgreSQL with a configuration file of
-// its own. Then commits wait for no standby, because the server does not read the agent's file.
+// A service of the operating system can restart the leader's PostgreSQL with a configuration file
+// of its own. Then commits wait for no standby, because the server does not read the agent's file.
 bool other_file(Plan& plan) {
   if (!plan.config.synchronous_mode || plan.paused || plan.mem.handover) return false;
   if (!plan.leads_as_primary() || !plan.has_other_file()) return false;
-  const auto& last = plan.f.last_task;
   // The service may start the server again before the agent does. Then do not restart it at once.
-  const bool tried = last && last->task.kind == TaskKind::restart;
-  const auto again = tried ? last->finished + plan.t.loop_wait : TimePoint{};
-  if (plan.waits_until(again)) return false;
+  const auto* tried = plan.last_task(TaskKind::restart);
+  if (tried && plan.waits_until(tried->finished + plan.t.loop_wait)) return false;
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = plan.config.primary_start_timeout,
                   .reason = "another program has started it with other settings"});
@@ -436,15 +431,15 @@ constexpr std::array operator_table = {
 }  // namespace
 
 void serve_requests(Plan& plan) {
-  // A request that was accepted is served by a task (see decide()). Once that task has ended,
-  // answer the request with the task's result.
+  // A task serves each accepted request (see decide()), and its result is the answer.
   if (plan.mem.serving && !plan.f.task && plan.f.last_task) {
     const auto& request = *plan.mem.serving;
     const auto& failure = plan.f.last_task->failure;
     const auto done =
         request.kind == Kind::restart ? "restarted successfully" : "reinitialized successfully";
-    const bool slow = failure && (failure->is(errc::timed_out) || failure->is(errc::cancelled)) &&
-                      request.kind == Kind::restart && plan.node &&
+    const bool unfinished =
+        failure && (failure->is(errc::timed_out) || failure->is(errc::cancelled));
+    const bool slow = unfinished && request.kind == Kind::restart && plan.node &&
                       plan.node->process == NodeView::Process::starting;
     plan.reply(request.id,
                failure ? 503 : 200,
@@ -465,8 +460,7 @@ void serve_requests(Plan& plan) {
     } else if (auto why = refusal(plan, request)) {
       if (request.kind == Kind::reinitialize) note_refused_copy(plan, why->text);
       plan.reply(request.id, why->status, std::move(why->text));
-    } else if (plan.mem.serving && plan.f.task && request.force &&
-               request.kind == Kind::reinitialize) {
+    } else if (plan.mem.serving && plan.f.task && forces_copy(request)) {
       continue;  // it replaces the request that is served now
     } else if (plan.mem.serving) {
       plan.reply(
