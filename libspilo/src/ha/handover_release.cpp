@@ -1,4 +1,4 @@
-// The end of a handover: the primary has shut down, and releases the lock once a candidate has its log.
+// The end of a handover: the stopped primary releases the lock once a candidate has its log.
 #include "plan.hpp"
 #include "spilo/model/keys.hpp"
 
@@ -15,9 +15,7 @@ bool note_candidate(Plan& plan, const PeerStatus& candidate, Lsn required, TimeP
   const auto probes = probe(plan, other_members(plan), since);
   // Wait only briefly for the answers of the other members: a suspended machine never answers, and
   // clients can't write until there is a new primary.
-  const auto patience = since + times::better_candidate;
-  plan.wake_at(patience);
-  if (!probes.waiting_for.empty() && plan.now < patience)
+  if (plan.waits_until(since + times::better_candidate) && !probes.waiting_for.empty())
     return plan.say("{} has everything; asking {} whether it has everything, too",
                     candidate.node.str(),
                     probes.waiting_for.str());
@@ -38,15 +36,13 @@ bool note_candidate(Plan& plan, const PeerStatus& candidate, Lsn required, TimeP
   return plan.say("handing the lock over: noting that {} has everything", candidate.node.str());
 }
 
-// Gives up the handover. The operator's request counts as settled, so it is deleted and not
-// repeated.
+// Gives up the handover. The operator's request counts as served, so it is deleted, not repeated.
 void call_off(Plan& plan) {
   plan.mem.handover.reset();
   if (plan.request.requested()) plan.mem.served_request = plan.request.version;
 }
 
-// Returns true if no member can take over, not even with the lag that a failover permits
-// (maximum_lag_on_failover).
+// Whether no member can take over, not even with the lag of maximum_lag_on_failover.
 bool finds_nobody(Plan& plan, TimePoint since) {
   // A round of questions is longer than the time limit of one question. Otherwise an unreachable
   // member would always seem about to answer.
@@ -67,8 +63,9 @@ TimePoint last_received(Plan& plan) {
   return handover.received_at;
 }
 
-// On a full disk, the checkpoint of the handover can crash PostgreSQL. After a restart the server might
-// refuse all logins, and could not hand over any more. So release the lock if no commit is lost by that.
+// On a full disk, the checkpoint of the handover can crash PostgreSQL. After a restart the server
+// might refuse all logins, and could not hand over any more. So release the lock if no commit is
+// lost by that.
 bool release_after_crash(Plan& plan, TimePoint since) {
   const auto& handover = *plan.mem.handover;
   const auto end = plan.node->flushed;
@@ -84,6 +81,23 @@ bool release_after_crash(Plan& plan, TimePoint since) {
                   candidates.best->node.str());
 }
 
+// No candidate has the whole log, so a handover would lose commits. This server goes on as the
+// primary, unless its lock has expired or a release without an answer may have taken effect.
+bool resume_after_handover(Plan& plan, const std::string& problems) {
+  // `sync` might already name the candidate as the only complete standby. This server could then
+  // acknowledge commits that only other standbys have, and the candidate could lead without them.
+  const bool sync_known =
+      !plan.synchronous || (!plan.busy(InFlight::sync) && plan.may_write_again());
+  if (plan.may_open_for_writes() && !sync_known)
+    return plan.say(
+        "the hand-over failed; reading the synchronous standbys from the store before starting as "
+        "the primary again");
+  call_off(plan);
+  if (!plan.may_open_for_writes()) return false;
+  plan.start(Task{.kind = TaskKind::start, .as_primary = true, .reason = "the hand-over failed"});
+  return plan.say("hand-over failed, starting as the primary again: {}", problems);
+}
+
 }  // namespace
 
 // The server was stopped for a handover. Releases the lock once the candidate has the whole log.
@@ -91,9 +105,8 @@ bool handover_release(Plan& plan) {
   if (!plan.mem.handover || !plan.lock_mine || !plan.node->down()) return false;
   const auto& handover = *plan.mem.handover;
   if (handover.unconfirmed) {
-    // Do not wait until a standby has received the end of this log, because no standby confirms
-    // WAL. The last commits on this server had to wait for a standby, so they were never
-    // acknowledged.
+    // Do not wait for a standby to receive the end of this log: no standby confirms WAL. The last
+    // commits on this server had to wait for a standby, so they were never acknowledged.
     plan.release();
     return plan.say("giving the lock away: no standby confirmed commits here");
   }
@@ -106,8 +119,7 @@ bool handover_release(Plan& plan) {
     return false;
   }
   auto candidates = find_candidate(plan, handover.candidate, required, since);
-  // The cluster might have been paused after the handover began. In pause only a named candidate
-  // takes the lock.
+  // A pause may have begun during the handover. In a pause only a named candidate takes the lock.
   const bool for_nobody = plan.paused && handover.candidate.empty();
   if (for_nobody)
     candidates = Candidates{.problems = "the cluster is paused, and no candidate was named"};
@@ -124,9 +136,7 @@ bool handover_release(Plan& plan) {
   }
   if (!candidates.waiting_for.empty())
     return plan.say("asking {} whether it has everything", candidates.waiting_for.str());
-  if (plan.now < patience) {
-    // No candidate had the whole log when it was asked.
-    plan.wake_at(patience);
+  if (plan.waits_until(patience)) {
     ask_again(plan, handover.candidate, 50ms);
     return plan.say("waiting for the candidate to receive everything: {}", candidates.problems);
   }
@@ -141,24 +151,7 @@ bool handover_release(Plan& plan) {
                       to_int(required) - std::min(to_int(candidates.best->lsn), to_int(required)));
     }
   }
-  // No candidate has the whole log, so a handover would lose commits. This server goes on as the
-  // primary if two conditions are met:
-  // 1. This node still has the lock. The lock might have expired, or a release whose answer was
-  // lost might have taken effect.
-  // 2. The present value of `sync` is known. It might already name the candidate as the only
-  // complete standby. This server could then acknowledge commits that only other standbys have, and
-  // if it failed, the candidate would lead without them.
-  const bool sync_known =
-      !plan.synchronous ||
-      (!plan.busy(InFlight::sync) && plan.cluster->read_started >= plan.f.write_ended_at);
-  if (plan.may_open_for_writes() && !sync_known)
-    return plan.say(
-        "the hand-over failed; reading the synchronous standbys from the store before starting as "
-        "the primary again");
-  call_off(plan);
-  if (!plan.may_open_for_writes()) return false;
-  plan.start(Task{.kind = TaskKind::start, .as_primary = true, .reason = "the hand-over failed"});
-  return plan.say("hand-over failed, starting as the primary again: {}", candidates.problems);
+  return resume_after_handover(plan, candidates.problems);
 }
 
 // After a server has shut down, the last archive_command or a slow replica can keep its process
@@ -173,8 +166,7 @@ bool release_shut_down(Plan& plan) {
     return plan.say(
         "ending PostgreSQL: it has shut down, but still waits for standbys that do not answer");
   }
-  // While the cluster is paused, only a named candidate takes the lock, so release it only if there
-  // is one.
+  // In a pause only a named candidate takes the lock, so release it only if there is one.
   const bool for_others =
       handover ? !plan.paused || !handover->candidate.empty() : plan.f.stop_requested;
   if (plan.lock_mine && for_others) {

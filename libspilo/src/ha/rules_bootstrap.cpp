@@ -34,8 +34,7 @@ bool release_without_data(Plan& plan) {
 }
 
 bool empty_while_paused(Plan& plan) {
-  if (!empty(plan) || !plan.paused) return false;
-  return plan.say("running with empty data directory");
+  return empty(plan) && plan.paused && plan.say("running with empty data directory");
 }
 
 bool clone(Plan& plan) {
@@ -60,40 +59,43 @@ bool clone(Plan& plan) {
                   source.name.str());
 }
 
-// Applies the cluster's initial configuration now, so that the server has the right parameters from
-// its first start on.
+// Applies the initial configuration now, so that the first start has the right parameters.
 void configure_as_planned(Plan& plan) {
   if (plan.id.bootstrap_dcs.is_null()) return;
   if (auto config = parse_dynamic_config(plan.id.bootstrap_dcs))
     plan.emit(Configure{std::move(*config)});
 }
 
+bool store_shows_our_claim(const Plan& plan) {
+  const auto& cluster = *plan.cluster;
+  return cluster.initialize && cluster.initialize->empty() && !plan.f.session.empty() &&
+         cluster.initialize_session == plan.f.session;
+}
+
 bool claim_is_ours(const Plan& plan) {
   if (plan.f.session.empty() || plan.f.session != plan.mem.claim_session) return false;
-  // A read that began before the claim was written can't show the claim. Until there is a newer
-  // read, assume that the claim is ours.
-  const auto& cluster = *plan.cluster;
-  if (cluster.read_started < plan.mem.claim_written_at) return true;
-  return cluster.initialize && cluster.initialize->empty() &&
-         cluster.initialize_session == plan.f.session;
+  // A read that began before the claim was written can't show it. Until the next read it is ours.
+  return plan.cluster->read_started < plan.mem.claim_written_at || store_shows_our_claim(plan);
+}
+
+void erase_claim(Plan& plan) {
+  plan.emit_once(InFlight::initialize,
+                 EraseKey{.kind = InFlight::initialize,
+                          .key = keys::initialize,
+                          .at = plan.cluster->initialize_version});
 }
 
 bool give_up_bootstrap(Plan& plan) {
   const auto& last = plan.f.last_task;
-  if (!plan.mem.bootstrapped_here || plan.lock_mine || !last || !last->failure ||
-      !creates_cluster(last->task))
-    return false;
-  // Delete only our own claim. The claim of another node has the same empty value. The difference
-  // is the session to which it is bound, and only a read that began after our write shows this
-  // session.
+  if (!plan.mem.bootstrapped_here || plan.lock_mine) return false;
+  if (!last || !last->failure || !creates_cluster(last->task)) return false;
+  // Delete only our own claim. Another node's claim has the same empty value, but another session.
+  // Only a read that began after our write shows that session.
   if (plan.cluster->read_started < plan.mem.claim_written_at)
     return plan.say(
         "creating the cluster failed; checking whether this node still holds the claim");
   if (claim_is_ours(plan)) {
-    plan.emit_once(InFlight::initialize,
-                   EraseKey{.kind = InFlight::initialize,
-                            .key = keys::initialize,
-                            .at = plan.cluster->initialize_version});
+    erase_claim(plan);
     return plan.say(
         "creating the cluster failed, releasing the claim so that another node can try: {}",
         last->failure->text());
@@ -108,8 +110,8 @@ bool give_up_bootstrap(Plan& plan) {
 bool bootstrap_standby(Plan& plan) {
   if (plan.standby == nullptr) return false;
   // An unfinished copy can't be started, and there is no leader from which it could be completed.
-  const bool repeats = plan.node->unfinished_first_copy && plan.node->down() && plan.unlocked &&
-                       plan.store_is_blank() && !plan.paused;
+  const bool unfinished = plan.node->unfinished_first_copy && plan.node->down();
+  const bool repeats = unfinished && plan.unlocked && plan.store_is_blank() && !plan.paused;
   if (!repeats && !(empty(plan) && plan.mem.bootstrapped_here)) return false;
   if (repeats && plan.backing_off())
     return plan.say("waiting before copying again{}", last_failure(plan));
@@ -170,9 +172,9 @@ bool claim_cluster(Plan& plan) {
         member->name.str(),
         member->role,
         new_cluster_advice(plan));
-  // A new cluster would inherit the timelines and positions of the old one. A restored backup would then
-  // look like an ordinary failover, and the old members would be rewound to it.
-  // A grant without `config` may come from a creator that has failed, so such a grant does not block the creation.
+  // A new cluster would inherit the timelines and positions of the old one. A restored backup would
+  // then look like an ordinary failover, and the old members would be rewound to it. A grant
+  // without `config` does not block the creation: it may come from a creator that failed.
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
   if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))
@@ -187,13 +189,9 @@ bool claim_cluster(Plan& plan) {
         "of the earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
         new_cluster_advice(plan));
   if (creator_may_write(plan)) return true;
-  constexpr Duration pace = 200ms;
-  if (plan.mem.claim_failed_at != TimePoint{} && plan.now < plan.mem.claim_failed_at + pace) {
-    plan.wake_at(plan.mem.claim_failed_at + pace);
+  if (plan.mem.claim_failed_at != TimePoint{} && plan.waits_until(plan.mem.claim_failed_at + 200ms))
     return plan.ask("waiting before claiming the cluster again");
-  }
-  // The claim is bound to our session, so that a node that dies while it creates the cluster does
-  // not block the others for ever.
+  // The claim is bound to our session, so that a creator that dies does not block the other nodes.
   plan.emit_once(InFlight::initialize,
                  WriteKey{.kind = InFlight::initialize,
                           .key = keys::initialize,
@@ -209,8 +207,9 @@ bool copy_without_leader(Plan& plan) {
   if (!plan.id.copies_without_leader.value_or(plan.config.copies_without_leader)) return false;
   const auto& initialize = plan.cluster->initialize;
   if (!initialize || !is_valid(SystemId(*initialize))) return false;
-  // An emptied store does not tell which timelines in the archive are this cluster's. The copy could follow
-  // that of a cancelled creation, and would then win the election against members that have more commits.
+  // An emptied store does not tell which timelines in the archive are this cluster's. The copy
+  // could follow that of a cancelled creation, and would then win the election against members that
+  // have more commits.
   if (plan.store_is_blank() && member_with_data(plan) != nullptr) return false;
   if (plan.backing_off()) return plan.say("waiting before copying again{}", last_failure(plan));
   plan.start(Task{.kind = TaskKind::clone, .reason = "the data directory is empty"});
@@ -237,22 +236,17 @@ bool wait_for_leader(Plan& plan) {
 
 bool claim_for_data(Plan& plan) {
   if (!plan.unlocked || plan.paused || !is_valid(plan.node->system_id)) return false;
-  const auto& cluster = *plan.cluster;
-  const bool ours = cluster.initialize && cluster.initialize->empty() && !plan.f.session.empty() &&
-                    cluster.initialize_session == plan.f.session;
+  const bool ours = store_shows_our_claim(plan);
   if (!plan.is_primary()) {
     // The store was restored from a backup that was made while this node created the cluster. This
     // agent renews the session of its old claim, so the claim would never expire.
     if (!ours || plan.mem.bootstrapped_here || plan.f.task) return false;
-    plan.emit_once(InFlight::initialize,
-                   EraseKey{.kind = InFlight::initialize,
-                            .key = keys::initialize,
-                            .at = cluster.initialize_version});
+    erase_claim(plan);
     return plan.say("deleting an old claim of this node: the cluster exists already");
   }
   // Write `initialize` only if it is absent or has our own claim. In the second case this node has
   // created the whole cluster, but its server went down before the node had the lock.
-  if (cluster.initialize && !ours) return false;
+  if (plan.cluster->initialize && !ours) return false;
   plan.mem.bootstrapped_here = false;
   return write_system_id(plan, "the data directory that exists here");
 }
@@ -301,8 +295,7 @@ const Member* member_with_data(const Plan& plan) {
 }
 
 bool write_system_id(Plan& plan, std::string_view data) {
-  // The identifier lets the replicas race for the lock. They wait for this node only if its member key
-  // reports data.
+  // The identifier lets the replicas race. They wait for this node only if its key reports data.
   const auto* key = plan.cluster->member(plan.id.node);
   if (key == nullptr || key->role == "uninitialized")
     return plan.say("not claiming the cluster yet: waiting {}",

@@ -1,5 +1,4 @@
-// Rules that keep, lose and release the leader lock. Each decision tries them before all other
-// rules.
+// Rules that keep, lose and release the leader lock. Each decision tries them before all others.
 #include <array>
 
 #include "race.hpp"
@@ -28,12 +27,10 @@ std::string why_not_renewed(const Plan& plan) {
 }
 
 bool lease_over(Plan& plan) {
-  // As long as this run of the agent has no lease of its own, the server must end when the lease of
-  // the previous run expires. The guard process has stored that time, so it is known even if that
-  // guard has died since.
+  // Until this run of the agent has a lease, the server must end with the lease of the previous
+  // run. The guard has stored that time, so it is known even if that guard has died since.
   const auto end = plan.deadline.value_or(plan.f.guard_deadline);
-  if (!plan.writable || end == TimePoint{}) return false;
-  if (plan.waits_until(end)) return false;
+  if (!plan.writable || end == TimePoint{} || plan.waits_until(end)) return false;
   plan.note_lost_lease();
   plan.kill("the lease has expired");
   return plan.say("ending PostgreSQL at once: the lease has expired and was not renewed ({})",
@@ -57,9 +54,9 @@ bool lease_expiring(Plan& plan) {
   if (vanished && plan.mem.reclaim_until != TimePoint{}) return false;
   const auto orderly_stop = times::orderly_stop(plan.lease_length - plan.f.watchdog_margin);
   if (plan.waits_until(*plan.deadline - orderly_stop)) return false;
-  const auto& last = plan.f.last_task;
-  if (!plan.f.task && last && last->task.kind == TaskKind::stop && !last->failure &&
-      plan.node != nullptr && plan.node->observed_at < last->finished)
+  const auto* stop = plan.last_task(TaskKind::stop);
+  const bool stopped = !plan.f.task && stop && !stop->failure;
+  if (stopped && plan.node != nullptr && plan.node->observed_at < stop->finished)
     return plan.say("demoted self because the lease was running out; checking PostgreSQL");
   // Cancel a running task, unless it is a plain stop. A stop that first waits for an external
   // server or writes a checkpoint can take longer than the lease lasts.
@@ -83,8 +80,7 @@ bool lease_expiring(Plan& plan) {
 // this rule kills the server once the store has not answered for retry_timeout.
 // A recorded pause sets `deadline` to zero, so this rule does not apply then.
 bool lease_unknown(Plan& plan) {
-  const bool store_speaks =
-      plan.cluster != nullptr && plan.f.store_answers && plan.f.read_failed_at == TimePoint{};
+  const bool store_speaks = plan.cluster != nullptr && plan.store_speaks();
   if (!plan.writable || plan.deadline || store_speaks) return false;
   if (!plan.f.node_current() || was_paused(plan)) return false;
   const auto silent_since = plan.cluster == nullptr
@@ -109,15 +105,15 @@ bool lacks_deadline(const Plan& plan) {
          plan.f.guard_deadline == TimePoint{};
 }
 
-// The lock may have expired before the pause was recorded. The replicas would then not wait for this
-// primary after the pause. So an agent that has just started tries to take the lock before it exits.
+// The lock may have expired before the pause was recorded. The replicas would then not wait for
+// this primary after the pause. So an agent that has just started tries to take the lock before it
+// exits.
 bool adopts_before_exit(Plan& plan) {
+  if (!plan.unlocked || !plan.writable) return false;
   const auto& term = plan.cluster->term;
-  const auto until = plan.mem.started_at + plan.t.retry_timeout;
-  if (!plan.unlocked || !plan.writable || term.holder != plan.id.node || term.released ||
-      plan.cluster->status.paused == plan.id.node || plan.now >= until)
-    return false;
-  plan.wake_at(until);
+  const bool unrecorded =
+      term.holder == plan.id.node && !term.released && plan.cluster->status.paused != plan.id.node;
+  if (!unrecorded || !plan.waits_until(plan.mem.started_at + plan.t.retry_timeout)) return false;
   if (plan.f.node_current() && (system_id_mismatch(plan) || adopt_primary(plan))) return true;
   return plan.say("stopping; first taking the lock, to record the pause");
 }
@@ -126,9 +122,8 @@ bool stop_paused(Plan& plan) {
   if (!plan.f.stop_requested || !plan.paused) return false;
   // A restarted agent can record the pause only after it has taken its lock again.
   const bool restarted = plan.f.guard_deadline != TimePoint{} || lacks_deadline(plan);
-  if (!plan.unfenced() && restarted && plan.f.node_current() &&
-      (system_id_mismatch(plan) || rebind_lock(plan)))
-    return true;
+  const bool needs_lock = !plan.unfenced() && restarted && plan.f.node_current();
+  if (needs_lock && (system_id_mismatch(plan) || rebind_lock(plan))) return true;
   if (!plan.unfenced() && (plan.f.store_answers || plan.deadline || lacks_deadline(plan)))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
   if (adopts_before_exit(plan)) return true;
@@ -158,13 +153,12 @@ bool stop_server(Plan& plan) {
   if (!plan.f.stop_requested) return false;
   if (!plan.f.node_current()) return plan.say("stopping; looking at PostgreSQL");
   if (plan.node->down()) return false;
-  const auto& last = plan.f.last_task;
   // If the last attempt to stop the server was cancelled, try again. If it failed, kill the server.
-  if (last && last->task.kind == TaskKind::stop && last->failure &&
-      !last->failure->is(errc::cancelled) && !last->task.upstream.remote) {
+  const auto* stop = plan.failed_task(TaskKind::stop);
+  if (stop && !stop->failure->is(errc::cancelled) && !stop->task.upstream.remote) {
     plan.kill("it did not stop in order");
     return plan.say("stopping; PostgreSQL did not stop in order ({}), ending it at once",
-                    last->failure->text());
+                    stop->failure->text());
   }
   if (leave_sync(plan)) return plan.say("stopping; waiting until no commit waits for this standby");
   // Another node may lead, and clients could write here during a checkpoint.
@@ -185,8 +179,7 @@ bool stop_server(Plan& plan) {
 bool stop_release(Plan& plan) {
   if (!plan.f.stop_requested || !plan.lock_mine || plan.node == nullptr) return false;
   if (plan.may_miss_server()) return false;
-  // If the store does not answer, exit without releasing the lock: the leader key expires by
-  // itself.
+  // If the store does not answer, exit without a release: the leader key expires by itself.
   if (!plan.f.store_answers && !plan.busy(InFlight::release)) return false;
   release_with_status(plan);
   return plan.say("PostgreSQL is down, giving the lock away");
@@ -194,19 +187,18 @@ bool stop_release(Plan& plan) {
 
 // Before the agent exits, it writes to its member key that PostgreSQL has stopped. So the list of
 // members shows this node as stopped until the node's session expires. The agent tries this only
-// once, because it must not delay the exit. If another machine uses its name, the key is not its own.
+// once, because it must not delay the exit. If another machine uses its name, the key is not its
+// own.
 bool stop_exit(Plan& plan) {
   if (!plan.f.stop_requested) return false;
   const bool can_tell = plan.f.store_answers && !plan.f.session.empty() && !plan.namesake;
-  // After the release of the lock, this node also reads the store once more. The data directory then
-  // shows the next agent that a backup of the store is older: see note_status().
+  // After the release of the lock, this node also reads the store once more. The data directory
+  // then shows the next agent that a backup of the store is older: see note_status().
   const bool read_since = plan.cluster == nullptr || plan.lock_view_current();
   const bool telling = plan.busy(InFlight::publish) || !plan.mem.published.left || !read_since;
   if (can_tell && telling) return plan.say("PostgreSQL is down, telling the cluster");
   // If only the member key is bound to this node's session, leave the session open until it
-  // expires. Until then, the list of members shows this node as stopped. If the leader lock or
-  // another key is bound to the session too, or might be, end the session to free that key
-  // immediately.
+  // expires. If the lock or another key may be bound to it too, end it to free that key at once.
   const bool only_said = can_tell && plan.mem.published_session == plan.f.session &&
                          !plan.f.lock_in_doubt && !needs_session(plan.id, plan.f, plan.mem);
   plan.emit(Exit{.status = 0, .why = "told to stop", .end_session = !only_said});
@@ -216,8 +208,7 @@ bool stop_exit(Plan& plan) {
 // ---- missing facts, and a lock that this node already holds -------------------------------------
 
 bool observing(Plan& plan) {
-  if (plan.f.node_current()) return false;
-  return plan.say("looking at PostgreSQL");
+  return !plan.f.node_current() && plan.say("looking at PostgreSQL");
 }
 
 bool waiting_for_store(Plan& plan) {
@@ -228,8 +219,7 @@ bool waiting_for_store(Plan& plan) {
 }
 
 bool name_taken(Plan& plan) {
-  // A restored store can have our member key with an earlier address. The primary must still take its
-  // lock back.
+  // A restored store can have our member key with an old address. The primary still needs its lock.
   if (!plan.namesake || plan.outlives_grant()) return false;
   const auto* other = plan.cluster->member(plan.id.node);
   return plan.say(
@@ -253,11 +243,10 @@ bool system_id_mismatch(Plan& plan) {
   }
   auto why = fmt::format(
       "system ID mismatch, node {} belongs to a different cluster: {} != {}; the data directory "
-      "was not touched. "
-      "Point this node at the right scope, or move its data directory away to let it clone the "
-      "cluster. If the store was restored from a backup of a cluster that no longer exists, run "
-      "`spiloctl remove`. If a program in create_replica_methods has restored these data, correct "
-      "its source before you move the directory away",
+      "was not touched. Point this node at the right scope, or move its data directory away to let "
+      "it clone the cluster. If the store was restored from a backup of a cluster that no longer "
+      "exists, run `spiloctl remove`. If a program in create_replica_methods has restored these "
+      "data, correct its source before you move the directory away",
       plan.id.node.str(),
       theirs.str(),
       plan.node->system_id.str());
@@ -282,11 +271,11 @@ bool rebind_lock(Plan& plan) {
   // backup may lack later ones. In pause it gives the lock back, unless it still runs as a primary.
   if (plan.paused && plan.restored && plan.lock_is_old() && !plan.writable) return false;
   // A running primary shows that no other node has led only if an agent has led with this server. A
-  // service may have started it at boot, and the lock may be from a backup. Once the server is down,
-  // lock_of_before() asks the other members.
-  const bool found = plan.lock_is_old() && plan.writable && !plan.paused && !plan.mem.was_primary &&
-                     plan.f.guard_deadline == TimePoint{} &&
-                     plan.cluster->status.paused != plan.id.node;
+  // service may have started it at boot, and the lock may be from a backup. Once the server is
+  // down, lock_of_before() asks the other members.
+  const bool has_led = plan.mem.was_primary || plan.f.guard_deadline != TimePoint{} ||
+                       plan.cluster->status.paused == plan.id.node;
+  const bool found = plan.lock_is_old() && plan.writable && !plan.paused && !has_led;
   // A server that is stopping no longer tells when it was started.
   const bool stops =
       plan.task_running(TaskKind::stop) || plan.node->process == NodeView::Process::stopping;
@@ -297,14 +286,15 @@ bool rebind_lock(Plan& plan) {
     stop_or_kill(plan, "it was started without this agent");
     return plan.say("stopping PostgreSQL: it was started without a lease");
   }
-  // A request for the lock needs a session and a new read. If the reads fail, this wait lasts for as long as the members give promises.
-  // So continue as in any outage of the store: the later rules handle a server that hangs, stops or has crashed.
+  // A request for the lock needs a session and a new read. While reads fail, the members' promises
+  // can last for long. So let the later rules handle a server that hangs, stops or has crashed.
   const bool can_ask = !plan.f.session.empty() && plan.lock_view_current();
-  if (plan.lock_on_promises() && !can_ask && plan.f.read_failed_at != TimePoint{}) return false;
+  const bool reads_fail = !can_ask && plan.f.read_failed_at != TimePoint{};
+  if (plan.lock_on_promises() && reads_fail) return false;
   if (plan.f.session.empty() ||
       plan.now >= std::max(plan.f.session_valid_until, plan.mem.failsafe_until))
     return plan.say("waiting for a session with the store, to take our lock again");
-  if (!can_ask && plan.f.read_failed_at != TimePoint{})
+  if (reads_fail)
     return plan.say(
         "waiting for a read of the store, to take our lock again. If this lasts, check whether the "
         "network drops large packets (MTU)");

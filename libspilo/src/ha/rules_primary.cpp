@@ -1,5 +1,4 @@
-// Rules for the node that holds the leader lock: switchover and manual failover, keeping the lock,
-// promotion.
+// Rules for the holder of the lock: switchover, manual failover, keeping the lock, promotion.
 #include <array>
 
 #include "plan.hpp"
@@ -13,27 +12,16 @@ bool refuse(Plan& plan, std::string why) {
   return plan.say("switchover refused: {}", why);
 }
 
-// Whether the requested switchover is to begin now. `decided` is set if the request was refused
-// because its scheduled time has passed.
-bool due(Plan& plan, bool& decided) {
-  const auto& request = plan.cluster->failover;
-  decided = false;
-  if (!request.scheduled_at) return true;
-  if (plan.paused) return false;
-  const Duration left = *request.scheduled_at - plan.f.wall;
-  if (left > Duration{}) {
-    plan.wake_at(plan.now + left);
-    return false;
-  }
-  if (-left <= times::late_schedule(plan.t.loop_wait)) return true;
-  decided = refuse(plan, fmt::format("it was scheduled for {:.0f}s ago", in_seconds(-left)));
-  return false;
+// The time until the scheduled switchover. Negative: its time has passed. Zero: it has no schedule.
+Duration until_switchover(const Plan& plan) {
+  const auto& at = plan.cluster->failover.scheduled_at;
+  return at ? Duration(*at - plan.f.wall) : Duration{};
 }
 
-// Returns true if a handover must wait, because this node has not both read and written the store just now.
+// Whether a handover must wait, because this node has not both read and written the store just now.
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate) {
-  // If the network drops large packets, only the reads fail, and each renewal clears `store_problem`.
+  // If the network drops large packets, only reads fail, and each renewal clears `store_problem`.
   if (plan.f.read_failed_at != TimePoint{})
     return plan.say("not handing the lock over to {}: this node can't read the store{}{}",
                     candidate.str(),
@@ -44,12 +32,11 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
     plan.read_store();
     return plan.say("reading the store before handing the lock over to {}", candidate.str());
   }
-  const auto& mem = plan.mem;
   // The grant of the lock counts as a write, unless the first write of the member key hangs.
   const bool hangs = plan.busy(InFlight::publish) && plan.now >= plan.f.lock_changed_at + 1s;
-  const bool just_locked = mem.published_at == TimePoint{} && !hangs;
+  const bool just_locked = plan.mem.published_at == TimePoint{} && !hangs;
   const bool published =
-      mem.published_session == plan.f.session && plan.now < mem.published_at + 1s;
+      plan.mem.published_session == plan.f.session && plan.now < plan.mem.published_at + 1s;
   if (plan.f.store_answers && (just_locked || published)) return false;
   plan.must_publish = true;
   // Each read clears `store_problem`, so the message omits it. warn_if_refused() logs the error.
@@ -57,8 +44,7 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
                   candidate.str());
 }
 
-// Stops the server, so that the lock can be handed over to `candidate`. If the request names no
-// candidate (`named` is empty), any other member that has the complete log can take the lock.
+// Stops the server for a handover. If `named` is empty, any member with the whole log may lead.
 void hand_over(Plan& plan, const NodeName& named) {
   plan.mem.handover = Handover{.candidate = named, .started = plan.now};
   plan.start(Task{
@@ -72,8 +58,7 @@ std::string next_leader(const Plan& plan, const PeerStatus& fit) {
   return fit.node.str() + (plan.request.candidate.empty() ? " or another member" : "");
 }
 
-// The time at which the requested switchover was to begin: when this node saw the request, or at its
-// scheduled time.
+// When the switchover was to begin: when this node saw the request, or at its scheduled time.
 TimePoint due_since(const Plan& plan) {
   const auto& at = plan.cluster->failover.scheduled_at;
   const auto seen = plan.mem.request_seen_at;
@@ -103,9 +88,9 @@ bool hand_standby_over(Plan& plan) {
   if (candidates.waiting_for.empty() && plan.now >= patience)
     return refuse(plan, candidates.problems);
   // Observe PostgreSQL again after a while. After each observation, the members are asked again.
-  const auto again = plan.node->observed_at + times::observe_changes;
-  plan.wake_at(again);
-  if (candidates.waiting_for.empty() && plan.now >= again) plan.observe();
+  if (!plan.waits_until(plan.node->observed_at + times::observe_changes) &&
+      candidates.waiting_for.empty())
+    plan.observe();
   return plan.say(
       "switchover: waiting for a member that has received everything: {}",
       candidates.waiting_for.empty() ? candidates.problems : candidates.waiting_for.str());
@@ -129,8 +114,7 @@ std::string cannot_receive(const Plan& plan, const PeerStatus& candidate) {
 // Returns true if the candidate runs Patroni, and would not take the lock yet.
 bool waits_for_promise(Plan& plan, const PeerStatus& candidate) {
   const auto bound = plan.mem.patroni_bound_until;
-  if (!candidate.home.empty() || plan.now >= bound) return false;
-  plan.wake_at(bound);
+  if (!candidate.home.empty() || !plan.waits_until(bound)) return false;
   return plan.say(
       "switchover: {} runs Patroni, and keeps its failsafe promise to this leader for another "
       "{:.1f}s",
@@ -143,8 +127,14 @@ bool switchover(Plan& plan) {
   const bool leads = plan.node->accepts_writes() || (plan.leads_standby && plan.node->running());
   if (!plan.lock_held || !leads || !request.requested() || plan.mem.handover) return false;
   if (request.version == plan.mem.served_request) return false;  // fulfilled by our grant
-  bool decided = false;
-  if (!due(plan, decided)) return decided;
+  const auto left = until_switchover(plan);
+  if (request.scheduled_at && plan.paused) return false;
+  if (left > Duration{}) {
+    plan.wake_at(plan.now + left);
+    return false;
+  }
+  if (request.scheduled_at && -left > times::late_schedule(plan.t.loop_wait))
+    return refuse(plan, fmt::format("it was scheduled for {:.0f}s ago", in_seconds(-left)));
   if (!request.leader.empty() && request.leader != plan.id.node)
     return refuse(plan, fmt::format("{} does not lead, this node does", request.leader.str()));
   if (request.candidate == plan.id.node) return refuse(plan, "this node is the leader already");
@@ -186,16 +176,14 @@ bool switchover(Plan& plan) {
     ask_again(plan, candidates.best->node, times::observe_changes);
     return plan.say("switchover: waiting for the candidate: {}", why);
   }
-  if (waits_for_promise(plan, *candidates.best)) return true;
-  if (waits_for_store(plan, candidates.best->node)) return true;
+  if (waits_for_promise(plan, *candidates.best) || waits_for_store(plan, name)) return true;
   hand_over(plan, request.candidate);
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
                   next_leader(plan, *candidates.best));
 }
 
-// Ends a handover if PostgreSQL did not stop: it still runs as a primary, and this node still holds
-// the lock.
+// Ends a handover if PostgreSQL still runs, and this node still holds the lock.
 bool handover_failed(Plan& plan) {
   if (!plan.mem.handover || !plan.lock_held || plan.node->down()) return false;
   const auto& last = plan.f.last_task;
@@ -210,9 +198,9 @@ bool outside_was_asked(const Plan& plan) {
   return plan.f.outside_asked_at != TimePoint{} && !plan.busy(InFlight::ask_outside);
 }
 
-// Whether this primary must first try to follow the external server in `standby_cluster`. If that has
-// failed, it may hand over once the external server was asked and does not lead, or once the store
-// says that this cluster goes on beside it: see note_going_on().
+// Whether this primary must first try to follow the external server in `standby_cluster`. If that
+// has failed, it may hand over once the external server was asked and does not lead, or once the
+// store says that this cluster goes on beside it: see note_going_on().
 bool demotion_comes_first(const Plan& plan) {
   if (plan.outside == nullptr || plan.paused || plan.goes_on_beside()) return false;
   return !outside_was_asked(plan) || plan.f.outside_leads;
@@ -224,9 +212,8 @@ bool retries_demotion(const Plan& plan) {
   return plan.outside != nullptr && !plan.paused && plan.mem.demotion_refused.empty();
 }
 
-// The guard is a process that kills PostgreSQL if the agent hangs and its lease expires. A primary
-// without a guard therefore hands over to another member. If no other member can lead, the primary
-// continues without a guard.
+// The guard kills PostgreSQL if the agent hangs and its lease expires. So a primary without a guard
+// hands over. If no other member can lead, the primary continues without a guard.
 bool unguarded(Plan& plan) {
   if (!plan.guard_missing() || plan.paused || plan.mem.handover) return false;
   if (!plan.leads_as_primary() || demotion_comes_first(plan)) return false;
@@ -266,10 +253,10 @@ void note_going_on(Plan& plan, bool beside) {
     plan.take_lock(plan.cluster->leader->version, {}, beside);
 }
 
-// Asks the external server whether it leads, too. Until it leads, this primary must not record that it
-// goes on beside it: the other site can be promoted later, while all nodes of this site are down. For
-// the same reason this record is deleted once the server is a standby. So while there is a record, or
-// if the server was starting, it is asked every minute. Otherwise it is asked once.
+// Asks the external server whether it leads, too. Until it leads, this primary must not record that
+// it goes on beside it: the other site can be promoted later, while all nodes of this site are
+// down. For the same reason this record is deleted once the server is a standby. So while there is
+// a record, or if the server was starting, it is asked every minute. Otherwise it is asked once.
 void ask_whether_outside_leads(Plan& plan) {
   const auto& asked_at = plan.f.outside_asked_at;
   const bool repeats = plan.goes_on_beside() || plan.f.outside_starts_since != TimePoint{};
@@ -302,17 +289,13 @@ bool demote_cluster(Plan& plan) {
         fmt::format("it names {}, a member of this cluster", member->name.str());
     return demotion_refused(plan);
   }
-  const auto& last = plan.f.last_task;
-  const bool failed =
-      last && last->failure && last->task.kind == TaskKind::stop && last->task.upstream.remote;
-  const auto again =
-      failed ? last->finished + std::max<Duration>(plan.t.loop_wait, 2s) : TimePoint{};
-  if (plan.now < again) {
+  const auto* failed = plan.failed_task(TaskKind::stop);
+  if (failed && failed->task.upstream.remote &&
+      plan.waits_until(failed->finished + std::max<Duration>(plan.t.loop_wait, 2s))) {
     ask_whether_outside_leads(plan);
     note_going_on(plan, false);
-    plan.wake_at(again);
     return plan.say("going on as the primary, though standby_cluster is set: {}",
-                    last->failure->text());
+                    failed->failure->text());
   }
   auto upstream = remote_of(*plan.outside);
   auto& until = plan.mem.hand_over_outside_until;
@@ -333,20 +316,20 @@ bool demote_cluster(Plan& plan) {
 bool skipped_numbers(const Plan& plan) {
   const auto& known = plan.cluster->history;
   const auto& lines = plan.node->history;
-  return known && !known->empty() && !lines.empty() &&
-         known->back().timeline == lines.back().timeline &&
+  if (!known || known->empty() || lines.empty()) return false;
+  return known->back().timeline == lines.back().timeline &&
          plan.cluster->newest_timeline() < plan.node->timeline;
 }
 
-// Records the cluster's timeline and this leader's address in the store, together with a new grant of
-// the lock. This is needed if the key `history` does not show the timeline, if the cluster followed an
-// external server before this promotion, if a person has deleted `term`, or if the address has changed.
-// The other members would take a member key with another address than the grant's for the key of a new
-// machine.
+// Records the cluster's timeline and this leader's address in the store, together with a new grant
+// of the lock. This is needed if the key `history` does not show the timeline, if the cluster
+// followed an external server before this promotion, if a person has deleted `term`, or if the
+// address has changed. The other members would take a member key with another address than the
+// grant's for the key of a new machine.
 bool note_timeline(Plan& plan) {
   if (!plan.leads_as_primary()) return false;
-  // An operator may have set `standby_cluster` again during the promotion. This primary has commits of
-  // its own all the same.
+  // An operator may have set `standby_cluster` again during the promotion. This primary has commits
+  // of its own all the same.
   const auto& term = plan.cluster->term;
   if (plan.outside != nullptr && !term.follows_outside) return false;
   // If `standby_cluster` is not configured, this grant also clears Term::beside. Otherwise, if an
@@ -357,7 +340,7 @@ bool note_timeline(Plan& plan) {
   const bool moved = !term.conn_url.empty() &&
                      (term.conn_url != address || plan.mem.address_told_in == term.version);
   const bool deleted = !term.has_grant() && plan.mem.last_term.has_grant();
-  // Record a new address, a deleted `term` and a promotion during a pause, too. The next election needs them.
+  // The next election needs a new address, a deleted `term` and a promotion, even during a pause.
   const bool can_wait = !moved && !deleted && !term.follows_outside;
   if (can_wait && term.beside.empty() && !skipped_numbers(plan)) return false;
   if ((plan.paused && can_wait) || !plan.lock_view_current() || plan.busy(InFlight::acquire))
@@ -368,8 +351,7 @@ bool note_timeline(Plan& plan) {
                   address);
 }
 
-// Hands over to another member if the disk stays full. PostgreSQL continues to run on a full disk,
-// but most writes fail.
+// PostgreSQL runs on a full disk, but most writes fail. So hand over if the disk stays full.
 bool disk_full(Plan& plan) {
   const auto since = plan.mem.disk_full_since;
   if (since == TimePoint{} || !plan.leads_as_primary()) return false;
@@ -380,8 +362,7 @@ bool disk_full(Plan& plan) {
   if (plan.waits_until(patience)) return false;
   NodeName asked;
   for (const auto& member : plan.cluster->members) {
-    // Skip Patroni's nodes, because they do not report their free disk space. Their `home` is
-    // empty.
+    // Patroni's nodes, whose `home` is empty, do not report their free disk space.
     if (member.name == plan.id.node || member.home.empty() || member.disk_low) continue;
     // On a full disk an orderly shutdown might fail, and then the rest of the WAL is not sent. So
     // the candidate must already have all WAL that this server has flushed.
@@ -403,8 +384,7 @@ bool disk_full(Plan& plan) {
       "some space here");
 }
 
-// Reports a disk that hangs. A disk that is back soon does not cost the primary its role: see
-// makes_room().
+// Only reports the problem: makes_room() ends the primary if the disk is not back soon.
 bool disk_hangs(Plan& plan) {
   if (!plan.lock_held || !plan.disk_hangs() || demotion_comes_first(plan)) return false;
   if (plan.paused)
@@ -422,18 +402,17 @@ bool disk_hangs(Plan& plan) {
 // such standby, returns null, because the network fault might be elsewhere.
 const Member* leads_without_us(const Plan& plan) {
   const auto& sync = plan.cluster->sync;
-  const auto found = std::ranges::find_if(plan.cluster->members, [&](const Member& member) {
+  for (const auto& member : plan.cluster->members) {
+    if (member.name == plan.id.node || member.state != "running") continue;
+    if (member.tags.nofailover || member.unguarded) continue;
     const auto& reaches = member.reaches;
-    if (member.name == plan.id.node || member.state != "running" || member.tags.nofailover ||
-        member.unguarded || reaches.empty() ||
-        std::ranges::find(reaches, plan.id.node) != reaches.end())
-      return false;
+    if (reaches.empty() || std::ranges::count(reaches, plan.id.node) > 0) continue;
     const auto votes =
         std::ranges::count_if(reaches, [&](const NodeName& other) { return sync.names(other); });
-    return has_all_commits(plan, member.name) &&
-           votes + (sync.names(member.name) ? 1 : 0) > sync.quorum;
-  });
-  return found == plan.cluster->members.end() ? nullptr : &*found;
+    const int own_vote = sync.names(member.name) ? 1 : 0;
+    if (has_all_commits(plan, member.name) && votes + own_vote > sync.quorum) return &member;
+  }
+  return nullptr;
 }
 
 bool unconfirmed(Plan& plan) {
@@ -506,20 +485,20 @@ bool give_back(Plan& plan) {
     plan.release(named ? codec::dump_status(status_after(plan)) : std::string());
     return plan.say("removed leader lock because postgres is not running as primary");
   }
-  const auto& last = plan.f.last_task;
-  const bool failed = last && last->failure && last->task.kind == TaskKind::promote &&
-                      plan.mem.promote_failed_at >= plan.f.lock_changed_at;
   if (plan.guard_missing()) {
     plan.release();
     return plan.say("giving the lock away: no guard can be started here: {}", plan.f.guard_problem);
   }
+  const auto* last = plan.failed_task(TaskKind::promote);
+  const bool failed = last && plan.mem.promote_failed_at >= plan.f.lock_changed_at;
   if (!failed && !plan.timeline_too_old()) return false;
   if (plan.timeline_too_old()) plan.mem.promote_failed_at = plan.now;
   plan.release();
-  return failed ? plan.say("giving the lock away: the promotion failed: {}", last->failure->text())
-                : plan.say("giving the lock away: our timeline {} is older than the cluster's {}",
-                           to_int(plan.node->timeline),
-                           to_int(plan.cluster_timeline()));
+  if (failed)
+    return plan.say("giving the lock away: the promotion failed: {}", last->failure->text());
+  return plan.say("giving the lock away: our timeline {} is older than the cluster's {}",
+                  to_int(plan.node->timeline),
+                  to_int(plan.cluster_timeline()));
 }
 
 bool promote(Plan& plan) {
@@ -527,24 +506,23 @@ bool promote(Plan& plan) {
   if (!plan.f.guard_ready)
     return plan.say("not promoting yet, the guard is not ready: {}", plan.f.guard_problem);
   if (!plan.may_open_for_writes()) return plan.say("not promoting before the lease is renewed");
-  // PostgreSQL does not change to a newer timeline during a promotion, and the other site's archive may
-  // have one. An archive that hangs ends this wait, too.
+  // PostgreSQL does not change to a newer timeline during a promotion, and the other site's archive
+  // may have one. An archive that hangs ends this wait, too.
   const auto& node = *plan.node;
   if (restores_other_site(plan)) {
-    plan.wake_at(node.observed_at + 200ms);
-    if (plan.now >= node.observed_at + 200ms) plan.observe();
+    if (!plan.waits_until(node.observed_at + 200ms)) plan.observe();
     return plan.say("not promoting yet: this server still restores WAL from the archive, now at {}",
                     spilo::to_text(node.replayed));
   }
-  const auto reserved = plan.cluster->term.reserved;
+  const auto& term = plan.cluster->term;
   // Each grant of the lock reserves the number of one new timeline. If an earlier promotion has
   // used that number, request a new grant before this promotion. Otherwise the next leader might
   // begin another timeline with the same number. If the cluster followed an external server, leave
   // one more number out, because that server might have used it for its own promotion.
-  const std::uint32_t others = plan.cluster->term.follows_outside ? 1 : 0;
-  const bool used = to_int(reserved) <= to_int(plan.node->timeline) + others;
+  const std::uint32_t others = term.follows_outside ? 1 : 0;
+  const bool used = to_int(term.reserved) <= to_int(node.timeline) + others;
   // With `keeps_timeline`, the other members expect no promotion under this grant.
-  if (used || plan.cluster->term.keeps_timeline || plan.lost_standby_term()) {
+  if (used || term.keeps_timeline || plan.lost_standby_term()) {
     plan.take_lock(plan.cluster->leader->version);
     return plan.say("reserving a timeline for our promotion");
   }
@@ -555,16 +533,14 @@ bool promote(Plan& plan) {
     plan.take_lock(plan.cluster->leader->version);
     return plan.say("noting that no standby has every commit yet, before our promotion");
   }
-  // PostgreSQL chooses the number of the new timeline itself. Set a minimum only if the reserved
-  // number is higher than PostgreSQL's choice.
-  const bool raised = to_int(reserved) > to_int(plan.node->timeline) + 1;
-  // A logical reader may have WAL that this server lacks, and skips all commits before its position.
+  // PostgreSQL chooses the new timeline's number. Set a minimum only if a higher one is reserved.
+  const bool raised = to_int(term.reserved) > to_int(node.timeline) + 1;
+  // A logical reader may have WAL that this server lacks, and skips commits before its position.
   const bool has_readers = plan.config.synchronous_mode || !plan.config.logical_slots.empty();
   Task task{.kind = TaskKind::promote,
-            .timeline_min = raised ? reserved : TimelineId{},
+            .timeline_min = raised ? term.reserved : TimelineId{},
             .reason = "we hold the lock",
             .others_may_be_ahead = has_readers && !plan.mem.had_whole_log};
-  const auto& term = plan.cluster->term;
   // An operator may have stopped the replay on purpose, to rescue old rows.
   task.removes_target = !plan.named_in_failover() && !node.recovers_backup && !term.follows_outside;
   // A site that may have commits of its own must not connect to the external server. But it still

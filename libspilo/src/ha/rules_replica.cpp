@@ -9,8 +9,8 @@ namespace spilo::ha {
 namespace {
 
 // The same as streaming_patience for a replica with a restore_command, and the time between two of
-// its checks. Such a replica looks into the archive before it connects again, and the archive may get
-// the next segment late.
+// its checks. Such a replica looks into the archive before it connects again, and the archive may
+// get the next segment late.
 constexpr Duration archive_patience = 1min;
 // Time between attempts to follow the external server in a better way. If another connection still
 // uses our replication slot there, an attempt interrupts replication for some seconds.
@@ -39,11 +39,11 @@ bool note_standby(Plan& plan) {
                      (term.own_history ? !plan.streams_from_outside() : !plan.keeps_from_outside());
   // A restored external server can begin a timeline with the same number at another position.
   const auto began = plan.timeline_began(plan.id.node, plan.node->timeline);
-  const bool moved =
-      term.followed != TimelineId{} && plan.streams_from_outside() &&
-      (plan.node->timeline != term.followed || (began != Lsn{} && began != term.followed_began));
-  // This leader has restored the other site's timeline from an archive, so `status` has a position on
-  // that timeline. Record the timeline, or race_behind() would let no member on it lead.
+  const bool differs =
+      plan.node->timeline != term.followed || (began != Lsn{} && began != term.followed_began);
+  const bool moved = term.followed != TimelineId{} && plan.streams_from_outside() && differs;
+  // This leader has restored the other site's timeline from an archive, so `status` has a position
+  // on that timeline. Record the timeline, or race_behind() would let no member on it lead.
   const bool from_archive = term.own_history && plan.has_left_timeline_after(term.lsn);
   if (noted && !moved && !from_archive) return false;
   plan.take_lock(plan.cluster->leader->version);
@@ -55,8 +55,9 @@ bool has_upstream(const Plan& plan) {
          (plan.leads_standby && plan.cluster->term.follows_outside);
 }
 
-// Whether this standby may have WAL beyond the end of its timeline in the key `history`. An observation from
-// before the last read of the store proves nothing, because more WAL may have arrived since.
+// Whether this standby may have WAL beyond the end of its timeline in the key `history`. An
+// observation from before the last read of the store proves nothing, because more WAL may have
+// arrived since.
 bool may_exceed_history(const Plan& plan) {
   const auto& node = *plan.node;
   if (const auto& history = plan.cluster->history)
@@ -68,10 +69,9 @@ bool may_exceed_history(const Plan& plan) {
   return node.timeline < plan.cluster->term.timeline;
 }
 
-// Whether this server's history must be compared with the leader's before this server connects to
-// the leader. That is necessary if this server's log might go on beyond the point where the
-// leader's timeline branched off. It can do so if the server ran without a leader, perhaps on an
-// old primary's data, or if it received more WAL from the last primary than the new leader did.
+// Whether this server's history must be compared with the leader's before this server connects. Its
+// log might go on beyond the start of the leader's timeline: if it ran without a leader, perhaps on
+// an old primary's data, or if it received more WAL from the last primary than the new leader did.
 //
 // Without the comparison, the first reply of this standby would report the end of its own log as
 // flushed. The leader's WalSndLoop() treats a standby at the end of an old timeline as streaming.
@@ -83,33 +83,32 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
   if (!plan.leader_other || upstream.conn_url.empty()) return false;
   // The stream would overwrite the last WAL segment of data from before a loss of the store.
   // After a restore, the leader may also have begun another timeline with our number.
-  if (needs_leader_to_compare(plan) && !follows(plan, leader_of(plan))) return true;
-  // Otherwise compare the histories in two cases only. If commits wait for standbys, this server could
-  // confirm commits that it lacks. If the store has ever lost all its data, this server may have
-  // commits that the leader lacks. The members of a standby cluster have no commits of their own.
+  const auto at_leader = [&] { return follows(plan, leader_of(plan)); };
+  if (needs_leader_to_compare(plan) && !at_leader()) return true;
+  // Otherwise compare the histories in two cases only. If commits wait for standbys, this server
+  // could confirm commits that it lacks. If the store has ever lost all its data, this server may
+  // have commits that the leader lacks. The members of a standby cluster have no commits of their
+  // own.
   if (!plan.synchronous && (plan.cluster->losses.empty() || plan.standby != nullptr)) return false;
-  // The histories can't be compared during a pause, or if the server refuses the agent's login. Then
-  // hold back a standby that commits wait for.
+  // The histories can't be compared during a pause, or if the server refuses the agent's login.
+  // Then hold back a standby that commits wait for.
   const bool waited_for = plan.is_voter();
   if (!node.problem.empty()) return waited_for;
-  // During a pause, also hold back an asynchronous replica that may have WAL which the leader lacks. The
-  // leader could choose this replica as a synchronous standby.
+  // During a pause, also hold back an asynchronous replica that may have WAL which the leader
+  // lacks. The leader could choose this replica as a synchronous standby.
   const bool suspect = plan.synchronous && !plan.id.tags.nosync &&
                        (node.may_have_split_record || node.last_lsn() > term.lsn);
   if (plan.paused && !waited_for && !suspect) return false;
   // `term` has no position if a person has promoted the leader, or has deleted that key.
   if (plan.paused && term.lsn == Lsn{})
-    return (waited_for || node.may_have_split_record) && !follows(plan, leader_of(plan)) &&
-           may_exceed_history(plan);
+    return (waited_for || node.may_have_split_record) && !at_leader() && may_exceed_history(plan);
   if (node.upstream.empty() && !plan.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
-  const auto& last = plan.f.last_task;
-  const bool failed = last && last->task.kind == TaskKind::follow && last->failure &&
-                      last->failure->is(errc::unavailable);
-  if (failed && !plan.paused && !follows(plan, leader_of(plan))) return true;
+  const auto* failed = plan.failed_task(TaskKind::follow);
+  if (failed && failed->failure->is(errc::unavailable) && !plan.paused && !at_leader()) return true;
   if (term.holder != plan.cluster->leader->holder) return false;  // Patroni's leaders write no term
-  if (follows(plan, leader_of(plan)) || node.timeline >= term.reserved) return false;
-  // The leader's timeline begins before an incomplete record, even if `term.lsn` includes that record.
+  if (at_leader() || node.timeline >= term.reserved) return false;
+  // The leader's timeline begins before an incomplete record, even if `term.lsn` includes it.
   if (node.may_have_split_record) return true;
   // Until its promotion is complete, the leader itself can send such a record to this server.
   const auto* leader = plan.leader_member();
@@ -123,11 +122,9 @@ bool is_unmatched(const Plan& plan, const Upstream& upstream) {
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
     return plan.say(
-        "this replica follows no new leader until its agent can read its WAL position: "
-        "{}",
+        "this replica follows no new leader until its agent can read its WAL position: {}",
         plan.node->problem);
-  // Observe PostgreSQL again: since the last observation it may have received more WAL from the
-  // last primary.
+  // Since the last observation the server may have received more WAL from the last primary.
   if (plan.node->observed_at < plan.cluster->read_started) {
     plan.observe();
     return plan.say("checking PostgreSQL before it follows {}", plan.cluster->leader->holder.str());
@@ -144,11 +141,10 @@ bool match_history(Plan& plan) {
                     plan.standby != nullptr ? "standby" : "primary");
   // A query may hold up the replay for hours, while commits wait for a standby. The rejoin ends it.
   const auto stands = plan.mem.replay_stands_since;
-  const bool held_up = plan.synchronous && !plan.id.tags.nosync && !plan.paused &&
-                       stands != TimePoint{} && plan.now >= stands + streaming_patience;
+  const bool stuck = stands != TimePoint{} && plan.now >= stands + streaming_patience;
+  const bool held_up = stuck && plan.synchronous && !plan.id.tags.nosync && !plan.paused;
   if ((plan.node->replays_own_log || plan.node->replays) && !held_up) {
-    plan.wake_at(plan.node->observed_at + 200ms);
-    if (plan.now >= plan.node->observed_at + 200ms) plan.observe();
+    if (!plan.waits_until(plan.node->observed_at + 200ms)) plan.observe();
     return plan.say("replaying the WAL that this server has, before following {}",
                     leader->name.str());
   }
@@ -164,8 +160,8 @@ bool match_history(Plan& plan) {
   return plan.say("comparing histories with {} before following it", leader->name.str());
 }
 
-// A new standby leader still streams from a member, which now gets its WAL from this leader. PostgreSQL
-// does not read the archive while it streams. So end this stream once it brings no more WAL.
+// A new standby leader still streams from a member, which now gets its WAL from this leader.
+// PostgreSQL does not read the archive while it streams. So end this stream once it brings no WAL.
 bool leave_circle(Plan& plan) {
   const auto& node = *plan.node;
   if (plan.paused || !node.streaming || node.replays || node.replay_paused) return false;
@@ -184,14 +180,13 @@ bool leave_circle(Plan& plan) {
 // The last commits of this cluster's former primary may exist only on this server. So this server
 // follows the external server only when that server is a primary and has these commits.
 bool match_outside(Plan& plan, const Upstream& upstream) {
-  const auto& last = plan.f.last_task;
-  const bool asked = last && last->task.kind == TaskKind::rejoin && last->task.upstream == upstream;
+  const auto* last = plan.last_task(TaskKind::rejoin);
+  const bool asked = last && last->task.upstream == upstream;
   // After a conflict only an operator can decide, and each comparison reads much WAL.
   const bool kept = asked && last->failure && last->failure->is(errc::conflict);
   const auto again =
       asked ? last->finished + (kept ? compare_pause : plan.t.loop_wait) : TimePoint{};
-  if (plan.paused || plan.now < again) {
-    plan.wake_at(again);
+  if (plan.waits_until(again) || plan.paused) {
     if (kept)
       return plan.say(
           "not following {0}: {1}. To go on with the data of this site, stop the other one and run "
@@ -201,7 +196,7 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
           last->failure->detail(),
           plan.id.scope.str(),
           plan.id.node.str());
-    // The agent does not ask the external server during a pause, so that server may be a primary by now.
+    // The agent does not ask the external server during a pause, so it may be a primary by now.
     if (plan.paused)
       return plan.say("not following {} during a pause. Run `spiloctl resume {}`",
                       upstream.name.str(),
@@ -229,9 +224,9 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
 // unused slot makes the external server keep all its WAL. So try from time to time to use the slot.
 //
 // If several hosts are configured and none accepted writes at that time, the chosen host might get
-// no new WAL. Also, the other site's commits may wait for this server, and our slot on that site's primary
-// stands still.
-// So look for a writable primary again. A failover there takes only seconds, so the pause is short at first, and doubles.
+// no new WAL. The other site's commits may also wait for this server, and our slot on that site's
+// primary stands still. So look for a writable primary again. A failover there takes only seconds,
+// so the pause is short at first, and doubles.
 bool follow_again(Plan& plan, const Upstream& upstream) {
   const auto& last = plan.f.last_task;
   const bool rejoined = last && last->task.kind == TaskKind::rejoin && !last->failure;
@@ -240,10 +235,9 @@ bool follow_again(Plan& plan, const Upstream& upstream) {
       !upstream.slot.empty() && plan.config.use_slots && (rejoined || plan.node->names_no_slot);
   const bool to_standby = plan.node->upstream_is_standby;
   auto& since = plan.mem.follows_standby_since;
-  if (!to_standby) since = TimePoint{};
-  if (to_standby && since == TimePoint{}) since = plan.now;
-  if (!upstream.remote || !(may_lack_slot || to_standby) || !plan.node->streaming || plan.paused)
-    return false;
+  note_since(since, to_standby, plan.now);
+  if (!may_lack_slot && !to_standby) return false;
+  if (!upstream.remote || !plan.node->streaming || plan.paused) return false;
   const auto tried = last ? last->finished : plan.mem.started_at;
   const auto at =
       tried + (to_standby ? std::clamp<Duration>(tried - since, 5s, follow_pause) : follow_pause);
@@ -269,8 +263,8 @@ bool hides_upstream(const Plan& plan) {
   return plan.node->upstream.empty() && !plan.node->problem.empty();
 }
 
-// Returns the server that this replica is to follow now. The member in its tag replicatefrom may lack
-// hours of WAL after its return, and can't send any before it has caught up. So a replica that
+// Returns the server that this replica is to follow now. The member in its tag replicatefrom may
+// lack hours of WAL after its return, and can't send any before it has caught up. So a replica that
 // follows the leader stays there until that member has the replica's WAL. But the two may share a
 // slow link to the leader, on which that member never catches up. So the time is limited, unless
 // commits wait for this replica.
@@ -282,13 +276,11 @@ Upstream next_upstream(Plan& plan) {
   auto& since = plan.mem.source_lags_since;
   const bool waited_for = plan.is_voter();
   const bool at_leader = follows(plan, leader) || (since != TimePoint{} && hides_upstream(plan));
+  const bool cascades = source != nullptr && !leader.conn_url.empty() && wanted.name != leader.name;
   // A synchronous standby can confirm commits only at the leader, so it returns there.
-  if (source == nullptr || leader.conn_url.empty() || wanted.name == leader.name ||
-      (!at_leader && !waited_for)) {
-    since = TimePoint{};
-    return wanted;
-  }
-  if (since == TimePoint{}) since = plan.now;
+  const bool may_stay = cascades && (at_leader || waited_for);
+  note_since(since, may_stay, plan.now);
+  if (!may_stay) return wanted;
   // Without the server's answer, only an old position from the control file is known.
   if (hides_upstream(plan)) return leader;
   // In strict mode the leader keeps its last standby in `sync`.
@@ -302,9 +294,9 @@ Upstream next_upstream(Plan& plan) {
   return leave_sync(plan) || waited_for ? leader : wanted;
 }
 
-// Whether this replica streams under another name than this node's, because the node was renamed while
-// its server ran. A replica that a person has started can also lack the name or the slot. The leader
-// can't make such a replica a synchronous standby.
+// Whether this replica streams under another name than this node's, because the node was renamed
+// while its server ran. A replica that a person has started can also lack the name or the slot. The
+// leader can't make such a replica a synchronous standby.
 bool streams_as_stranger(const Plan& plan, const Upstream& upstream) {
   const auto& name = plan.node->streams_as;
   const bool renamed = !name.empty() && name != plan.id.node.str();
@@ -329,16 +321,16 @@ bool follow(Plan& plan) {
     return false;
   if (unmatched) return match_history(plan);
   if (upstream.own_history) return leave_circle(plan) || match_outside(plan, upstream);
-  if (last && last->task.kind == TaskKind::follow && last->task.upstream == upstream &&
-      last->failure && plan.now < last->finished + plan.t.loop_wait) {
-    plan.wake_at(last->finished + plan.t.loop_wait);
+  const auto* failed = plan.failed_task(TaskKind::follow);
+  if (failed && failed->task.upstream == upstream &&
+      plan.waits_until(failed->finished + plan.t.loop_wait)) {
     return plan.say(
         "could not follow {}: {}{}",
         upstream.name.str(),
-        last->failure->text(),
+        failed->failure->text(),
         plan.node->disk_full ? ". The disk of this server is full: free some space" : "");
   }
-  // A server that does not read the agent's configuration file must be restarted. A rejoin does this.
+  // A rejoin restarts a server that does not read the agent's configuration file.
   const bool restarts = plan.has_other_file() && !plan.paused && !upstream.conn_url.empty();
   const char* change =
       same ? "the server streams without this node's name or slot" : "the leader has changed";
@@ -351,8 +343,8 @@ bool follow(Plan& plan) {
   return plan.say("following {}", upstream.name.str());
 }
 
-// Returns a member that streams from `upstream` through the slot of this node, because both names give
-// the same slot name (db-1, db_1). Null: there is none.
+// Returns a member that streams from `upstream` through the slot of this node, because both names
+// give the same slot name (db-1, db_1). Null: there is none.
 const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
   if (!plan.config.use_slots || upstream.remote) return nullptr;
   for (const auto& member : plan.cluster->members) {
@@ -367,18 +359,17 @@ const Member* user_of_our_slot(const Plan& plan, const Upstream& upstream) {
   return nullptr;
 }
 
-// A replica with the tag nostream may have restored WAL of a lost primary that the leader lacks. PostgreSQL then
-// refuses the leader's timeline. Such a replica never streams, so only its position shows this.
+// A replica with the tag nostream may have restored WAL of a lost primary that the leader lacks.
+// PostgreSQL then refuses the leader's timeline. Such a replica never streams, so only its position
+// shows this.
 bool rejoin_without_stream(Plan& plan) {
   if (!has_passed_timeline_end(plan) || !leader_ready(plan)) return false;
   const auto leader = leader_of(plan);
   if (!plan.node->problem.empty() || leader.conn_url.empty()) return false;
-  const auto& last = plan.f.last_task;
-  if (last && last->task.kind == TaskKind::rejoin && plan.now < last->finished + compare_pause) {
-    plan.wake_at(last->finished + compare_pause);
+  const auto* last = plan.last_task(TaskKind::rejoin);
+  if (last && plan.waits_until(last->finished + compare_pause))
     return last->failure &&
            plan.say("not following {}: {}", leader.name.str(), last->failure->text());
-  }
   plan.start(Task{.kind = TaskKind::rejoin,
                   .upstream = leader,
                   .follow = false,
@@ -387,35 +378,36 @@ bool rejoin_without_stream(Plan& plan) {
                   leader.name.str());
 }
 
+// A restored external server may have overwritten the standby leader's WAL. So a replica that lacks
+// nothing keeps its data until the leader streams again. Patroni's nodes may not report enough.
+bool has_all_of_cut_off_leader(const Plan& plan, const Member& leader) {
+  if (plan.standby == nullptr || plan.standby->host.empty() || !plan.leader_other) return false;
+  const bool reports = !leader.home.empty() && leader.replay_lsn != Lsn{};
+  return reports && leader.replication_state != "streaming" &&
+         leader.timeline == plan.node->timeline && leader.replay_lsn <= plan.node->last_lsn();
+}
+
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
   if (plan.id.tags.nostream && upstream_of(plan).conn_url.empty())
     return rejoin_without_stream(plan);
   const bool streams = plan.node->streaming && !plan.mem.ahead_of_primary;
   if (streams || plan.mem.not_streaming_since == TimePoint{} || !leader_ready(plan)) return false;
-  // If the replica stays on an older timeline than its leader, the archive does not help it.
   const auto* leader = plan.leader_member();
+  if (leader != nullptr && has_all_of_cut_off_leader(plan, *leader)) return false;
+  // If the replica stays on an older timeline than its leader, the archive does not help it.
   const bool left_behind =
       plan.leads_standby || (leader != nullptr && plan.node->timeline < leader->timeline);
-  // A restored external server may have overwritten the standby leader's WAL. So keep the data of a
-  // replica that lacks nothing, until the leader streams again. Patroni's nodes may not report enough.
-  if (plan.standby != nullptr && !plan.standby->host.empty() && plan.leader_other &&
-      leader != nullptr && !leader->home.empty() && leader->replay_lsn != Lsn{} &&
-      leader->replication_state != "streaming" && leader->timeline == plan.node->timeline &&
-      leader->replay_lsn <= plan.node->last_lsn())
-    return false;
   const bool restores =
       !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
-  const auto since =
-      plan.mem.not_streaming_since + (restores ? archive_patience : streaming_patience);
-  if (plan.waits_until(since)) return false;
+  const auto patience = restores ? archive_patience : streaming_patience;
+  if (plan.waits_until(plan.mem.not_streaming_since + patience)) return false;
   auto upstream = next_upstream(plan);
   auto name = plan.leads_standby ? upstream.name.str() : plan.cluster->leader->holder.str();
   const auto& last = plan.f.last_task;
-  const bool checked = restores && last && last->failure && last->task.kind == TaskKind::rejoin;
-  const auto again = checked ? last->finished + archive_patience : TimePoint{};
-  plan.wake_at(again);
-  if (plan.backing_off() || plan.now < again) {
+  const bool checked = restores && plan.failed_task(TaskKind::rejoin) &&
+                       plan.waits_until(last->finished + archive_patience);
+  if (plan.backing_off() || checked) {
     if (const auto* other = user_of_our_slot(plan, upstream))
       return plan.say(
           "not streaming from {}: {} has the same slot name as this node. Rename one of the two",
@@ -467,32 +459,27 @@ bool copy_slots(Plan& plan) {
   if (plan.may_lead_next()) return false;
   auto missing = slots_to_copy(plan);
   auto& since = plan.mem.copies_missing_since;
-  if (missing.empty()) since = TimePoint{};
+  note_since(since, !missing.empty(), plan.now);
   if (missing.empty()) return false;
-  if (since == TimePoint{}) since = plan.now;
   const bool failed = std::ranges::all_of(missing, [&](const std::string& name) {
     return std::ranges::count(plan.mem.slots_tried, name) > 0;
   });
   const auto again = failed && plan.mem.copied_slots_at != TimePoint{}
                          ? plan.mem.copied_slots_at + pause_after_copy(plan, missing)
                          : TimePoint{};
-  // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot or
-  // to list it in `lost_slots`. An earlier restart would only copy the old slot again.
+  // After a change of a slot's plugin or database, the leader needs a heartbeat to replace the slot
+  // or to list it in `lost_slots`. An earlier restart would only copy the old slot again.
   const bool changed = std::ranges::any_of(plan.node->logical_slots, [&](const LogicalSlot& copy) {
     return !copy.lost && std::ranges::count(missing, copy.name) > 0;
   });
   const auto first = changed ? since + 2 * plan.t.loop_wait : since;
   const auto at = std::max(first + turn_of(plan) * turn, again);
-  // Do not restart while another member restarts. But wait for this only a limited time, because
-  // the other member's recovery may take hours.
+  // Wait while another member restarts, but only for a limited time: its recovery may take hours.
   const bool one_restarts = plan.now < since + copy_pause &&
                             std::ranges::any_of(plan.cluster->members, [](const Member& one) {
                               return one.state == "restarting" || one.state == "starting";
                             });
-  if (plan.now < at || one_restarts) {
-    plan.wake_at(at);
-    return false;
-  }
+  if (plan.waits_until(at) || one_restarts) return false;
   if (leave_sync(plan))
     return plan.say("restarting for a copy of logical slots once no commit waits for this standby");
   plan.mem.copied_slots_at = plan.now;
@@ -505,8 +492,8 @@ bool copy_slots(Plan& plan) {
   return plan.say("Copying logical slots [{}] from the primary", names);
 }
 
-// Restarts a server that gets WAL only from the archive, but was started without it. A standby leader
-// is also restarted if newer timelines were hidden from it: they are the other site's.
+// Restarts a server that gets WAL only from the archive, but was started without it. A standby
+// leader is also restarted if newer timelines were hidden from it: they are the other site's.
 bool restore_again(Plan& plan) {
   const auto& node = *plan.node;
   if (!node.lacks_archive || !upstream_of(plan).conn_url.empty()) return false;
@@ -514,19 +501,15 @@ bool restore_again(Plan& plan) {
   if (!plan.leads_standby && !nostream) return false;
   // The next start may fail in the same way, and each restart ends the readers' sessions.
   const auto& last = plan.f.last_task;
-  const auto pause =
-      last && last->task.kind == TaskKind::restart ? follow_pause : archive_patience / 2;
+  const auto pause = plan.last_task(TaskKind::restart) ? follow_pause : archive_patience / 2;
   // A new standby leader restarts at once: `promote-cluster` would not restore the hidden WAL.
-  const bool new_leader = plan.leads_standby && last && last->task.kind == TaskKind::follow;
-  const auto again = last && !new_leader ? last->finished + pause : TimePoint{};
-  if (plan.paused || plan.now < again || plan.may_lead_next()) {
-    plan.wake_at(again);
+  const bool new_leader = plan.leads_standby && plan.last_task(TaskKind::follow);
+  const bool waits = last && !new_leader && plan.waits_until(last->finished + pause);
+  if (waits || plan.paused || plan.may_lead_next())
     return plan.say(
         "this server gets no new WAL: its restore_command is off, or hides newer timelines. The "
-        "agent "
-        "restarts PostgreSQL {}",
+        "agent restarts PostgreSQL {}",
         plan.paused ? "after `spiloctl resume`" : "within five minutes");
-  }
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = plan.config.primary_start_timeout,
                   .reason = "it was started without a part of the archive"});
@@ -545,8 +528,7 @@ bool standby_leader(Plan& plan) {
 
 bool secondary(Plan& plan) {
   if (!plan.leader_other) return false;
-  // A primary without the lock continues to run only while the cluster is paused. Otherwise the
-  // rule lock-taken has already killed it.
+  // The rule lock-taken has killed a primary without the lock, unless the cluster is paused.
   if (plan.is_primary())
     return plan.say("continue to run as primary without lock: {} has it",
                     plan.cluster->leader->holder.str());
@@ -578,8 +560,7 @@ bool secondary(Plan& plan) {
 }
 
 // This server has commits that the leader lacks, so an operator must choose between the two. A new
-// leader might have these commits. So compare the histories again when the leader has changed, and
-// every minute.
+// leader might have them, so compare the histories again every minute and for each new leader.
 bool own_history(Plan& plan) {
   const auto& own = plan.mem.own_history;
   if (!own || !plan.leader_other) return false;

@@ -14,8 +14,7 @@ Upstream at(const Plan& plan, const Member* source) {
                   .timeline = source->timeline};
 }
 
-// Returns "host:port" in the form of NodeView::upstream, which has no brackets around an IPv6
-// address.
+// Returns "host:port" like NodeView::upstream: without brackets around an IPv6 address.
 std::string endpoint(const Upstream& upstream) {
   const auto at = codec::parse_conn_url(upstream.conn_url);
   return at ? fmt::format("{}:{}", at->host, at->port) : "";
@@ -75,30 +74,28 @@ CopySource copy_source(Plan& plan) {
   // `sync` says that this node has every acknowledged commit. This must still be true after the
   // copy. So copy from the leader, the only node that surely has every commit.
   if (plan.is_voter()) return {leader_of(plan), {}};
-  const auto& last = plan.f.last_task;
-  const auto refused = last && last->failure && last->task.kind == TaskKind::clone
-                           ? last->task.upstream.name
-                           : NodeName();
+  const auto* failed = plan.failed_task(TaskKind::clone);
+  const auto refused = failed ? failed->task.upstream.name : NodeName();
   std::vector<const Member*> sources;
-  for (const auto& member : plan.cluster->members)
-    if (member.name != plan.id.node && member.name != plan.cluster->leader->holder &&
-        member.name != refused && member.tags.clonefrom && member.state == "running" &&
-        !member.conn_url.empty())
-      sources.push_back(&member);
+  for (const auto& member : plan.cluster->members) {
+    const bool offers =
+        member.tags.clonefrom && member.state == "running" && !member.conn_url.empty();
+    const bool other = member.name != plan.id.node && member.name != plan.cluster->leader->holder;
+    if (offers && other && member.name != refused) sources.push_back(&member);
+  }
   if (sources.empty()) return {leader_of(plan), {}};
   const auto probes = probe(plan, sources, plan.now - 2s);
   if (!probes.waiting_for.empty()) return {{}, probes.waiting_for};
   const auto* leader = plan.leader_member();
   std::erase_if(sources, [&](const Member* source) {
     return std::ranges::none_of(probes.answers, [&](const PeerStatus* peer) {
-      return peer->node == source->name && peer->reachable && peer->streaming &&
-             peer->lsn >= plan.cluster->status.optime &&
-             (leader == nullptr || peer->timeline >= leader->timeline);
+      const bool current = peer->lsn >= plan.cluster->status.optime &&
+                           (leader == nullptr || peer->timeline >= leader->timeline);
+      return peer->node == source->name && peer->reachable && peer->streaming && current;
     });
   });
   if (sources.empty()) return {leader_of(plan), {}};
-  // Choose a source by this node's name, so that several new members do not all copy from the same
-  // one.
+  // Choose by this node's name, so that several new members do not all copy from the same source.
   return {at(plan, sources[std::hash<std::string>{}(plan.id.node.str()) % sources.size()]), {}};
 }
 
@@ -124,12 +121,13 @@ Upstream remote_of(const StandbyCluster& standby) {
 
 Upstream upstream_of(const Plan& plan) {
   if (plan.cluster == nullptr) return {};
-  // The leader of a standby cluster streams despite the tag nostream if it has no other way to get the
-  // other site's WAL. It also streams once after a demotion: only the external server shows whether
-  // this leader needs pg_rewind.
-  const bool feeds_site = plan.lock_mine && plan.standby != nullptr &&
-                          !plan.standby->host.empty() &&
-                          (plan.standby->restore_command.empty() || plan.cluster->term.own_history);
+  // The leader of a standby cluster streams despite the tag nostream if it has no other way to get
+  // the other site's WAL. It also streams once after a demotion: only the external server shows
+  // whether this leader needs pg_rewind.
+  const bool streams_site =
+      plan.lock_mine && plan.standby != nullptr && !plan.standby->host.empty();
+  const bool feeds_site =
+      streams_site && (plan.standby->restore_command.empty() || plan.cluster->term.own_history);
   if (plan.id.tags.nostream && !feeds_site) return {};
   // Follow the external server only once the store says that our own timelines no longer count.
   // Before that, a replica that follows it could not be elected.
@@ -140,8 +138,9 @@ Upstream upstream_of(const Plan& plan) {
     return outside;
   }
   if (needs_leader_to_compare(plan)) return leader_of(plan);
-  // A synchronous standby starts with the leader as its upstream. The member in its tag may be promoted
-  // next, and would count this standby's confirmations before is_unmatched() has checked its WAL.
+  // A synchronous standby starts with the leader as its upstream. The member in its tag may be
+  // promoted next, and would count this standby's confirmations before is_unmatched() has checked
+  // its WAL.
   const bool runs = plan.node != nullptr && plan.node->running();
   if (!runs && plan.is_voter()) return leader_of(plan);
   if (const auto* source = source_of(*plan.cluster, plan.id.node, plan.id.tags))
