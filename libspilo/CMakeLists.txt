@@ -4,7 +4,7 @@ function(spilo_component name)
   cmake_parse_arguments(ARG "" "" "FOLDERS;PUBLIC;PRIVATE" ${ARGN})
   set(sources)
   foreach(folder IN LISTS ARG_FOLDERS)
-    file(GLOB found CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/${folder}/*.cpp)
+    file(GLOB_RECURSE found CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/${folder}/*.cpp)
     list(APPEND sources ${found})
   endforeach()
   add_library(spilo_${name} ${sources})
@@ -13,6 +13,8 @@ function(spilo_component name)
   target_compile_features(spilo_${name} PUBLIC cxx_std_20)
   target_include_directories(spilo_${name} PUBLIC
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+  list(TRANSFORM ARG_FOLDERS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/src/)
+  target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS})
   target_link_libraries(spilo_${name}
     PUBLIC ${ARG_PUBLIC}
     PRIVATE $<BUILD_INTERFACE:spilo_warnings> $<BUILD_INTERFACE:spilo_sanitizers> ${ARG_PRIVATE})

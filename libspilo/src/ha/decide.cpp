@@ -2,7 +2,7 @@
 #include <array>
 #include <vector>
 
-#include "plan.hpp"
+#include "rules/rules.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -22,64 +22,49 @@ const std::array tables = {
     &replica_rules,    // another node holds it
 };
 
+// Returns the first rule that decides.
+const RuleEntry& apply_rules(Plan& plan) {
+  for (const auto& table : tables)
+    for (const auto& rule : (*table)())
+      if (rule.apply(plan)) return rule;
+  static constexpr RuleEntry waiting{"waiting", "", nullptr};
+  plan.summary = "waiting for the next event";
+  return waiting;
+}
+
 }  // namespace
 
 Decision decide(const Identity& identity, const Facts& facts, const Memory& memory) {
   Plan plan(identity, facts, memory);
-  if (plan.standby != nullptr) {
-    plan.mem.outside = *plan.standby;
-    plan.mem.unpromoted = true;
-  }
-  plan.mem.pause_told = plan.paused && plan.writable && !memory.pause_withdrawn &&
-                        (memory.pause_told || plan.cluster->status.paused == identity.node);
+  site::note_followed_server(plan, plan.memory);
+  lease::note_told_pause(plan, plan.memory);
   gather(plan);
-  remember_cluster(plan);
+  if (data::remember_cluster(plan, plan.memory)) request_reload(plan.memory, false);
   configure_late_data(plan);
   answer_failsafe(plan);
   serve_requests(plan);
   ask_failsafe(plan);
-  watch_standbys(plan);
-  ask_servers_of_pause(plan);
-  tell_reached(plan);
+  sync::watch_standbys(plan);
+  writers::ask_servers_of_pause(plan, plan.memory);
+  sync::tell_reached(plan);
 
-  bool decided = false;
-  bool varies = false;
-  for (const auto& table : tables) {
-    for (const auto& entry : (*table)()) {
-      if (!entry.apply(plan)) continue;
-      plan.rule = entry.name;
-      plan.needs_operator = entry.outcome == Outcome::needs_operator;
-      varies = entry.outcome == Outcome::varies;
-      decided = true;
-      break;
-    }
-    if (decided) break;
-  }
-  if (!decided) {
-    plan.rule = "waiting";
-    plan.summary = "waiting for the next event";
-  }
+  const auto& rule = apply_rules(plan);
 
-  // An operator's request is answered when its task ends. If no task runs or starts for it, answer
-  // it now. Otherwise it would wait for ever.
-  if (plan.mem.serving && !plan.task_expected()) {
-    plan.reply(plan.mem.serving->id, 503, plan.summary);
-    plan.mem.serving.reset();
-  }
-
+  refuse_unserved(plan);
   call_back(plan);
   keep_books(plan);
-  outvote_strangers(plan);
+  sync::outvote_strangers(plan);
   publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
   // The log must show advice for an operator, even if the same rule has made the previous decision.
   const bool advises = plan.conclusion.find("`spiloctl ") != std::string_view::npos;
+  const bool varies = rule.outcome == Outcome::varies;
   return Decision{.effects = std::move(plan.effects),
-                  .memory = std::move(plan.mem),
+                  .memory = std::move(plan.memory),
                   .wake_at = plan.wake,
-                  .rule = plan.rule,
+                  .rule = rule.name,
                   .summary = std::move(plan.summary),
-                  .needs_operator = plan.needs_operator,
+                  .needs_operator = rule.outcome == Outcome::needs_operator,
                   .conclusion = varies || advises ? plan.conclusion : std::string_view(),
                   .interim = plan.interim};
 }

@@ -3,18 +3,15 @@
 #include <utility>
 #include <variant>
 
-#include "add_event.hpp"
+#include "events.hpp"
 
 namespace spilo::ha {
 
 Decision Machine::step(TimePoint now, WallTime wall, Event event) {
   facts_.now = now;
   facts_.wall = wall;
-  if (memory_.started_at == TimePoint{}) memory_.started_at = now;
-  std::visit(AddEvent(identity_, facts_, memory_), event);
-  note_server_url(identity_, facts_);
-  if (facts_.guard_deadline != TimePoint{} && guard_deadline(identity_, facts_, memory_))
-    facts_.guard_deadline = TimePoint{};
+  Update update{identity_, facts_, memory_};
+  add_event(update, event);
   auto decision = decide(identity_, facts_, memory_);
   memory_ = decision.memory;
   mark_started(decision.effects);

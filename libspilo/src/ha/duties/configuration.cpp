@@ -1,0 +1,128 @@
+// Applies the cluster's configuration, and writes it to a store that lacks it.
+#include "duties/duties.hpp"
+#include "spilo/model/keys.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// A standby leader can't distinguish this node's write of `config` from `promote-cluster`. So the
+// member key must first show the reason for that write: see hear_of_restore().
+bool must_announce_config(const Situation& s) {
+  const auto* key = s.cluster->member(s.id.node);
+  return s.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion);
+}
+
+// Passes a changed configuration to the Postgres port.
+void apply_cluster_config(Plan& plan) {
+  const auto& cluster = *plan.cluster;
+  const bool stored = cluster.config_version != dcs::Version{};
+  if (plan.f.config_damaged && plan.mem.damage_told != cluster.config_version) {
+    plan.emit(Warn{fmt::format(
+        "The key `config` in the store can't be understood, so this node keeps its previous "
+        "configuration. Replace the key: `spiloctl edit-config {} --replace FILE`",
+        plan.id.scope.str())});
+    plan.memory.damage_told = cluster.config_version;
+  }
+  if (cluster.config && stored && plan.mem.config_applied != cluster.config_version) {
+    plan.emit(Configure{*cluster.config});
+    plan.memory.config_applied = cluster.config_version;
+    plan.memory.reload_due = true;
+  }
+  // Without a configuration the mode comes from `sync`: see local_config(). The Postgres port sets
+  // synchronous_standby_names only if it knows this mode, too.
+  if (!cluster.config && plan.config.synchronous_mode && plan.id.last_config.is_null() &&
+      !std::exchange(plan.memory.sync_assumed, true)) {
+    auto assumed = parse_dynamic_config(plan.id.bootstrap_dcs).value_or(DynamicConfig{});
+    assumed.synchronous_mode = true;
+    assumed.quorum_mode = plan.config.quorum_mode;
+    assumed.document = json::Value();  // it must not be saved as the cluster's configuration
+    plan.emit(Configure{std::move(assumed)});
+    plan.memory.reload_due = true;
+  }
+}
+
+void reload_server_when_due(Plan& plan) {
+  if (plan.node->down() && !plan.f.task) {
+    plan.memory.reload_due = false;  // the next start reads everything
+  } else if (plan.node->from_backup && !plan.node->streaming && !plan.node->accepts_writes()) {
+    // Reload only after the recovery of a backup. A reload removes a person's restore_command, and
+    // PostgreSQL would then end the recovery without the remaining WAL.
+  } else if (plan.mem.reload_due && plan.node->running() && !plan.task_expected()) {
+    // Reload only a running server: one that starts or hangs would miss the signal. Only one task
+    // can run at a time. So if a task runs, or this decision starts one, reload later.
+    plan.memory.reload_due = false;
+    const bool asked = std::exchange(plan.memory.reload_asked, false);
+    plan.start(Task{.kind = TaskKind::reload,
+                    .force = asked,
+                    .reason = asked ? "an operator asked" : "its configuration changed"});
+  }
+}
+
+// After a restore, the store has an old configuration from the backup. Replace it by the last
+// configuration that this node has read. Otherwise an operator's next change, however small,
+// would be merged into the old configuration, and all nodes would apply the old settings, too.
+void replace_restored_config(Plan& plan) {
+  const auto& config = plan.cluster->config;
+  const auto version = plan.cluster->config_version;
+  if (!plan.restored || version == dcs::Version{} || version != plan.mem.restored_config) return;
+  if (!config || !config->document.is_object() || !plan.f.store_answers) return;
+  // A grant writes the key, too, and requires the old version.
+  if (must_announce_config(plan) || plan.expects(InFlight::acquire)) return;
+  write(plan, InFlight::config, keys::config, json::dump(config->document), version);
+}
+
+}  // namespace
+
+void keep_config(Plan& plan) {
+  apply_cluster_config(plan);
+  reload_server_when_due(plan);
+  replace_restored_config(plan);
+  const auto& cluster = *plan.cluster;
+  const bool stored = cluster.config_version != dcs::Version{};
+  // A new cluster starts with the configuration in its creator's file. If the store was emptied,
+  // the cluster keeps the configuration that it had before.
+  auto document = cluster.config ? cluster.config->document : plan.id.bootstrap_dcs;
+  if (!plan.lock_held || !document.is_object()) return;
+  // If the configuration does not mention failsafe mode, it is on for libspilo, but off for
+  // Patroni's nodes. So store that it is on.
+  const bool untold = document.find("failsafe_mode") == nullptr;
+  const bool editable = cluster.config && cluster.unusable_config.is_null() && plan.f.store_answers;
+  // `discard` applies to one demotion, which is complete once this leader streams. Remove it then:
+  // an external server that is restored later can differ from this cluster at the same position.
+  auto* section = document.find("standby_cluster");
+  const bool demoted =
+      site::streams_from_outside(plan) && cluster.term.follows_outside && !cluster.term.own_history;
+  const bool discarded = demoted && section != nullptr && section->find("discard") != nullptr;
+  if (stored && !(editable && (untold || discarded))) return;
+  if (discarded) section->erase("discard");
+  if (untold) document.set("failsafe_mode", true);
+  // If this node knows synchronous mode only from `sync`, its document would switch the mode off.
+  const auto own = parse_dynamic_config(document);
+  if (!stored && plan.synchronous && own && !own->synchronous_mode)
+    document.set("synchronous_mode", plan.config.quorum_mode ? "quorum" : "on");
+  write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
+}
+
+void configure_late_data(Plan& plan) {
+  if (plan.cluster == nullptr || !std::exchange(plan.memory.late_config_due, false)) return;
+  auto config =
+      plan.cluster->config ? plan.cluster->config : parse_dynamic_config(plan.mem.late_config);
+  if (!config) return;
+  store::take_mode_from(plan.cluster->sync, *config);
+  plan.emit(Configure{std::move(*config)});
+}
+
+void request_reload(Memory& memory, bool asked) {
+  memory.reload_due = true;
+  if (asked) memory.reload_asked = true;
+}
+
+void forget_applied_config(Update& u) {
+  u.memory.config_applied = dcs::Version{};
+}
+
+void note_late_config(Update& u) {
+  u.memory.late_config_due = true;
+}
+
+}  // namespace spilo::ha

@@ -1,0 +1,500 @@
+// The election: a replica compares its data with those of the other members, and takes the free
+// lock if no member is a better candidate. A function that takes a `Plan&` and returns true has
+// decided that this node waits.
+#include "rules/rules.hpp"
+
+namespace spilo::ha {
+namespace {
+
+bool missed_demotion(Plan& plan, const PeerStatus& peer) {
+  // In a restored store, the version of `config` does not show how old its content is: this node
+  // may have written its own configuration back. An emptied store has no such version.
+  const bool forgotten = plan.restored || plan.cluster->config_version == dcs::Version{};
+  const auto own = forgotten ? plan.mem.remembered.config : plan.cluster->config_version;
+  if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
+  if (!plan.restored && plan.config.standby_cluster) return false;
+  return plan.say(
+      "not taking the lock: {0} has read a newer configuration, in which this site follows another "
+      "one. The store may have been restored or emptied. Let {0} reach the store. If no node leads "
+      "then: `spiloctl failover --candidate {0}`. Only if this site is to have a primary: "
+      "`spiloctl failover --candidate {1}`",
+      peer.node.str(),
+      plan.id.node.str());
+}
+
+bool missed_promotion(Plan& plan, const PeerStatus& peer) {
+  // While the store has no configuration, each member of a standby cluster reports `standby_read`.
+  // A Patroni node reports neither that nor `home`.
+  if (plan.standby == nullptr || !store::store_is_blank(plan)) return false;
+  if (plan.cluster->config_version != dcs::Version{} || peer.standby_read != dcs::Version{})
+    return false;
+  if (peer.home.empty() || peer.timeline <= plan.node->timeline) return false;
+  return plan.say(
+      "not taking the lock: the store has lost everything. {0} is on a newer timeline, and has no "
+      "standby_cluster in its configuration, so this site may have been promoted. If {0} does not "
+      "take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+      peer.node.str());
+}
+
+// Whether `peer` has led on its present timeline. The timeline alone does not show this: a
+// promotion can fail after it has begun the timeline that was reserved for it. But a new leader
+// immediately records its timeline in `history`.
+bool has_led(const Situation& s, const PeerStatus& peer) {
+  return peer.timeline >= data::timeline_of_holder(s.cluster->term) &&
+         peer.timeline <= std::max(s.cluster->newest_timeline(), TimelineId{1});
+}
+
+// Whether this node leaves the lock to `peer` if that member has more data. Some members answer,
+// but can't take the lock, so this node waits for them only for a limited time.
+bool can_race(const Situation& s, const PeerStatus& peer) {
+  // A restored store lacks the members that have joined since the backup, and an emptied store
+  // lacks all of them. These members may have the newest data.
+  if (s.restored || store::store_is_blank(s)) return true;
+  // This member had the lock, but was not promoted, for example because `pre_promote` fails there.
+  const auto since = s.mem.unlocked_since;
+  if (s.cluster->term.released_by(peer.node) && !has_led(s, peer) &&
+      s.now >= since + times::candidate(s.t.loop_wait))
+    return false;
+  // A member that is not listed in `failsafe` takes the lock only if an operator names it. A member
+  // without a key does not reach the store, as a leader that had to stop for this reason. A member
+  // can also keep its key while its reads fail. It then does not see that the lock is free.
+  const bool listed = !failsafe_is_kept(s) || s.cluster->failsafe->contains(peer.node);
+  const bool reads_store = s.cluster->member(peer.node) != nullptr && !peer.read_failed;
+  const bool reaches_store = reads_store || peer.timeline > s.node->timeline;
+  // A member that has restored the other site's timeline may lack commits of this site. Then it
+  // does not race: see lags_behind().
+  const auto& term = s.cluster->term;
+  const bool of_other_site =
+      s.standby != nullptr && peer.timeline > term.timeline && s.node->timeline <= term.timeline;
+  // Nor does a member that lacks WAL of this site, even after `promote-cluster`.
+  const bool lacks_wal = peer.lsn < s.cluster->status.optime && !peer.has_more;
+  const bool lacks_commits = term.own_history && (of_other_site || lacks_wal);
+  return (listed && reaches_store && !lacks_commits) ||
+         s.now < since + times::absent_rival(s.t.ttl);
+}
+
+// Whether this node can take the lock before all members have answered. If it has the last leader's
+// whole log, no member has more data, and only a higher failover_priority matters.
+bool needs_no_answer(const Situation& s) {
+  // After an older release, the last leader's answer is needed: see may_have_written_since().
+  if (!has_just_released(s) && !s.cluster->term.released_by(s.id.node)) return false;
+  return data::has_whole_log(s) && std::ranges::none_of(s.f.known_members, [&](const auto& other) {
+           const auto& [name, member] = other;
+           return name != s.id.node && !s.cluster->term.released_by(name) &&
+                  member.tags.failover_priority > s.id.tags.failover_priority;
+         });
+}
+
+// Whether only the store says that this standby has every commit: its agent has just started, and
+// no other member answers. This is normal if only one machine survives a power failure. But the
+// store and this standby look the same if the store was restored to the time when the standby
+// failed. So the node waits only a ttl for the other members, and says what it relies on.
+bool relies_on_store_alone(const Situation& s, const Probes& probes) {
+  if (!s.synchronous || s.mem.remembered.members.empty()) return false;
+  // A backup of the store can contain an old release of the lock. So the release alone does not
+  // count. A leader without synchronous standbys restarts at once: a successor is unlikely.
+  const bool only_one = s.cluster->term.released_by(s.id.node) && s.cluster->sync.voters.empty();
+  const bool complete = (saw_leader(s) || only_one) && data::has_whole_log(s);
+  return !complete && s.now < s.mem.started_at + 3 * s.longest_lease() &&
+         std::ranges::none_of(probes.answers, &PeerStatus::reachable);
+}
+
+std::string_view own_history_in_key(const Situation& s, const PeerStatus& peer) {
+  const auto known = s.f.known_members.find(peer.node);
+  return known == s.f.known_members.end() ? std::string_view() : known->second.own_history;
+}
+
+// Waits if a member whose server is down has a newer timeline than ours, which the store has
+// forgotten. Its agent may not reach the store yet, so its member key does not show this: see
+// cluster_timeline().
+bool waits_for_forgotten_data(Plan& plan, const PeerStatus& peer) {
+  if (!plan.synchronous && !plan.config.check_timeline) return false;
+  if (own_history_in_key(plan, peer) == Member::by_hand) return false;
+  if (peer.timeline <= plan.node->timeline || !data::is_forgotten(plan, peer.timeline))
+    return false;
+  return plan.say(
+      "not taking the lock: the store was restored from a backup, and {}, whose PostgreSQL is "
+      "down, has newer data (timeline {}, we are on {}). Start that server. If its data are of "
+      "no use, stop its agent",
+      peer.node.str(),
+      to_int(peer.timeline),
+      to_int(plan.node->timeline));
+}
+
+// Until when this node waits for a member that starts. A node that a person has promoted has first
+// left the lock to the others, and that time does not count: see race_excluded().
+TimePoint own_log_wait_ends(const Situation& s) {
+  const auto& own = s.mem.own_history;
+  const auto stood_back =
+      own && own->promoted_by_hand() ? times::candidate(s.t.loop_wait) : Duration{};
+  return s.mem.compared_since + stood_back + times::own_log;
+}
+
+// After its start, a server first replays its own WAL. Until then it has more than its position
+// shows, so wait for it, but only for a limited time. In synchronous mode only the last leader
+// waits. For other nodes the votes show whether they have every acknowledged commit.
+bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
+  // A server that tells no position yet can only have more if this node lacks a part of the last
+  // leader's log. That leader itself always can, because `status` shows its log at the last
+  // heartbeat. A leader that released the lock because its server can't start does not count.
+  const auto& term = plan.cluster->term;
+  const bool starts_with_more = peer.starting && !term.released_by(peer.node) &&
+                                (plan.node->last_lsn() < plan.cluster->status.optime ||
+                                 peer.node == last_leader(*plan.cluster, plan.mem));
+  // The last leader needs no vote, but its data may have been replaced by a recent snapshot.
+  const bool counts = !plan.synchronous || plan.cluster->sync.names(peer.node);
+  const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) && counts;
+  const bool waits = checks_own || ((peer.has_more || starts_with_more) && !plan.synchronous);
+  if (!waits || data::has_whole_log(plan)) return false;
+  // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
+  const bool led_in_pause = !term.released && plan.cluster->status.paused == peer.node;
+  const bool late = plan.now >= own_log_wait_ends(plan);
+  if (late && !led_in_pause) return false;
+  ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
+  if (late)
+    return plan.say(
+        "not taking the lock: {} has led during the pause, and may have more commits: {}. To go on "
+        "without these commits: `spiloctl failover --candidate {}`",
+        peer.node.str(),
+        peer.has_more ? "it still replays its own WAL" : peer.problem,
+        plan.id.node.str());
+  return plan.say("not taking the lock yet: {} {}, and may have more than this node",
+                  peer.node.str(),
+                  peer.has_more ? "still replays its own WAL"
+                                : "has not told its WAL position since its start");
+}
+
+// Returns true if this node must wait for `peer`, the last leader. A person may have started that
+// leader's server after the release. Its later commits are then in neither `term` nor `status`.
+bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
+  const auto& term = plan.cluster->term;
+  if (plan.standby != nullptr || !term.released_by(peer.node) || term.end == Lsn{} ||
+      plan.node->timeline > term.end_timeline)
+    return false;
+  const bool has_written = peer.reachable && peer.timeline == term.end_timeline &&
+                           peer.lsn > term.end && data::is_ahead(plan, peer);
+  // That server may never start. So wait without a limit only if it has answered as a primary.
+  const bool patient = data::wrote_after_release(plan) || plan.now < own_log_wait_ends(plan);
+  const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
+  if (!has_written && !untold) return false;
+  ask_again(plan, peer.node, times::observe_changes);
+  return plan.say(
+      "not taking the lock: {}, the last leader, {}. To go on without that member's last commits: "
+      "`spiloctl failover --candidate {}`",
+      peer.node.str(),
+      has_written ? "has written WAL since it released the lock"
+                  : "has not told the end of its WAL yet",
+      plan.id.node.str());
+}
+
+// A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same
+// WAL and has replayed much more of it, leave the lock to that member for a limited time.
+bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
+  constexpr std::uint64_t much = 64 << 20;  // about a second of replay
+  const auto until = plan.mem.compared_since + times::candidate(plan.t.loop_wait);
+  const bool is_equal = peer.lsn == plan.node->last_lsn() &&
+                        !plan.cluster->term.released_by(peer.node) &&
+                        peer.failover_priority >= plan.id.tags.failover_priority;
+  const auto replayed = to_int(plan.node->replayed);
+  const bool is_faster = replayed != 0 && to_int(peer.replayed) >= replayed + much;
+  if (!is_equal || !is_faster || !plan.waits_until(until)) return false;
+  return plan.say("not taking the lock yet: {} has the same WAL, and has replayed {} MB more of it",
+                  peer.node.str(),
+                  (to_int(peer.replayed) - replayed) >> 20);
+}
+
+// True if a synchronous standby can probably take the lock now. It can lead sooner than this node,
+// which must first make commits wait for a standby. A busy checkpointer can delay that by a minute.
+bool leaves_lock_to_standby(Plan& plan) {
+  const auto until = plan.mem.unlocked_since + times::better_candidate;
+  const auto& sync = plan.cluster->sync;
+  if (!plan.synchronous || sync.names(plan.id.node) || !plan.waits_until(until)) return false;
+  return std::ranges::any_of(sync.voters, [&](const NodeName& voter) {
+    const auto known = plan.f.known_members.find(voter);
+    const auto peer = plan.f.peers.find(voter);
+    const bool away = peer != plan.f.peers.end() && !peer->second.reachable &&
+                      peer->second.asked_at >= plan.mem.unlocked_since;
+    return known != plan.f.known_members.end() && !known->second.tags.nofailover && !away &&
+           !plan.cluster->term.released_by(voter);
+  });
+}
+
+// Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
+// That member has all commits of this node. If this node led, that member would be rewound.
+bool continues_our_log(const Situation& s, const Member& peer) {
+  // `status` no longer shows the pause if a person has made the leader's server a replica. That
+  // leader has then deleted its lock without a release in `term`: see release().
+  const auto& term = s.cluster->term;
+  const auto* last = s.cluster->member(term.holder);
+  const bool demoted = !term.released && last != nullptr && last->role == "replica";
+  if (peer.name == s.id.node || peer.own_history != Member::by_hand) return false;
+  const bool had_pause = !s.cluster->status.paused.empty() || demoted;
+  if (!had_pause || data::is_forgotten(s, s.node->timeline)) return false;
+  if (peer.timeline_began != Lsn{}) return peer.timeline_began >= s.node->last_lsn();
+  // A server that is stopping or starting does not tell where its timeline began.
+  const auto answer = s.f.peers.find(peer.name);
+  const bool starts = answer != s.f.peers.end() && answer->second.starting;
+  return peer.state != "running" || starts;
+}
+
+// Waits if a member knows a newer configuration, or a newer `sync`, than this node.
+bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyless) {
+  for (const auto* asked : {&probes, &of_keyless})
+    for (const auto* peer : asked->answers) {
+      if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
+      // An agent that starts without the store leaves its server down, and reports no position.
+      const bool untold = peer->read_failed && !peer->reachable;
+      if (untold || data::is_ahead(plan, *peer)) store::note_newer_sync(plan, plan.memory, *peer);
+    }
+  return store::doubts_sync(plan, plan.memory);
+}
+
+// Waits for a primary that has not got its role from this store.
+bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
+  for (const auto* peer : of_keyless.answers)
+    if (runs_as_primary(*peer)) {
+      plan.memory.compared_since = plan.now;
+      return plan.say(
+          "not taking the lock: {} runs as a primary, but has no key in this store. Check that all "
+          "agents use the same store, or stop that server",
+          peer->node.str());
+    }
+  // A promoted member counts even if its agent does not answer, so go through the member keys.
+  for (const auto& member : plan.cluster->members)
+    if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
+      return plan.say(
+          "not taking the lock: a person has promoted {0}, so {0} may have later commits. If {0} "
+          "does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          member.name.str());
+  return false;
+}
+
+// Waits if `peer` shows that a primary may still write, or has written since its release.
+bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
+  if (runs_as_primary(peer)) {
+    plan.memory.compared_since = plan.now;
+    return plan.say("not taking the lock: Primary ({}) is still alive", peer.node.str());
+  }
+  if (may_have_written_since(plan, peer)) return true;
+  // A restored store does not tell which promises the last leader relies on. An agent also gives
+  // its promise while its PostgreSQL is down.
+  if (!plan.restored || !peer.promised) return false;
+  // The promise often ends soon, long before the next round of questions.
+  ask_again(plan, peer.node, times::observe_changes);
+  return plan.say(
+      "not taking the lock: a leader that does not reach the store relies on the failsafe "
+      "promise of {}",
+      peer.node.str());
+}
+
+// Waits for a limited time if a person has promoted this server, and `peer` has later WAL of the
+// last leader. If its agent has just started, `peer` can take the lock only after a ttl.
+bool leaves_lock_to_unpromoted(Plan& plan, const PeerStatus& peer) {
+  const auto& own = plan.mem.own_history;
+  const auto until = plan.mem.compared_since + times::absent_rival(plan.t.ttl);
+  if (!own || !own->promoted_by_hand() || plan.synchronous) return false;
+  const bool has_later_wal = peer.timeline >= data::cluster_timeline(plan) &&
+                             is_past_timeline_end(plan.node->history, {peer.timeline, peer.lsn});
+  if (!has_later_wal || !plan.waits_until(until)) return false;
+  return plan.say(
+      "not taking the lock yet: a person has promoted this server, and {} has later WAL of the "
+      "last leader",
+      peer.node.str());
+}
+
+// Whether `peer` keeps data that the last leader lacked. Its position is then of another history.
+bool keeps_other_history(const Situation& s, const PeerStatus& peer) {
+  if (s.standby != nullptr || s.restored || store::store_is_blank(s)) return false;
+  const auto own_history = own_history_in_key(s, peer);
+  return !own_history.empty() && own_history != Member::by_hand;
+}
+
+// A primary sends only WAL that it has on its disk. So if a member has more of the log that this
+// node wrote, this node's data were replaced by older ones.
+bool has_more_of_our_log(const Situation& s, const PeerStatus& peer) {
+  return !keeps_other_history(s, peer) && data::has_our_log(s, peer) && data::is_ahead(s, peer);
+}
+
+// Waits for the data of `peer`, although that member must not lead.
+bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
+  if (!keeps_other_history(plan, peer) && data::has_our_log(plan, peer) &&
+      waits_for_own_log(plan, peer))
+    return true;
+  // An emptied store does not show how much WAL this node lacks. Only the positions of all members
+  // do, even of those that must not lead.
+  const bool all_data_count =
+      store::must_hear_all(plan) || (store::store_is_blank(plan) && plan.standby == nullptr);
+  if (!has_more_of_our_log(plan, peer) && (!data::has_newer_log(plan, peer) || !all_data_count))
+    return false;
+  return plan.say(
+      "not taking the lock: {} has newer data than this node, but must not lead. Remove its tag "
+      "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
+      "--candidate NAME`",
+      peer.node.str());
+}
+
+// Whether the election ignores the position of `peer`.
+bool is_out_of_election(const Situation& s, const PeerStatus& peer) {
+  const auto& sync = s.cluster->sync;
+  // Ignore a member on an older timeline, even if its log is longer: it does not take the lock. But
+  // a synchronous standby of libspilo can take it, so compare the logs if it is on our timeline.
+  const bool is_rival = s.synchronous && sync.names(peer.node) && !peer.home.empty() &&
+                        peer.timeline == s.node->timeline;
+  if (data::timelines_count(s) && peer.timeline != TimelineId{} && !is_rival &&
+      peer.timeline < std::max(s.node->timeline, data::cluster_timeline(s)))
+    return true;
+  const bool has_more = has_more_of_our_log(s, peer);
+  if (!can_race(s, peer) && !has_more) return true;
+  // Ignore a timeline that a person has begun, not a leader.
+  if (own_history_in_key(s, peer) == Member::by_hand && data::is_forgotten(s, peer.timeline))
+    return true;
+  if (keeps_other_history(s, peer) || data::is_given_up(s, peer.node, peer.timeline, peer.lsn))
+    return true;
+  const auto known = s.f.known_members.find(peer.node);
+  if (known != s.f.known_members.end() && known->second.branched_early) return true;
+  // In a standby cluster, ignore the leader that has handed over. It is often ahead of this node,
+  // because it still receives WAL from the external server. A Patroni node, whose `home` is empty,
+  // leaves the lock to the others whenever a request names it as the leader.
+  if (s.standby != nullptr && peer.node == s.request.leader &&
+      (peer.home.empty() || !lacks_handover(s)))
+    return true;
+  // In synchronous mode, ignore a member that `sync` does not list as a standby: it can only be
+  // ahead by commits that were never acknowledged. But if the store has no record of the
+  // promotion that began the member's timeline, `sync` is outdated, so do not ignore the member.
+  const bool counts = sync.names(peer.node) || data::is_forgotten(s, peer.timeline) || has_more;
+  return s.synchronous && !counts;
+}
+
+bool leaves_lock_to_newer_timeline(Plan& plan, const PeerStatus& peer) {
+  if (peer.timeline <= plan.node->timeline || !data::timelines_count(plan)) return false;
+  return plan.say(
+      "following a different leader because i am not the healthiest node: {} is on timeline "
+      "{}, we on {}",
+      peer.node.str(),
+      to_int(peer.timeline),
+      to_int(plan.node->timeline));
+}
+
+bool leaves_lock_to_longer_log(Plan& plan, const PeerStatus& peer) {
+  // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much
+  // to be elected. A promotion replays all our WAL files. But a standby leader is not promoted, and
+  // a member that also replays may have more WAL. In these cases `peer` gets time to take the lock,
+  // after its own wait for this node.
+  const bool goes_first = (plan.standby != nullptr || peer.has_more) &&
+                          plan.now < plan.mem.compared_since + 2 * times::own_log;
+  const bool has_less =
+      !plan.synchronous && !goes_first && peer.lsn < plan.node->end_of_wal_files();
+  if (!data::is_ahead(plan, peer) || has_less) return false;
+  return plan.say(
+      "following a different leader because i am not the healthiest node: Wal position of {} is "
+      "ahead of my wal position",
+      peer.node.str());
+}
+
+// A higher failover_priority counts only for a limited time: `peer` might never get its votes.
+bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
+  const bool preferred = !plan.cluster->term.released_by(peer.node) &&
+                         peer.failover_priority > plan.id.tags.failover_priority &&
+                         plan.now < plan.mem.compared_since + times::absent_rival(plan.t.ttl);
+  if (peer.lsn != plan.node->last_lsn() || !preferred || plan.request.candidate == plan.id.node)
+    return false;
+  return plan.say(
+      "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
+      peer.node.str(),
+      peer.failover_priority,
+      plan.id.tags.failover_priority);
+}
+
+// Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
+bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
+  if (!peer.reachable) return waits_for_own_log(plan, peer) || waits_for_forgotten_data(plan, peer);
+  if (peer.nofailover || peer.watchdog_failed) return waits_for_barred_member(plan, peer);
+  if (leaves_lock_to_unpromoted(plan, peer)) return true;
+  if (is_out_of_election(plan, peer)) return false;
+  if (waits_for_own_log(plan, peer)) return true;
+  return leaves_lock_to_newer_timeline(plan, peer) || leaves_lock_to_longer_log(plan, peer) ||
+         leaves_lock_to_preferred(plan, peer) || leaves_lock_to_faster(plan, peer);
+}
+
+// The other members get a ttl to start and to report a restored store, also without failsafe mode.
+bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
+  const auto others_start = plan.mem.started_at + plan.longest_lease();
+  // A standby that has received WAL since the agent's start knows the last leader.
+  const bool got_wal = plan.f.wal_came_after != TimePoint{};
+  if (!relies_on_store_alone(plan, probes) || got_wal || plan.id.plant.no_start_wait ||
+      !plan.waits_until(others_start))
+    return false;
+  return plan.say(
+      "not taking the lock yet: this agent has just started, and no other member's PostgreSQL "
+      "answers. Members with newer data may report within {:.1f}s",
+      in_seconds(others_start - plan.now));
+}
+
+}  // namespace
+
+std::vector<Member> keyless_members(const Situation& s) {
+  std::vector<Member> keyless;
+  const bool needs_positions = (s.synchronous || s.restored) && !data::has_whole_log(s);
+  // If this agent has seen no leader yet, such a member may also lead in another copy of the store.
+  if (failsafe_is_kept(s) && (!saw_leader(s) || needs_positions))
+    for (auto& member : listed_in_failsafe(s))
+      if (!s.f.known_members.contains(member.name)) keyless.push_back(std::move(member));
+  // A restored `failsafe` lacks the members that joined after the backup. One of them may lead.
+  if (s.restored)
+    for (const auto& [name, api_url] : s.mem.remembered.failsafe)
+      if (name != s.id.node && !s.f.known_members.contains(name) &&
+          std::ranges::count(keyless, name, &Member::name) == 0)
+        keyless.push_back({.name = name, .api_url = api_url});
+  return keyless;
+}
+
+bool acquire_lock(Plan& plan) {
+  if (!plan.unlocked || !plan.is_replica()) return false;
+  const auto count_from = writers::quiet_since(plan, plan.memory);
+  if (plan.node->observed_at < count_from) {
+    plan.observe();
+    return plan.say("no node leads; checking PostgreSQL before the election");
+  }
+  election_began(plan);  // starts the time limits of the waits below
+  const auto since = std::max(round_began(plan), count_from);
+  const auto probes = probe(plan, other_members(plan), since);
+  plan.wake_at(round_began(plan) + round_of(plan));
+  const auto of_keyless = probe_now(plan, keyless_members(plan));
+  if (has_outdated_keys(plan, probes, of_keyless) || waits_for_unelected(plan, of_keyless))
+    return true;
+  for (const auto* peer : probes.answers)
+    if (waits_for_writer(plan, *peer) || leaves_lock_to(plan, *peer)) return true;
+  // An agent that has just started also needs the members' timelines: see timeline_to_reserve().
+  if (!probes.waiting_for.empty() && !(saw_leader(plan) && needs_no_answer(plan)))
+    return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
+  if (!of_keyless.waiting_for.empty())
+    return plan.ask("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
+  const auto missing =
+      store::must_hear_all(plan) ? data::members_to_hear(plan, since) : std::string();
+  if (!missing.empty())
+    return plan.say(
+        "not taking the lock: the store was restored from a backup and does not know which "
+        "standbys have every commit, and {} has not reported its WAL position. If the data of that "
+        "member are gone for good, let this node lead: `spiloctl failover --candidate {}`",
+        missing,
+        plan.id.node.str());
+  if (plan.heeds(writers::judge(Danger::doubtful_list, plan))) return true;
+  const auto own = data::prove_complete(plan, probes, of_keyless);
+  if (plan.heeds(own) || waits_for_others_to_start(plan, probes)) return true;
+  if (leaves_lock_to_standby(plan))
+    return plan.say("not taking the lock yet: a synchronous standby can lead sooner");
+  const auto others = writers::rule_out(plan);
+  if (plan.heeds(others)) return true;
+  return take_free_lock(
+      plan,
+      Elected{*others.proof, *own.proof},
+      fmt::format("no better candidate than this node, at {} on timeline {}{}",
+                  spilo::to_text(plan.node->last_lsn()),
+                  to_int(plan.node->timeline),
+                  relies_on_store_alone(plan, probes)
+                      ? ". No other member answers. If the store was restored from a "
+                        "backup, they may have newer commits"
+                      : ""));
+}
+
+}  // namespace spilo::ha

@@ -1,0 +1,247 @@
+// Rules for taking the lock while no node holds it. Each node decides for itself whether it
+// requests the lock, and the store grants it to only one node.
+#include <array>
+
+#include "rules/rules.hpp"
+
+namespace spilo::ha {
+namespace {
+
+// Lets this replica follow a leader that has lost the store, if it follows no server. This node's
+// agent or server has restarted since that leader's key expired. Commits may wait for this standby.
+bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromise& promise) {
+  const Upstream upstream{.name = leader, .conn_url = promise.conn_url};
+  if (upstream.conn_url.empty() || plan.cluster->term.holder != leader || plan.restored ||
+      plan.paused || plan.standby != nullptr || plan.id.tags.nostream)
+    return false;
+  // The task compares the histories, and needs the end of this server's log for that.
+  if (!plan.is_replica() || !plan.server_answers() || plan.node->replays) return false;
+  // A synchronous standby ignores its tag replicatefrom: the leader can't choose another one now.
+  const bool has_source = !plan.is_voter() && !server::upstream_of(plan).conn_url.empty();
+  if (plan.node->streaming || has_source || server::follows(plan, upstream)) return false;
+  const auto& last = plan.f.last_task;
+  const bool has_failed = last && last->task.unchanged && last->failure;
+  if (plan.waits_until(has_failed ? last->finished + plan.t.loop_wait : TimePoint{})) return false;
+  plan.start(Task{.kind = TaskKind::rejoin,
+                  .upstream = upstream,
+                  .unchanged = true,
+                  .reason = "its leader has lost the store"});
+  return plan.say(
+      "following {}, which leads without the store: its commits may wait for this standby",
+      leader.str());
+}
+
+bool race_evidence(Plan& plan) {
+  if (!plan.unlocked) return false;
+  // The observation of PostgreSQL must be newer than the loss of the leader. Otherwise this node
+  // would compare an outdated WAL position with the positions of the other members.
+  if (plan.node->observed_at < plan.mem.unlocked_since) {
+    plan.observe();
+    return plan.say("no node leads; checking PostgreSQL before the election");
+  }
+  // The rule race-promised needs no store, and does not take the lock.
+  if (writers::promised_leader(plan) != nullptr) return false;
+  // A store that can be read, but refuses writes, seems to answer and not to answer in turns.
+  const bool readable = !plan.f.lock_problem.empty() && plan.f.read_failed_at == TimePoint{};
+  std::string why;
+  if (!plan.f.store_answers && !readable)
+    why = ", and the store does not answer: " + plan.f.store_problem;
+  else if (plan.f.session.empty() ||
+           plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
+    why = "; waiting for a session with the store";
+  // A slow store gives both reasons in turns. The log repeats no sentence with the same format
+  // string, so both reasons share one.
+  return !why.empty() && plan.say("no node leads{}", why);
+}
+
+// Without a guard this node would not be promoted, so it does not take the lock.
+bool race_unguarded(Plan& plan) {
+  if (!plan.unlocked || plan.f.guard_ready || !plan.is_replica() || plan.standby != nullptr)
+    return false;
+  return plan.say("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
+}
+
+// A promotion can write the configuration files. That removes the restore_command of a recovery
+// that a person has started, and PostgreSQL would end the recovery without the remaining WAL.
+bool race_recovering(Plan& plan) {
+  if (!plan.unlocked || plan.standby != nullptr || !plan.is_replica()) return false;
+  if (!plan.node->alive() || !plan.node->recovers_backup || plan.node->replay_paused) return false;
+  return plan.say(
+      "not taking the lock: PostgreSQL still recovers a backup, as recovery.signal asks");
+}
+
+// Without the key `config`, a node that is new, or was down during the demotion of its site, does
+// not know `standby_cluster`. It would be promoted beside the primary of the other site.
+bool race_unconfigured(Plan& plan) {
+  if (!plan.unlocked || plan.standby != nullptr || !plan.cluster->term.follows_outside)
+    return false;
+  if (!plan.f.config_damaged && plan.cluster->config_version != dcs::Version{}) return false;
+  return plan.say(
+      "not taking the lock: the last leader followed an external server, and the key `config` is "
+      "damaged or missing. Replace it: `spiloctl edit-config {} --replace FILE`",
+      plan.id.scope.str());
+}
+
+// Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the
+// demotion would be promoted beside the other site's primary. If the external server leads, our
+// grant makes this cluster follow it.
+bool race_demoted(Plan& plan) {
+  if (!plan.unlocked || plan.outside == nullptr || plan.standby != nullptr) return false;
+  if (plan.cluster->term.has_grant() || store::store_is_blank(plan) ||
+      site::yields_to_outside(plan))
+    return false;
+  const auto asked_at = plan.f.outside_asked_at;
+  if (!plan.outside->host.empty() &&
+      (asked_at == TimePoint{} || !plan.waits_until(asked_at + times::answer_of_outside)))
+    site::ask_outside(plan);
+  return plan.say(
+      "not taking the lock: this site may have been demoted, but the key `term` is damaged or "
+      "missing. Waiting for a member that has seen the demotion, or for a primary at the other "
+      "site. If such a member runs, name it: `spiloctl failover --candidate NAME`. Otherwise, to "
+      "give this site a primary, stop the other site and run `spiloctl edit-config {} -s "
+      "standby_cluster=null`",
+      plan.id.scope.str());
+}
+
+template <Danger danger>
+bool waits_for_danger(Plan& plan) {
+  return plan.heeds(writers::judge(danger, plan));
+}
+
+// Like waits_for_danger(), for a leader that may still accept writes without its lock.
+template <Danger danger>
+bool while_it_may_write(Plan& plan) {
+  if (!waits_for_danger<danger>(plan)) return false;
+  writers::note_possible_writer(plan.memory);
+  return true;
+}
+
+template <Doubt doubt>
+bool waits_for_doubt(Plan& plan) {
+  return plan.heeds(data::judge(doubt, plan));
+}
+
+bool race_promised(Plan& plan) {
+  if (!while_it_may_write<Danger::promised>(plan)) return false;
+  plan.memory.compared_since = TimePoint{};  // the election begins after the promise
+  const auto& leader = *writers::promised_leader(plan);
+  follow_without_lock(plan, leader, plan.mem.promises.at(leader));
+  return true;
+}
+
+constexpr std::array race_table = {
+    RuleEntry{
+        "race-evidence",
+        "A node races for the lock only with a new observation of PostgreSQL and a valid session.",
+        race_evidence,
+        Outcome::varies},
+    RuleEntry{"race-named",
+              "A candidate that cannot take the lock deletes the request, so that the other nodes "
+              "need not wait for it.",
+              race_named},
+    RuleEntry{"race-recovering",
+              "A node does not take the lock while its server recovers a backup.",
+              race_recovering},
+    RuleEntry{"race-unconfigured",
+              "In a standby cluster without the key `config`, a node takes the lock only if it "
+              "knows `standby_cluster`.",
+              race_unconfigured,
+              Outcome::needs_operator},
+    RuleEntry{"race-promised",
+              "A node that has promised a leader not to take the lock keeps this promise.",
+              race_promised},
+    RuleEntry{
+        "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
+    RuleEntry{"race-synchronous",
+              "A node that may lack acknowledged commits does not take the lock.",
+              waits_for_doubt<Doubt::lacks_commits>},
+    RuleEntry{
+        "race-elsewhere",
+        "A node that just started, was cut off from the store, or is not in the failsafe list, "
+        "first asks every listed member whether it is still the leader.",
+        waits_for_danger<Danger::unknown_promise>},
+    RuleEntry{"race-outlived",
+              "No replica is promoted while the last leader's PostgreSQL still runs as a primary "
+              "without agent and guard. A server that seems frozen gets one ttl to answer.",
+              while_it_may_write<Danger::outlived>,
+              Outcome::needs_operator},
+    RuleEntry{"race-unknown",
+              "If the store has no record of a leader, wait one ttl: an old lease may still be "
+              "valid, and other members may have more data.",
+              while_it_may_write<Danger::empty_store>},
+    RuleEntry{"race-deleted",
+              "A lock that was deleted by hand is free once its leader's lease has expired.",
+              while_it_may_write<Danger::deleted_key>},
+    RuleEntry{
+        "race-paused",
+        "If the last leader was paused and does not answer, only an operator can name the next "
+        "one.",
+        while_it_may_write<Danger::paused_leader>,
+        Outcome::needs_operator},
+    RuleEntry{"race-after-pause",
+              "After a pause, a node first asks the PostgreSQL of each other member for its role.",
+              waits_for_danger<Danger::unasked_after_pause>},
+    RuleEntry{"race-promoted-by-hand",
+              "After a pause, no replica is promoted while another member's PostgreSQL runs as a "
+              "primary, or does not tell its role.",
+              while_it_may_write<Danger::promoted_by_hand>,
+              Outcome::needs_operator},
+    RuleEntry{"race-restored",
+              "If the store was restored from a backup, wait one ttl: a leader that it has "
+              "forgotten may still have a lease.",
+              while_it_may_write<Danger::restored_store>},
+    RuleEntry{"race-demoted",
+              "If `standby_cluster` is set and only the key `term` is lost, no node is promoted.",
+              race_demoted,
+              Outcome::needs_operator},
+    RuleEntry{"race-by-request",
+              "If a request names a candidate, that node takes the lock.",
+              race_by_request},
+    RuleEntry{"race-excluded", "Some nodes never take the lock by themselves.", race_excluded},
+    RuleEntry{"race-backup",
+              "A node whose data may be from a backup first asks every member of the last leader "
+              "for newer data.",
+              waits_for_doubt<Doubt::backup>},
+    RuleEntry{"race-missing",
+              "If the store has lost everything, a node first asks every member that may have "
+              "newer data.",
+              waits_for_doubt<Doubt::unheard_members>},
+    RuleEntry{"race-behind",
+              "A replica that lags by more than maximum_lag_on_failover does not take the lock.",
+              waits_for_doubt<Doubt::behind>,
+              Outcome::varies},
+    RuleEntry{"acquire-lock", "The healthiest node takes the lock.", acquire_lock, Outcome::varies},
+};
+
+}  // namespace
+
+TimePoint election_began(Plan& plan) {
+  if (plan.mem.compared_since < plan.mem.unlocked_since) plan.memory.compared_since = plan.now;
+  return plan.mem.compared_since;
+}
+
+bool stands_back(Plan& plan) {
+  const auto failed_at = plan.mem.promote_failed_at;
+  return failed_at != TimePoint{} && plan.waits_until(failed_at + plan.t.ttl);
+}
+
+std::span<const RuleEntry> race_rules() noexcept {
+  return race_table;
+}
+
+bool take_free_lock(Plan& plan, const Basis& basis, std::string why) {
+  const bool current = plan.f.store_answers && plan.lock_view_current();
+  if (current) {
+    plan.settle_request(plan.request.requested() ? plan.request.version : dcs::Version{});
+    if (plan.request.requested()) lease::pardon_lost_lease(plan.memory);
+    plan.memory.had_whole_log = data::has_whole_log(plan);
+    request_grant(plan, basis);
+  }
+  if (!plan.f.lock_problem.empty())
+    return plan.say("requesting the lock again, because the store has not granted it: {}",
+                    plan.f.lock_problem);
+  return current ? plan.say("requesting the lock, which only one node gets: {}", why)
+                 : plan.say("reading the store again before requesting the lock");
+}
+
+}  // namespace spilo::ha

@@ -1,0 +1,266 @@
+// Recognises a store that was restored from a backup, or emptied.
+#include "store/parts.hpp"
+
+namespace spilo::ha::store {
+namespace {
+
+// True if `losses` has an entry that is not in `known`. Then the store has lost all keys since, and
+// a node has led again. The numbers of the grants may have begun again with 1.
+bool led_after_loss(const ClusterView& view, const std::vector<LogPosition>& known) {
+  return std::ranges::any_of(
+      view.losses, [&](const LogPosition& loss) { return std::ranges::count(known, loss) == 0; });
+}
+
+bool has_older_keys(const ClusterView& view, const ClusterMemory& kept) {
+  return went_back(view.sync.version, kept.sync) || went_back(view.status_version, kept.status) ||
+         went_back(view.config_version, kept.config);
+}
+
+// Whether the leader was elected in a store that had forgotten what this node has read. The keys'
+// own versions do not show this once they are written again, because Consul's index never goes
+// back.
+bool elected_after_restore(const Term::Election& election, const ClusterMemory& kept) {
+  if (election.number > kept.newest_grant)
+    return went_back(election.sync, kept.sync) || went_back(election.status, kept.status);
+  return !election.session.empty() && !kept.elected.empty() && election.session != kept.elected;
+}
+
+// Whether this election came directly after the grant in `before`, and found the same `sync` and no
+// older `status`. It was then an ordinary failover, even if the store was restored afterwards.
+bool succeeds(const Term::Election& election, const ClusterView& before) {
+  return election.number == before.term.number + 1 && election.sync == before.sync.version &&
+         election.status != dcs::Version{} && election.status.era == before.status_version.era &&
+         !went_back(election.status, before.status_version);
+}
+
+// True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This
+// node has read a grant since, and newer versions of the other keys. An emptied store has no
+// `status`.
+bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
+  const bool imported = view.leader && view.leader->session.empty();
+  return !view.term.has_grant() && kept.newest_grant != 0 && view.status.optime != Lsn{} &&
+         (imported || has_older_keys(view, kept));
+}
+
+// Whether a member has just removed `standby_cluster` because the store had forgotten a promotion
+// of this site. The site may then have a primary already, so the standby leader needs an election.
+bool promotion_was_repeated(const ClusterView& view, const ClusterView& before) {
+  return before.config && before.config->standby_cluster && view.config &&
+         !view.config->standby_cluster && view.term.follows_outside &&
+         std::ranges::any_of(view.members, &Member::repeats_promotion);
+}
+
+// The only place that declares a restore. `config`: the version of the backup's key `config`, if
+// this node has a newer configuration. `ttl`: the longest ttl from before the restore.
+void declare_restore(
+    Memory& memory, TimePoint now, const ClusterView& view, dcs::Version config, Duration ttl) {
+  memory.restored_at = now;
+  memory.restored_leader = view.leader ? view.leader->version : dcs::Version{};
+  memory.restored_config = config;
+  memory.ttl_before_restore = ttl;
+}
+
+// No agent writes a leader key without a session. It was imported, or a person has written it.
+bool has_imported_lock(const ClusterView& view) {
+  return view.leader && view.leader->session.empty();
+}
+
+// Whether the holder of a leader key from the backup really leads. The age of that key proves
+// nothing: it may have a longer ttl, and each restart or election of the store extends it. So its
+// holder must also write its member key. A Patroni leader without clients writes nothing, and
+// requests no new grant, so only its key's age is checked.
+bool leads_since_restore(const Update& u, const ClusterView& view) {
+  const auto* holder = view.member(view.leader->holder);
+  const auto* earlier =
+      holder != nullptr && u.f.cluster ? u.f.cluster->member(holder->name) : nullptr;
+  // A holder that can't read has not noticed the restore, so it has not corrected `sync`.
+  if (earlier == nullptr || holder->read_failed || has_imported_lock(view)) return false;
+  // A standby leader counts only if this node knows of no promotion of this site.
+  const bool follows = holder->role == "standby_leader" && u.f.cluster->term.follows_outside;
+  const bool lives = holder->home.empty() || *holder != *earlier;
+  return lives && (holder->role == "primary" || follows) &&
+         view.read_started >= u.mem.restored_at + 3 * timing(u.id, u.f).ttl;
+}
+
+// Whether the store shows an older state than at the previous read.
+bool shows_older_state(const Update& u, const ClusterView& view) {
+  const auto& before = *u.f.cluster;
+  // Each new grant has a higher number than all earlier ones, even in an emptied store. So another
+  // grant than before, whose number is not new, comes from a backup.
+  const auto number = view.term.number;
+  if (number != 0 && number != before.term.number && number <= u.mem.newest_grant) return true;
+  if (before.status_version == dcs::Version{} && is_from_patroni(view, u.mem.remembered))
+    return true;
+  if (has_imported_lock(view) && (!before.leader || before.leader->version != view.leader->version))
+    return true;
+  return went_back(view.sync.version, before.sync.version) ||
+         went_back(view.status_version, before.status_version) ||
+         went_back(view.config_version, before.config_version);
+}
+
+}  // namespace
+
+void forget_removed_cluster(Update& u, const ClusterView& view) {
+  const bool claimed = view.initialize && view.initialize->empty();
+  if (claimed && !view.term.has_grant()) u.memory.creator_session = view.initialize_session;
+  const bool created =
+      !u.mem.creator_session.empty() && view.term.election.session == u.mem.creator_session.str();
+  if (view.term.has_grant()) u.memory.creator_session = SessionId{};
+  // This node may have missed the claim, but initdb gives a new cluster another system identifier.
+  const bool was_emptied = !u.f.cluster || !u.f.cluster->term.has_grant();
+  const auto before = (was_emptied ? u.mem.term_before_loss : u.f.cluster->term).system_id;
+  const bool other_id =
+      is_valid(before) && is_valid(view.term.system_id) && view.term.system_id != before;
+  const bool no_data = u.f.node && u.f.node->data_dir == NodeView::DataDir::empty &&
+                       u.mem.remembered.newest_grant == 0;
+  if (!no_data || !(created || other_id)) return;
+  u.memory.newest_grant = 0;
+  u.memory.term_before_loss = {};
+  u.memory.status_before_loss = {};
+}
+
+bool needs_leader_to_compare(const Situation& s) {
+  const auto& origin = s.mem.remembered.origin;
+  const bool from_before_loss =
+      !s.cluster->losses.empty() && !origin.empty() && origin != s.cluster->term.origin;
+  return from_before_loss || may_differ_after_restore(s);
+}
+
+bool may_differ_after_restore(const Situation& s) {
+  // A leader that has led throughout the restore has only one history.
+  const auto& elected = s.mem.remembered.elected;
+  const bool same_leader = !elected.empty() && elected == s.cluster->term.election.session;
+  return s.mem.store_went_back && s.standby == nullptr && !same_leader;
+}
+
+bool must_hear_all(const Situation& s) {
+  return s.restored && s.config.synchronous_mode && s.standby == nullptr;
+}
+
+bool store_is_blank(const Situation& s) {
+  if (s.cluster == nullptr || s.cluster->term.has_grant()) return false;
+  // Patroni's leaders do not write `term`. So the store also counts as used if it has all three: a
+  // configuration, a system identifier and a position in `status`. A configuration alone might come
+  // from an operator, and `initialize` from a node that never led.
+  const bool named = s.cluster->initialize && is_valid(SystemId(*s.cluster->initialize));
+  return s.cluster->config_version == dcs::Version{} || !named || s.cluster->status.optime == Lsn{};
+}
+
+bool ends_restore(Update& u, const ClusterView& view) {
+  if (!u.restored() || !view.leader || view.leader->version == dcs::Version{}) return false;
+  if (view.leader->version == u.mem.restored_leader && !leads_since_restore(u, view)) return false;
+  u.memory.restored_at = TimePoint{};
+  return true;
+}
+
+bool note_restored(Update& u, const ClusterView& view) {
+  const auto& before = *u.f.cluster;
+  const auto& notes = u.mem.remembered;
+  const auto ttl = timing(u.id, u.f).ttl;
+  // This agent was cut off or suspended, and has missed an election. The versions of the keys may
+  // no longer show a restore, so compare as after a start: see compare_with_last_run().
+  const bool missed = view.term.election != before.term.election &&
+                      view.read_started >= before.read_started + ttl && notes.newest_grant != 0;
+  const bool own_primary = view.config && !view.config->standby_cluster;
+  if (missed && own_primary && !led_after_loss(view, notes.losses) &&
+      elected_after_restore(view.term.election, notes))
+    u.memory.store_went_back = true;
+  if (!shows_older_state(u, view)) return false;
+  // A leader that was cut off is rewound as after any failover if its successor has taken the lock
+  // back.
+  const auto number = view.term.number;
+  const bool replaced = own_primary && before.term.holder == u.id.node &&
+                        number > u.mem.newest_grant && succeeds(view.term.election, before);
+  if (!replaced) u.memory.store_went_back = true;
+  // A node was granted the lock since the restore. So the store names the right leader again, and
+  // an operator may have changed the configuration.
+  const bool lost = led_after_loss(view, before.losses) && led_after_loss(view, notes.losses);
+  if (lost) u.memory.newest_grant = number;
+  if (lost || number > u.mem.newest_grant) return true;
+  const auto earlier = u.restored() ? u.mem.ttl_before_restore : Duration{};
+  declare_restore(
+      u.memory, u.now, view, view.config_version, std::max({ttl, before.term.ttl, earlier}));
+  return true;
+}
+
+void hear_of_restore(Update& u, const ClusterView& view) {
+  // If the store now has the `sync` that a member has reported, that member was only quicker.
+  if (view.sync.version != dcs::Version{} && !went_back(view.sync.version, u.mem.newer_sync))
+    u.memory.newer_sync = dcs::Version{};
+  const bool told = (view.sync.restored && !view.leader) ||
+                    (u.f.cluster && promotion_was_repeated(view, *u.f.cluster));
+  if (told && !u.restored()) declare_restore(u.memory, u.now, view, {}, {});
+}
+
+void note_newer_sync(const Situation& s, Memory& memory, const PeerStatus& peer) {
+  if (!s.synchronous || !is_newer(peer.sync_read, s.cluster->sync.version) ||
+      !is_newer(peer.sync_read, s.mem.newer_sync))
+    return;
+  memory.newer_sync = peer.sync_read;
+  memory.newer_sync_at = s.now;
+}
+
+bool doubts_sync(Inquiry& s, Memory& memory) {
+  if (!s.synchronous || !is_newer(s.mem.newer_sync, s.cluster->sync.version)) return false;
+  s.read_store();
+  // Only a read that began after the member's answer shows that the store has gone back.
+  if (s.cluster->read_started <= s.mem.newer_sync_at)
+    return s.say("reading the store again: another member has read newer data from it");
+  memory.newer_sync = dcs::Version{};
+  declare_restore(memory, s.now, *s.cluster, {}, {});
+  return s.say(
+      "not taking the lock: the store was restored from a backup, because another member has read "
+      "newer data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
+      "--candidate NAME`");
+}
+
+void note_shared_history(Memory& memory) {
+  memory.store_went_back = false;
+}
+
+bool compare_with_last_run(Update& u) {
+  const bool compared = u.mem.remembered.newest_grant != 0;  // in the first decision of this run
+  if (compared || !u.f.cluster || !u.f.node || u.id.plant.no_notes_check) return false;
+  const auto& kept = u.f.node->remembered;
+  if (kept.newest_grant == 0) return false;
+  auto& view = *u.facts.cluster;
+  // An emptied store does not tell whether the cluster had a primary of its own. With
+  // `standby_cluster` it would then follow the external server, and lose its own commits.
+  if (!view.term.has_grant()) u.facts.led_itself = kept.led_itself;
+  if (led_after_loss(view, kept.losses)) return false;
+  const auto number = view.term.number;
+  const bool went_back_since = has_older_keys(view, kept);
+  // Keys that were exported and imported have new versions, but no session any more.
+  const bool older = number < kept.newest_grant ||
+                     (number == kept.newest_grant && (went_back_since || has_imported_lock(view)));
+  const auto last = parse_dynamic_config(u.id.last_config);
+  const bool was_standby = last && last->standby_cluster;
+  const bool standby = view.config && view.config->standby_cluster && (was_standby || !last);
+  u.memory.newest_grant = std::max(u.mem.newest_grant, kept.newest_grant);
+  // Another member may have written `standby_cluster` back already. Then `term` is still from
+  // before the demotion.
+  const bool forgot_demotion = was_standby && older && u.f.led_itself && !kept.led_itself;
+  if (standby && !forgot_demotion) return false;
+  if (!view.term.has_grant() && !is_from_patroni(view, kept)) return false;
+  if (standby) {
+    view.term.follows_outside = true;
+    u.facts.led_itself = false;
+  }
+  // A standby leader takes the lock at once, so the store soon has our numbers again. But a
+  // demotion would have recorded the timeline on which this site had a primary of its own.
+  const bool forgot_promotion =
+      kept.led_itself && view.term.follows_outside && u.f.node->timeline > view.term.timeline;
+  u.memory.store_went_back = older || went_back_since || forgot_promotion ||
+                             elected_after_restore(view.term.election, kept);
+  if (!older) return false;  // a node was granted the lock since the restore
+  // The standby leader's position is in another site's WAL, so it does not show this node's lag.
+  if (forgot_promotion) view.status.optime = std::min(view.status.optime, u.f.node->last_lsn());
+  if (last) recall_configuration(u, *last);
+  // A Patroni leader requests no new grant after a restore. So it may have led for long since, and
+  // operators may have changed the configuration. Do not write the old one back.
+  const auto config = led_by_patroni(u, view) ? dcs::Version{} : view.config_version;
+  declare_restore(u.memory, u.now, view, config, last ? last->timing.ttl : Duration{});
+  return number < kept.newest_grant;
+}
+
+}  // namespace spilo::ha::store

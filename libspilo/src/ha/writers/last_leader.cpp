@@ -1,0 +1,303 @@
+// A last leader whose server may run without a deadline: it has outlived its agent, or was paused.
+#include "writers/parts.hpp"
+
+namespace spilo::ha::writers {
+namespace {
+
+// True if our server follows neither the server of the last recorded leader nor an external server.
+bool follows_another(const Situation& s) {
+  const auto& upstream = s.node->upstream;
+  const auto holder = codec::parse_conn_url(s.cluster->term.conn_url);
+  return !upstream.empty() && upstream != s.mem.outside.endpoint() &&
+         (!holder || upstream != fmt::format("{}:{}", holder->host, holder->port));
+}
+
+// Whether `term` has a grant to the last leader with an address, and this agent did not get it.
+bool is_grant_of_other_run(const Situation& s) {
+  const auto& term = s.cluster->term;
+  return term.holder == last_leader(s) && !term.conn_url.empty() &&
+         term.version != s.mem.last_term.version;
+}
+
+// Whether the last leader's server accepts connections, but has neither answered nor sent WAL.
+bool seems_frozen(const Situation& s) {
+  return s.f.last_primary_refusal == LastPrimaryAnswered::frozen &&
+         s.f.last_primary_led_at >= s.mem.unlocked_since;
+}
+
+// A server that is only slow gets one ttl to answer. After that it counts like a silent machine: if
+// it wakes up, its guard wakes up too, and ends it.
+TimePoint frozen_wait_ends(const Situation& s) {
+  return s.f.last_primary_led_at + s.t.ttl;
+}
+
+// Whether the questions since the loss of the lock have found a server that may accept writes.
+bool last_primary_counts(Inquiry& s) {
+  const auto led_at = s.f.last_primary_led_at;
+  if (led_at == TimePoint{} || led_at < s.mem.unlocked_since) return false;
+  s.wake_at(answer_expires(s));
+  if (!seems_frozen(s)) return true;
+  return s.waits_until(frozen_wait_ends(s)) && !s.named_in_failover();
+}
+
+// Whether the last leader's server answers as a standby, although its promotion may have begun.
+// PostgreSQL completes a promotion without agent and guard. An agent that has come back ends it.
+bool may_become_primary(Inquiry& s) {
+  const auto& last = last_leader(s);
+  const auto denied_at = s.f.last_primary_denied_at;
+  // If that standby falls silent, it counts for as long as a primary would.
+  const bool stands_by = denied_at != TimePoint{} && denied_at >= s.mem.unlocked_since &&
+                         s.now < denied_at + times::silent_primary &&
+                         s.f.last_primary_instead.empty();
+  const auto* key = key_of_last_leader(s);
+  const bool promoted = key != nullptr && key->role == "promoted";
+  const auto& term = s.cluster->term;
+  const bool unrecorded = term.holder == last && term.reserved > TimelineId{1} &&
+                          term.reserved > s.cluster->newest_timeline() && !term.keeps_timeline &&
+                          s.cluster->member(last) == nullptr;
+  if (!stands_by || last == s.id.node || term.released_by(last)) return false;
+  return (promoted || unrecorded) && agents_denial(s) == nullptr;
+}
+
+// Whether the cluster was paused when the last leader was lost, and that leader ran as a primary or
+// was being promoted. `status.paused` names this leader until another node leads. The member key
+// can change earlier, if the leader reaches the store too briefly to get the lock.
+bool lost_in_pause(const Situation& s) {
+  const auto& last = last_leader(s);
+  if (!last.empty() && s.cluster->status.paused == last) return true;
+  const auto* key = key_of_last_leader(s);
+  return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
+}
+
+// Whether the last leader's data now belong to a replica with another name, whose agent has read
+// that the pause is over. `home` names the data, the device and the boot of the machine.
+bool is_renamed_replica(const Situation& s) {
+  const auto* key = key_of_last_leader(s);
+  if (key == nullptr || key->home.empty() || key->home.find("@-") != std::string::npos)
+    return false;
+  return std::ranges::any_of(s.cluster->members, [&](const Member& member) {
+    const bool same_server = member.home == key->home && member.conn_url == key->conn_url;
+    return same_server && member.name != key->name && member.role == "replica" && !member.pause;
+  });
+}
+
+}  // namespace
+
+const Member* key_of_last_leader(const Situation& s) {
+  const auto& term = s.cluster->term;
+  const auto known = s.f.known_members.find(last_leader(s));
+  if (known == s.f.known_members.end()) return nullptr;
+  const bool moved = term.holder == known->first && !term.conn_url.empty() &&
+                     known->second.conn_url != term.conn_url;
+  return moved ? nullptr : &known->second;
+}
+
+std::optional<AskLastPrimary> last_primary(const Situation& s) {
+  const auto& term = s.cluster->term;
+  const auto& last = last_leader(s);
+  // Ask even if `term` says that the cluster follows an external server: the last leader records
+  // its promotion only afterwards.
+  if (s.standby != nullptr || s.id.plant.no_primary_check) return {};
+  // An agent that has just started knows only the last grant that is recorded in `term`. A Patroni
+  // node, which does not write `term`, might have led after that grant. Our server shows this: it
+  // then follows that node instead of the grant's holder.
+  const bool released = term.released_by(last);
+  // If the cluster followed an external server, our server may still follow it. Do not ask an
+  // external server whether it is a primary: it always remains one.
+  const bool upstream_counts = !term.follows_outside;
+  // The leader may also have moved without a new grant, for example while the store was away.
+  const bool may_be_newer =
+      s.mem.last_leader.empty() || (s.node->streaming && !released && !term.conn_url.empty());
+  const bool followed =
+      upstream_counts && may_be_newer && s.id.tags.replicatefrom.empty() && follows_another(s);
+  // The grant has our name, but this agent did not get it. So another machine may have led under
+  // this name, even with our address: a clone has the same configuration.
+  if (!released && last == s.id.node && is_grant_of_other_run(s))
+    return AskLastPrimary{.conn_url = term.conn_url, .member = last, .followed = followed};
+  if (has_just_released(s) || last == s.id.node)
+    return followed ? std::optional(AskLastPrimary{}) : std::nullopt;
+  AskLastPrimary question{.member = last};
+  const auto* key = key_of_last_leader(s);
+  if (key != nullptr) question.conn_url = key->conn_url;
+  if (auto moved = server::moved_address(s, last); !moved.empty())
+    question.conn_url = std::move(moved);
+  // An agent that started after the loss of the last leader has never seen that leader's key.
+  if (question.conn_url.empty() && term.holder == last) question.conn_url = term.conn_url;
+  if (question.conn_url.empty() && (!upstream_counts || s.node->upstream.empty() ||
+                                    s.node->upstream == s.mem.outside.endpoint()))
+    return {};
+  // An agent that has just started can't tell which of the two servers has led last.
+  question.followed = followed && !question.conn_url.empty();
+  return question;
+}
+
+const PeerStatus* agents_denial(Inquiry& s) {
+  const auto* last = key_of_last_leader(s);
+  if (last == nullptr || last->api_url.empty()) return nullptr;
+  const auto probes = probe(s, {last}, round_began(s));
+  const auto found = std::ranges::find_if(probes.answers, &PeerStatus::answered);
+  return found == probes.answers.end() ? nullptr : *found;
+}
+
+bool awaits_next_denial(Inquiry& s) {
+  const auto* last = key_of_last_leader(s);
+  if (last == nullptr || last->api_url.empty()) return false;
+  const auto earlier = s.f.peers.find(last->name);
+  return earlier != s.f.peers.end() && earlier->second.answered &&
+         earlier->second.asked_at >= s.mem.unlocked_since &&
+         !probe(s, {last}, round_began(s)).waiting_for.empty();
+}
+
+TimePoint answer_expires(const Situation& s) {
+  return std::max(s.f.last_primary_asked_at + 2s, s.f.last_primary_answered_at + 500ms);
+}
+
+bool last_primary_asked(const Situation& s) {
+  const auto at = s.f.last_primary_asked_at;
+  const bool fresh = s.busy(InFlight::ask_last_primary) || s.now < answer_expires(s);
+  // The last question found no server, but our replica streams: it may have been started since.
+  const bool outdated = s.cluster->term.released && s.node->streaming &&
+                        !s.f.last_primary_instead.empty() && at < s.node->observed_at;
+  return at >= s.mem.unlocked_since && fresh && !outdated;
+}
+
+bool last_primary_denies(const Situation& s) {
+  return s.f.last_primary_denied_at >= std::max(s.mem.unlocked_since, s.f.last_primary_undenied_at);
+}
+
+bool others_stream_elsewhere(Inquiry& s) {
+  const auto probes = probe(s, other_members(s), round_began(s));
+  return !probes.waiting_for.empty() || std::ranges::any_of(probes.answers, [&](const auto* peer) {
+    const auto known = s.f.known_members.find(peer->node);
+    return peer->streaming && known->second.tags.replicatefrom.empty() &&
+           std::ranges::none_of(s.node->wal_senders, [&](const WalSender& sender) {
+             return same_nodes({peer->node}, {NodeName(sender.application_name)});
+           });
+  });
+}
+
+bool server_has_outlived(Inquiry& s) {
+  auto question = s.unlocked ? last_primary(s) : std::nullopt;
+  if (!question) return false;
+  // Ask the last leader's server now. Its answer then arrives while this node also waits for the
+  // other members. If our replica still streams, that server might only be slow, so wait longer.
+  question->patience = s.node->streaming ? 300ms : 200ms;
+  if (!last_primary_asked(s)) s.ask_server(*question);
+  if (may_become_primary(s)) {
+    s.wake_at(answer_expires(s));
+    return s.say(
+        "not taking the lock: the PostgreSQL of {}, the last leader, was being promoted, and may "
+        "become a primary at any time. If its agent does not come back, start the agent, or stop "
+        "that server",
+        last_leader(s).str());
+  }
+  if (!last_primary_counts(s)) return false;
+  const auto& refusal = s.f.last_primary_refusal;
+  if (!refusal.empty()) {
+    // The refusal may be from the server that ours follows. The agent of the last recorded leader
+    // knows nothing about that server.
+    const bool denied = !question->followed && agents_denial(s) != nullptr;
+    // At our own address, the refusal is probably from our own server.
+    const bool ours = !question->followed && question->member == s.id.node &&
+                      question->conn_url == conn_url(s.id, s.f) && !others_stream_elsewhere(s);
+    if (s.id.plant.no_refusal_check || denied || ours) return false;
+    if (seems_frozen(s))
+      return s.say(
+          "not taking the lock yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This "
+          "node waits for another {:.1f}s. To skip the wait: `spiloctl failover --candidate {}`",
+          last_leader(s).str(),
+          refusal,
+          in_seconds(frozen_wait_ends(s) - s.now),
+          s.id.node.str());
+    return s.say(
+        "not taking the lock: a server answers at the address of {}, the last leader, and may "
+        "still be a primary ({}). If its agent does not come back, start the agent, or stop that "
+        "server",
+        last_leader(s).str(),
+        refusal);
+  }
+  if (question->followed && site::last_followed_outside(s))
+    return s.say(
+        "not taking the lock: {0} or the PostgreSQL of {1} answers that it is a primary. {0} may "
+        "belong to the other site. Start the agents of this site's other members",
+        s.node->upstream,
+        last_leader(s).str());
+  const bool silent = s.f.last_primary_affirmed_at < s.f.last_primary_undenied_at;
+  return s.say(
+      "not taking the lock: the PostgreSQL of {}, the last leader, {}. If its agent does not come "
+      "back, start the agent, or stop that server",
+      s.mem.last_leader.empty() && !s.node->upstream.empty() ? s.node->upstream
+                                                             : last_leader(s).str(),
+      silent ? "no longer answers, but may still be a primary"
+             : "answers that it is still a primary");
+}
+
+bool leader_was_paused(Inquiry& s) {
+  const auto& last = last_leader(s);
+  if (!s.unlocked || s.paused || s.standby != nullptr || s.id.plant.no_pause_wait) return false;
+  // Our name does not show that this machine has led: the grant may have another address.
+  const auto& term = s.cluster->term;
+  const bool elsewhere = is_grant_of_other_run(s) && term.conn_url != conn_url(s.id, s.f);
+  if (last == s.id.node && !elsewhere) return false;
+  if (!lost_in_pause(s) || term.released_by(last) || is_renamed_replica(s)) return false;
+  // A request from the time when this leader held the lock does not say that its server is stopped.
+  const bool by_hand = s.named_in_failover() && s.request.led_by != last;
+  const auto* denial = agents_denial(s);
+  if (by_hand || last_primary_denies(s)) return false;
+  // The answer must have the leader's name, because the address might lead to another agent by now.
+  if (denial != nullptr && denial->named) {
+    // A person can start a stopped server as a primary again. Its agent ends that server only if it
+    // has read that the pause is over, and its member key shows this.
+    if (denial->reachable || has_resumed(*s.cluster, last)) return false;
+    return s.say(
+        "not taking the lock: the PostgreSQL of {} is down, but its agent does not know that the "
+        "pause is over, and would not end it after a start. If that server stays stopped, let this "
+        "node lead: `spiloctl failover --candidate {}`",
+        last.str(),
+        s.id.node.str());
+  }
+  const auto& instead = s.f.last_primary_instead;
+  s.interim = awaits_next_denial(s);
+  return s.say(
+      "not taking the lock: {} does not answer{}{}. It was paused when it was lost, so its "
+      "PostgreSQL may still be a primary. If that server is certainly stopped, let this node lead: "
+      "`spiloctl failover --candidate {}`",
+      last.str(),
+      instead.empty() ? "" : ": ",
+      instead,
+      s.id.node.str());
+}
+
+bool last_primary_may_answer(Inquiry& s) {
+  if (!last_primary(s) || s.busy(InFlight::acquire)) return false;
+  // A question to a frozen server is open most of the time, so rely on the previous result.
+  const bool just_found = seems_frozen(s) && s.now < s.f.last_primary_answered_at + 3s;
+  if (last_primary_asked(s) && (just_found || !s.busy(InFlight::ask_last_primary))) return false;
+  return s.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
+}
+
+bool creator_may_write(Inquiry& s) {
+  // Ask only the last creator: before its own claim, that node has asked the previous one.
+  const Member* creator = nullptr;
+  for (const auto& [name, member] : s.f.known_members) {
+    const bool creates = member.state == "initializing new cluster" ||
+                         member.state == "running custom bootstrap script";
+    if (!creates || name == s.id.node || member.conn_url.empty()) continue;
+    if (creator == nullptr || member.key_version.count > creator->key_version.count)
+      creator = &member;
+  }
+  if (creator == nullptr) return false;
+  const bool asked = last_primary_asked(s);
+  if (!asked)
+    s.ask_server(
+        AskLastPrimary{.conn_url = creator->conn_url, .patience = 200ms, .member = creator->name});
+  if (last_primary_counts(s))
+    return s.say(
+        "not creating a cluster: {0} has begun to create one, and a server still accepts "
+        "connections at its address. Start the agent of {0}, or stop that server",
+        creator->name.str());
+  if (asked && !s.busy(InFlight::ask_last_primary)) return false;
+  return s.ask("checking the PostgreSQL of {} before creating a cluster", creator->name.str());
+}
+
+}  // namespace spilo::ha::writers

@@ -1,0 +1,77 @@
+// What the files of writers/ share with each other. Other folders use writers.hpp.
+#pragma once
+
+#include "writers/writers.hpp"
+
+namespace spilo::ha::writers {
+
+// ---- after_pause.cpp
+bool awaits_roles_after_pause(Inquiry& s);
+bool member_was_promoted(Inquiry& s);
+
+// ---- last_leader.cpp
+// Returns the last leader's member key. Null: there is none, or it has another address than the
+// leader had when it was granted the lock. Then a new machine may have taken the name, while the
+// old server still runs.
+const Member* key_of_last_leader(const Situation& s);
+// Returns the question whether the last leader's PostgreSQL is still a primary. That server might
+// have outlived its agent and its guard, and still accept writes. An empty address means the server
+// that our replica follows.
+// Returns nothing if no address is known, or if the question is of no use: an agent that has just
+// released the lock has stopped its server, and an external server always remains a primary.
+std::optional<AskLastPrimary> last_primary(const Situation& s);
+// Returns the answer of the last leader's agent if it says that its server is no primary; otherwise
+// null. The agent's answer is needed because a server that is starting does not tell its role. The
+// answer can be relied on, because the agent does not promote the server without the lock.
+const PeerStatus* agents_denial(Inquiry& s);
+// Whether the last leader's agent has denied in an earlier round that it leads, and still has time
+// to answer in this round.
+bool awaits_next_denial(Inquiry& s);
+// When to ask the last leader's PostgreSQL again: without its agent, no event reports its end. A
+// question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
+TimePoint answer_expires(const Situation& s);
+bool last_primary_asked(const Situation& s);
+// Whether the last leader's server has answered the latest question as a standby. An earlier answer
+// proves nothing, because a promotion may have ended since.
+bool last_primary_denies(const Situation& s);
+bool server_has_outlived(Inquiry& s);
+// Handles the loss of a leader while the cluster was paused. During a pause, neither the agent nor
+// the guard stops the leader's server when the lease expires. If the leader is cut off from the
+// store, it does not learn that the pause is over, so its server can go on accepting writes. A
+// server that does not answer might therefore still be a primary. This is also so if its address
+// refuses the connection, because a firewall can do that, too.
+bool leader_was_paused(Inquiry& s);
+bool last_primary_may_answer(Inquiry& s);
+// Returns true if this node must not create a cluster, because the server of another node's
+// unfinished creation may have outlived its agent and its guard.
+bool creator_may_write(Inquiry& s);
+
+// ---- old_lease.cpp
+// Handles a leader key that was deleted before the lease expired. The leader may still rely on its
+// lease, so wait for the end of the lease. Do not wait if the leader's server or agent answers that
+// the server runs as a standby. A server that is down is not enough: until its agent has read that
+// the key is gone, it may start this server as the primary again.
+bool key_was_deleted(Inquiry& s);
+// Waits for one ttl: a restored store may have forgotten a leader whose lease is still valid.
+bool may_have_forgotten_lease(Inquiry& s);
+// Waits for one ttl, so that members with newer data can write their member keys. A store that was
+// emptied has lost these keys, and an agent that has started since does not know the members.
+bool may_have_lost_lease(Inquiry& s);
+
+// ---- promised.cpp
+// Returns true if this node must wait for a silent leader, because `failsafe` is missing or
+// restored.
+bool doubts_failsafe_list(Inquiry& s);
+// Returns true if this node must wait because a leader relies on the promises of other members. If
+// this node is a clone, that leader asks the first machine with this name, and never this node.
+bool others_have_promised(Inquiry& s);
+bool may_lead_elsewhere(Inquiry& s);
+bool keeps_promise(Inquiry& s);
+
+// ---- witness.cpp
+// A late result of a question for a server's role may be outdated, because this agent may have been
+// frozen. So it counts only if the result before it was late, too: each question is late while the
+// name service is silent.
+bool is_late(TimePoint asked_at, TimePoint now);
+
+}  // namespace spilo::ha::writers

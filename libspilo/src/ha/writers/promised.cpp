@@ -1,0 +1,297 @@
+// A leader that may lead without the store, on the promises of this node or of other members.
+#include "writers/parts.hpp"
+
+namespace spilo::ha::writers {
+namespace {
+
+// Whether the last leader might still lead without the store, because the members listed in
+// `failsafe` have promised not to take the lock.
+bool failsafe_counts(const Situation& s) {
+  return failsafe_is_kept(s) && !s.cluster->term.released;
+}
+
+// Waits for all members if a restored store has forgotten a grant, and this agent has seen no
+// leader since its start. The backup then names the wrong leader, or lacks the right one's address.
+bool any_member_may_lead(Inquiry& s) {
+  const bool knows_leader = !s.mem.last_leader_session.empty() || s.mem.last_term.has_grant();
+  if (!s.restored || knows_leader || s.standby != nullptr ||
+      s.cluster->term.number >= s.mem.newest_grant)
+    return false;
+  const auto silent = data::members_to_hear(s, round_began(s));
+  return !silent.empty() &&
+         s.say(
+             "not taking the lock: the restored store does not know the last leader, and {} has "
+             "not reported its WAL position. That member may still lead in failsafe mode. If its "
+             "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+             silent,
+             s.id.node.str());
+}
+
+// Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
+bool is_named_without_list(const Situation& s) {
+  // A backup from a time without failsafe mode has an empty list.
+  const auto& list = s.cluster->failsafe;
+  const bool unlisted = !list || list->empty();
+  return unlisted && s.config.failsafe_mode && s.named_in_failover() && !s.cluster->term.released;
+}
+
+// The leader's own list may still have this node, so the previous agent's promise may count.
+bool keeps_forgotten_promise(Inquiry& s) {
+  const auto until = s.forgotten_promises_end();
+  if (!is_named_without_list(s) || last_leader(s) == s.id.node ||
+      s.mem.remembered.newest_grant == 0 || !s.waits_until(until))
+    return false;
+  return s.say(
+      "not taking the lock yet: this agent has just started, and the last leader may rely on this "
+      "node's failsafe promise for another {:.1f}s",
+      in_seconds(until - s.now));
+}
+
+// Returns true if this node must wait because another member might still lead.
+//
+// In failsafe mode, a leader that does not reach the store relies on the promises of the members
+// listed in `failsafe`. A node that is not listed was never asked for a promise, and an agent that
+// has just started may have forgotten its own. Such a node waits until every listed member has
+// answered that it does not lead.
+//
+// An agent whose lease has expired may have missed the latest grant of the lock, if the store was
+// restored from a backup since. So even without failsafe mode, or if the store shows that the last
+// leader has released the lock, this agent asks the other members, but waits for one ttl at most.
+bool may_live_elsewhere(Inquiry& s) {
+  const bool kept = failsafe_is_kept(s);
+  const bool listed = !kept || s.cluster->failsafe->contains(s.id.node);
+  if (!failsafe_counts(s) && !(listed && s.mem.was_cut_off)) return false;
+  if (overrides_failsafe(s) && s.request.candidate == s.id.node) return false;
+  const auto remembers = s.forgotten_promises_end();
+  if (listed && s.now >= remembers) return false;
+  auto others = kept ? listed_in_failsafe(s) : std::vector<Member>();
+  if (!kept)
+    for (const auto* member : other_members(s)) others.push_back(*member);
+  const auto* silent = silent_one(others, probe_now(s, others));
+  if (silent == nullptr) return false;
+  if (listed) s.wake_at(remembers);
+  return s.say(
+      "not taking the lock: {} has not confirmed that it no longer leads. {}",
+      silent->name.str(),
+      listed
+          ? std::string("This agent has just started or was cut off from the store, and does not "
+                        "know yet whether that member leads")
+          : fmt::format(
+                "This node is not listed in failsafe, so the leader does not need its promise. If "
+                "{} is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+                silent->name.str(),
+                s.id.node.str()));
+}
+
+// Returns the node that has led after `question.leader`. Empty: this node knows of none.
+NodeName successor(const Situation& s, const FailsafeQuestion& question) {
+  if (s.cluster == nullptr || s.restored) return {};
+  const auto& term = s.cluster->term;
+  // The sender was granted the lock after our last read of the store, so we know of no later
+  // leader.
+  if (question.term > term.number) return {};
+  // Another node was granted the lock after the sender. The sender might not know this, for example
+  // because its machine was suspended.
+  if (question.term != 0 && question.term < term.number && term.holder != question.leader)
+    return term.holder.empty() ? s.mem.last_leader : term.holder;
+  // Another machine with the sender's name was granted the lock after the sender.
+  if (question.term != 0 && question.term < term.number && !term.conn_url.empty() &&
+      !question.conn_url.empty() && term.conn_url != question.conn_url)
+    return term.holder;
+  // Patroni's leaders do not write the key `term`, so consider the last leader that this node has
+  // seen, too.
+  const auto& last = s.leader_other ? s.cluster->leader->holder : s.mem.last_leader;
+  return last == question.leader ? NodeName() : last;
+}
+
+}  // namespace
+
+// If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs
+// no promise of this node, so its silence does not show that it has stopped.
+bool doubts_failsafe_list(Inquiry& s) {
+  if (s.id.plant.no_list_check) return false;
+  const bool missing = !s.cluster->failsafe && !store::store_is_blank(s);
+  if (!(s.restored || missing) || !s.failsafe_is_stored() || store::must_hear_all(s)) return false;
+  if (any_member_may_lead(s)) return true;
+  const auto& last = last_leader(s);
+  if (last.empty() || last == s.id.node || s.cluster->term.released_by(last) ||
+      s.standby != nullptr)
+    return false;
+  // A restored store may lack the address of a leader that joined after the backup.
+  if (!s.restored && !last_primary(s)) return false;
+  // A refused connection is weak evidence: the leader may be restarting its server. It counts in
+  // two cases: a restored list is usually still right, and a Patroni leader may keep no list.
+  const bool refused =
+      !s.f.last_primary_instead.empty() && (s.restored || s.cluster->term.holder != last);
+  if (refused || last_primary_denies(s) || agents_denial(s) != nullptr) return false;
+  s.wake_at(answer_expires(s));
+  s.interim = awaits_next_denial(s);
+  return s.say(
+      "not taking the lock: {}, and {} does not answer. That node may still lead in failsafe mode. "
+      "If its server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+      s.restored ? "the store was restored from a backup" : "the key `failsafe` is missing",
+      last.str(),
+      s.id.node.str());
+}
+
+bool overrides_failsafe(const Situation& s) {
+  const auto& request = s.request;
+  // A request from the time when a leader held the lock does not say that its server is stopped.
+  const bool says_stopped = request.leader.empty() && request.led_by.empty();
+  return failsafe_counts(s) && says_stopped && !request.candidate.empty() &&
+         !s.cluster->failsafe->contains(request.candidate);
+}
+
+bool others_have_promised(Inquiry& s) {
+  // An agent that has led is no clone. A replica that streams asks the leader's server itself.
+  const bool has_followed = !s.mem.last_leader.empty() && s.node->streaming;
+  // If `failsafe` is missing or restored, the leader's own list may lack this node, and have other
+  // members. An agent that has missed an election can't recognise a restore. A member's newer
+  // timeline then keeps this node from leading, but not always if an operator names this node.
+  const bool unknown_list = s.restored || (s.named_in_failover() && !has_just_released(s));
+  // The backup may be from a time without failsafe mode.
+  const bool possible = failsafe_counts(s) || unknown_list;
+  if (!possible || s.standby != nullptr || s.busy(InFlight::acquire)) return false;
+  // The leader asks a new machine that has our name, so even an agent that led or streams must ask.
+  const auto& list = s.cluster->failsafe;
+  const auto listed_at = list && list->contains(s.id.node) ? list->at(s.id.node) : s.id.api_url;
+  const bool replaced = listed_at != s.id.api_url;
+  const bool unasked = replaced || unknown_list;
+  if (!unasked && (s.mem.last_term.has_grant() || has_followed)) return false;
+  auto others = list ? listed_in_failsafe(s) : std::vector<Member>();
+  if (unknown_list)
+    for (const auto* member : other_members(s))
+      if (!list || !list->contains(member->name)) others.push_back(*member);
+  // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
+  if (replaced) others.push_back({.name = s.id.node, .api_url = listed_at});
+  const auto probes = probe_now(s, others);
+  const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
+  if (promised != probes.answers.end()) {
+    ask_again(s, (*promised)->node, times::observe_changes);  // the promise may end soon
+    if ((*promised)->node == s.id.node)
+      return s.say(
+          "not taking the lock: a leader that does not reach the store relies on the failsafe "
+          "promise of the machine at {}, which has this node's name",
+          listed_at);
+    return s.say(
+        "not taking the lock: a leader that does not reach the store relies on the failsafe "
+        "promise of {}",
+        (*promised)->node.str());
+  }
+  // An agent forgets its promise when it restarts, and may not answer for a moment. The leader
+  // relies on that promise all the same, and soon gets a new one.
+  const auto reported_at = s.mem.promise_reported_at;
+  const auto over = reported_at + s.longest_lease();
+  if (unasked && reported_at != TimePoint{} && reported_at >= s.mem.unlocked_since &&
+      s.waits_until(over))
+    return s.say(
+        "not taking the lock: a member has reported a failsafe promise, on which the last leader "
+        "may rely for another {:.1f}s",
+        in_seconds(over - s.now));
+  return !probes.waiting_for.empty() &&
+         s.ask("no node leads; asking {} whether it has promised", probes.waiting_for.str());
+}
+
+bool may_lead_elsewhere(Inquiry& s) {
+  if (!s.unlocked || s.standby != nullptr || !s.is_replica()) return false;
+  return !s.id.tags.nofailover && (may_live_elsewhere(s) || keeps_forgotten_promise(s));
+}
+
+TimePoint last_promise_over(const Situation& s) {
+  return std::max({s.mem.unlocked_since, s.mem.named_since, s.mem.promise_reported_at}) +
+         s.longest_lease();
+}
+
+bool named_beside_leader(Inquiry& s, Memory& memory) {
+  const bool unlisted = overrides_failsafe(s);
+  if (!unlisted && (!s.paused || s.cluster->term.released)) return false;
+  const auto others = unlisted ? listed_in_failsafe(s) : std::vector<Member>();
+  const auto probes = unlisted ? probe_now(s, others) : probe(s, other_members(s), round_began(s));
+  for (const auto* peer : probes.answers)
+    if (runs_as_primary(*peer))
+      return s.say(
+          "named to lead, but {} answers that it runs as the primary: it leads without the "
+          "lock. Stop it first",
+          peer->node.str());
+  // The leader relies on a promise even after the member that gave it has failed or restarted.
+  const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
+  if (promised != probes.answers.end()) note_reported_promise(memory, s.now);
+  if (!probes.waiting_for.empty())
+    return s.say("named to lead; asking {} whether it still leads", probes.waiting_for.str());
+  const auto* silent = silent_one(others, probes);
+  if (silent == nullptr) return false;
+  // The operator may be wrong: perhaps only this node does not reach the leader.
+  if (promised != probes.answers.end())
+    return s.say(
+        "named to lead, but a leader that does not reach the store relies on the failsafe "
+        "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
+        (*promised)->node.str(),
+        silent->name.str());
+  const auto over = last_promise_over(s);
+  if (!s.waits_until(over)) return false;
+  return s.say("named to lead; {} does not answer, and may lead without the store for {:.1f}s",
+               silent->name.str(),
+               in_seconds(over - s.now));
+}
+
+const NodeName* promised_leader(const Situation& s) {
+  if (s.id.plant.no_promise_check) return nullptr;
+  const auto& term = s.cluster->term;
+  for (const auto& [leader, promise] : s.mem.promises) {
+    // Once the leader has released the lock, our promise to it no longer applies. But ignore a
+    // release that is older than the promise: a store that was restored from a backup can show an
+    // old release again. If the leader has taken the lock again since our last read, our own
+    // request for the lock fails, because it requires `term` to be unchanged.
+    const bool released = term.released_by(leader) && term.number >= promise.term;
+    if (s.now < promise.until && !released) return &leader;
+  }
+  return nullptr;
+}
+
+void note_address(Update& u, const FailsafeQuestion& question) {
+  const auto& term = u.f.cluster->term;
+  if (u.f.node && u.f.node->streaming) return;
+  if (question.leader != term.holder || question.term < term.number) return;
+  u.memory.address_heard = question.conn_url;
+  u.memory.address_heard_in = term.version;
+}
+
+void note_reported_promise(Memory& memory, TimePoint now) {
+  memory.promise_reported_at = now;
+}
+
+std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuestion& question) {
+  // This node can't promise to leave the lock alone if it leads or is just taking the lock. If it
+  // has not read the store for long, the lock still seems to be its own. A question from a later
+  // grant shows that it is not.
+  const bool lock_mine =
+      s.lock_mine && !s.lock_is_old() &&
+      (question.term <= s.cluster->term.number || s.now < safe_until(s.id, s.f, s.mem));
+  if (s.writable || lock_mine || s.busy(InFlight::acquire)) return "Running as a leader";
+  if (const auto next = successor(s, question); !next.empty()) return next.str() + " has led since";
+  auto& promise = memory.promises[question.leader];
+  promise.given = s.now;
+  // The leader relies on the ttl in its question, which can be longer than the one that this node
+  // has read. So promise for the longer of the two. A new promise never shortens an earlier one.
+  // A Patroni leader sends no ttl, and relies on its own.
+  const auto asked_for = question.ttl > Duration{} ? question.ttl : s.patroni_ttl();
+  promise.until = std::max(promise.until, s.now + std::max(s.t.ttl, asked_for));
+  // The leader can have a newer grant than this node has read.
+  promise.term = std::max(question.term, s.cluster != nullptr ? s.cluster->term.number : 0);
+  promise.conn_url = question.conn_url;
+  return {};
+}
+
+bool keeps_promise(Inquiry& s) {
+  const auto* leader = s.unlocked ? promised_leader(s) : nullptr;
+  if (leader == nullptr) return false;
+  const auto until = s.mem.promises.at(*leader).until;
+  s.wake_at(until);
+  return s.say(
+      "not taking the lock: {} leads without the store, and this node has promised not to take the "
+      "lock for another {:.1f}s",
+      leader->str(),
+      in_seconds(until - s.now));
+}
+
+}  // namespace spilo::ha::writers

@@ -1,0 +1,75 @@
+// Notes what the answers of the last leader's server show.
+#include "writers/parts.hpp"
+
+namespace spilo::ha::writers {
+namespace {
+
+// Whether our replica streams from the last leader's server. A frozen postmaster falls silent when
+// its queue of connections is full, but its sessions go on, and so does this WAL sender.
+bool streams_from_last_primary(const Update& u) {
+  if (!u.f.node || !u.f.node->streaming || !u.id.tags.replicatefrom.empty()) return false;
+  return u.f.node->upstream.empty() || u.f.node->upstream != u.mem.outside.endpoint();
+}
+
+// Notes whether the last leader's server may accept writes, and since when.
+void note_role(Update& u, LastPrimaryAnswered event) {
+  auto& led_at = u.facts.last_primary_led_at;
+  auto& refusal = u.facts.last_primary_refusal;
+  // If its address refuses the connection, the server is down. But it has run without its agent
+  // until now, and the person who stopped it might only be restarting it.
+  constexpr Duration restart = 5s;
+  const bool refused = event.leads == false && !event.instead.empty();
+  const bool frozen = event.refusal == LastPrimaryAnswered::frozen;
+  const bool heard = !refused && !frozen && (event.leads || !event.refusal.empty());
+  const bool sends = !refused && streams_from_last_primary(u);
+  const bool lately = u.now < led_at + (refused ? restart : times::silent_primary);
+  // The queue can be full before our first question. A lost machine has sent nothing for two thirds
+  // of a lease when its lock expires. So later WAL counts as an answer.
+  // A lock that was deleted by hand has not expired, so then only WAL since the deletion counts.
+  const auto since = u.mem.lease_may_last == TimePoint{}
+                         ? u.now - lease::length_of_lease(u.id, u.f) / 2
+                         : u.mem.unlocked_since;
+  const bool writes = sends && event.instead.empty() && u.f.wal_came_after > since;
+  const bool leads =
+      heard ? event.leads.value_or(true) : writes || (led_at != TimePoint{} && (lately || sends));
+  const bool found_before = led_at != TimePoint{} && led_at >= u.mem.unlocked_since;
+  if (heard || writes) {
+    led_at = leads ? u.f.last_primary_asked_at : TimePoint{};
+    refusal = heard ? std::move(event.refusal) : std::string();
+  } else if (frozen && !(leads && found_before)) {
+    // `led_at` keeps the start of the silence. A question lasts 2 s, unless this agent was frozen.
+    if (!found_before) led_at = std::max(u.f.last_primary_asked_at, u.now - 2s);
+    refusal = std::move(event.refusal);
+  } else if (!leads) {
+    led_at = TimePoint{};
+    refusal.clear();
+  }
+}
+
+}  // namespace
+
+bool is_late(TimePoint asked_at, TimePoint now) {
+  return now >= asked_at + std::chrono::milliseconds(1500);
+}
+
+void note_observation(Update& u, const NodeView& view) {
+  if (!view.streaming) return;
+  u.facts.has_streamed = true;
+  if (u.f.node && u.f.node->streaming && u.f.node->received < view.received)
+    u.facts.wal_came_after = u.f.node->observed_at;
+}
+
+void note_answer(Update& u, LastPrimaryAnswered event) {
+  const auto asked_at = u.f.last_primary_asked_at;
+  const bool was_late =
+      u.f.last_primary_late_at != TimePoint{} && u.f.last_primary_late_at >= u.mem.unlocked_since;
+  if (!event.refusal.empty() || was_late) u.facts.last_primary_answered_at = u.now;
+  u.facts.last_primary_late_at = is_late(asked_at, u.now) ? asked_at : TimePoint{};
+  const bool denied = event.leads == false && event.instead.empty();
+  (denied ? u.facts.last_primary_denied_at : u.facts.last_primary_undenied_at) = asked_at;
+  if (event.leads == true && event.refusal.empty()) u.facts.last_primary_affirmed_at = asked_at;
+  u.facts.last_primary_instead = event.instead;
+  note_role(u, std::move(event));
+}
+
+}  // namespace spilo::ha::writers
