@@ -1,12 +1,8 @@
-"""Tests of the checks, the schedules and the page: no servers."""
+"""Tests of the checks and the schedules: no servers."""
 import random
-import tempfile
 import unittest
-from collections import Counter
-from pathlib import Path
 
 import checks
-import report
 import schedule
 from checks import Ack
 
@@ -94,23 +90,6 @@ class Schedules(unittest.TestCase):
             losing = [event for event in events if event.loses_data()]
             self.assertLessEqual(len(losing), 1)
             self.assertIn(losing, ([], events[:1]))
-
-
-class Page(unittest.TestCase):
-    def test_each_run_has_its_column(self) -> None:
-        with tempfile.TemporaryDirectory() as folder:
-            page = Path(folder) / 'README.md'
-            page.write_text('# Title\n\nText\n')
-            some = report.Figures(rounds=3, faults=Counter({'cut': 4}))
-            more = report.Figures(rounds=5, faults=Counter({'pause': 2}))
-            report.write_page(page, 'etcd', report.rows(some, 7, 20))
-            report.write_page(page, 'sqlite', report.rows(more, 8, 20))
-            report.write_page(page, 'etcd', report.rows(some, 9, 20))
-            text = page.read_text()
-        self.assertTrue(text.startswith('# Title\n\nText\n\n<!-- random faults'))
-        for line in ('| | etcd | sqlite |', '| seed | 9 | 8 |', '| rounds | 3 | 5 |',
-                     '| `cut` | 4 | 0 |', '| `pause` | 0 | 2 |'):
-            self.assertIn(line, text.splitlines())
 
 
 if __name__ == '__main__':

@@ -98,8 +98,6 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument('--heal-within', type=float, default=240, metavar='SECONDS',
                         help='time to become healthy after the faults; default: %(default)s')
     parser.add_argument('--keep-going', action='store_true', help='go on after a failure')
-    parser.add_argument('--report', type=Path, metavar='FILE',
-                        help='put the figures into this page, such as tests/integration/README.md')
     parser.add_argument('--logs', type=Path, metavar='DIRECTORY',
                         help='keep all logs there; default: only after a failure, in /var/tmp')
     parser.add_argument('--bin', type=Path, default=HERE.parents[1] / 'build/bin',
@@ -206,10 +204,6 @@ def main() -> int:
         print('\nFAILED:', *figures.failures, f'All logs are in {kept}.',
               f'The seed was {options.seed}. To play the last round again:',
               command_again(options, figures), sep='\n')
-    elif options.report:
-        name = f'{options.store}, {options.mode}{", strict" if options.strict else ""}'
-        report.write_page(options.report, ', '.join([name, f'{options.nodes} nodes', *options.setup]),
-                          report.rows(figures, options.seed, minutes))
     # The kernel removes the mounts when this program's namespace ends. Only the directory on which
     # they were mounted is outside of the namespace, and must be removed here.
     world.run('umount', '-l', str(folder))
