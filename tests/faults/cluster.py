@@ -186,7 +186,7 @@ class Cluster:
     def is_recorded(self) -> bool:
         """Whether the store names the leader, all nodes in `failsafe` and, in a synchronous mode,
         a standby that can lead. Until then the loss of a node's data can need an operator, as
-        guarantees.md says."""
+        limits.md says."""
         listed = set(self.last_leader.status('failsafe')) == {node.name for node in self.nodes}
         if not listed and 'no-failsafe' not in self.settings.setups:
             return False

@@ -109,7 +109,7 @@ class Player:
             raise Busy('the machine is off')
 
     def must_answer(self, node: Node, *gone: str) -> None:
-        """README: without agent and guard, a server is safe only while the others can ask it.
+        """limits.md: without agent and guard, a server is safe only while the others can ask it.
         Raises Busy if it would be without both, without `gone`, while a machine is cut off."""
         if self.guardless(node, *gone):
             with self.lock:
@@ -284,7 +284,7 @@ class Player:
             store.start()
 
     def lose_store(self, _: Event, __: Node) -> Iterator[None]:
-        # guarantees.md: a node with a new disk can create a new cluster in an emptied store.
+        # limits.md: a node with a new disk can create a new cluster in an emptied store.
         with self.claim('knowledge'), self.server_of_store() as store:
             store.stop()
             yield

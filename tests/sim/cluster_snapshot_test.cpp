@@ -13,7 +13,7 @@ namespace {
 enum class Disk { leader, standby };
 
 // The seed chooses the mode, the times, and whether the agent ends together with its disk. One other
-// member lags, so it can't show that WAL is missing. Its agent keeps running: see guarantees.md.
+// member lags, so it can't show that WAL is missing. Its agent keeps running: see limits.md.
 std::vector<std::string> violations_after_snapshot(Disk disk,
                                                    std::uint64_t seed,
                                                    ha::Identity::Plant plant) {
