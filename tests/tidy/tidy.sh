@@ -70,6 +70,7 @@ rule "comments name their subject: a replica, the old primary, the operator" \
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
+tests/tidy/words.sh "${pages[@]}" || bad=1
 rule "nothing is left for later" '\b(TODO|FIXME|XXX)\b' "${all[@]}"
 
 # Each version of clang-format breaks lines in its own way. This project follows version 14, which is in Debian 12.
