@@ -25,7 +25,7 @@ target_compile_options(spilo_config PRIVATE ${telling})
 # include them in a unity build.
 set(src ${CMAKE_SOURCE_DIR}/libspilo/src)
 set_source_files_properties(
-  ${src}/net/http_values.cpp ${src}/pg/control_file.cpp ${src}/rest/body.cpp ${src}/rest/target.cpp
+  ${src}/net/http_values.cpp ${src}/pg/datadir/control_file.cpp ${src}/rest/body.cpp ${src}/rest/target.cpp
   ${CMAKE_SOURCE_DIR}/backends/etcd/src/etcd_wire.cpp ${CMAKE_SOURCE_DIR}/backends/etcd/src/srv_records.cpp
   TARGET_DIRECTORY spilo_core spilo_etcd PROPERTIES COMPILE_OPTIONS "${telling}")
 

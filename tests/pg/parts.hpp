@@ -8,12 +8,12 @@
 
 #include <csignal>
 
-#include "../../libspilo/src/pg/checkpoints.hpp"
-#include "../../libspilo/src/pg/configuration.hpp"
-#include "../../libspilo/src/pg/kept_files.hpp"
-#include "../../libspilo/src/pg/new_copy.hpp"
-#include "../../libspilo/src/pg/own_log.hpp"
-#include "../../libspilo/src/pg/upstream_log.hpp"
+#include "../../libspilo/src/pg/copy/new_copy.hpp"
+#include "../../libspilo/src/pg/rejoin/kept_files.hpp"
+#include "../../libspilo/src/pg/server/checkpoints.hpp"
+#include "../../libspilo/src/pg/settings/configuration.hpp"
+#include "../../libspilo/src/pg/upstream/upstream_log.hpp"
+#include "../../libspilo/src/pg/wal/own_log.hpp"
 #include "pg/node.hpp"
 
 namespace spilo::test {

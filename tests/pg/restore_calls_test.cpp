@@ -1,5 +1,5 @@
 // Tests how the agent recognises the end of a WAL archive. This process plays the startup process.
-#include "../../libspilo/src/pg/restore_calls.hpp"
+#include "../../libspilo/src/pg/wal/restore_calls.hpp"
 
 #include <doctest/doctest.h>
 #include <unistd.h>

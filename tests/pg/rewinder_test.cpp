@@ -1,6 +1,6 @@
 // Tests pg_rewind on the data directory of a former primary. No server may start on this directory
 // until pg_rewind has finished.
-#include "../../libspilo/src/pg/rewinder.hpp"
+#include "../../libspilo/src/pg/rejoin/rewinder.hpp"
 
 #include "pg/parts.hpp"
 

@@ -7,15 +7,15 @@
 #include <cerrno>
 #include <cstring>
 
-#include "../../libspilo/src/pg/accepted_files.hpp"
-#include "../../libspilo/src/pg/callbacks.hpp"
-#include "../../libspilo/src/pg/cluster_memory.hpp"
-#include "../../libspilo/src/pg/files.hpp"
-#include "../../libspilo/src/pg/log_end.hpp"
-#include "../../libspilo/src/pg/lost_slots.hpp"
-#include "../../libspilo/src/pg/pending_restart.hpp"
-#include "../../libspilo/src/pg/replay_watch.hpp"
-#include "../../libspilo/src/pg/wal_files.hpp"
+#include "../../libspilo/src/pg/base/callbacks.hpp"
+#include "../../libspilo/src/pg/base/files.hpp"
+#include "../../libspilo/src/pg/datadir/cluster_memory.hpp"
+#include "../../libspilo/src/pg/observe/replay_watch.hpp"
+#include "../../libspilo/src/pg/settings/accepted_files.hpp"
+#include "../../libspilo/src/pg/settings/pending_restart.hpp"
+#include "../../libspilo/src/pg/slots/lost_slots.hpp"
+#include "../../libspilo/src/pg/wal/log_end.hpp"
+#include "../../libspilo/src/pg/wal/wal_files.hpp"
 #include "config_texts.hpp"
 
 using namespace spilo;

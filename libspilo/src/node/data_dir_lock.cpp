@@ -9,7 +9,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "../pg/server_lock.hpp"
+#include "../pg/datadir/server_lock.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::node {

@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "../pg/probe.hpp"
+#include "../pg/server/probe.hpp"
 
 namespace spilo::node {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
-#include "../pg/warn_of.hpp"
+#include "../pg/base/warn_of.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/pause.hpp"
 

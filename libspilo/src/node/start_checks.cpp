@@ -4,8 +4,8 @@
 #include <boost/asio/ip/address.hpp>
 
 #include "../config/program_problems.hpp"
-#include "../pg/programs.hpp"
-#include "../pg/settings.hpp"
+#include "../pg/base/programs.hpp"
+#include "../pg/settings/settings.hpp"
 #include "../runtime/host_programs.hpp"
 #include "impl.hpp"
 #include "living_leader.hpp"

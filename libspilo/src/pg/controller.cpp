@@ -8,7 +8,7 @@
 #include <charconv>
 #include <utility>
 
-#include "cluster_memory.hpp"
+#include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
 #include "spilo/model/codec.hpp"
 

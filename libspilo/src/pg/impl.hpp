@@ -12,54 +12,54 @@
 #include <string>
 #include <vector>
 
-#include "answer_due.hpp"
-#include "background.hpp"
-#include "callbacks.hpp"
-#include "checkpoints.hpp"
-#include "configuration.hpp"
-#include "conninfo.hpp"
-#include "copier.hpp"
-#include "data_directory.hpp"
-#include "disk_check.hpp"
-#include "disk_writer.hpp"
-#include "files.hpp"
-#include "giving_way.hpp"
-#include "kept_files.hpp"
-#include "local_session.hpp"
-#include "lost_slots.hpp"
-#include "new_cluster.hpp"
-#include "new_copy.hpp"
-#include "other_servers.hpp"
-#include "own_log.hpp"
-#include "pending_restart.hpp"
-#include "places.hpp"
-#include "postmaster.hpp"
-#include "probe.hpp"
-#include "programs.hpp"
-#include "replay_watch.hpp"
-#include "restore_calls.hpp"
-#include "rewinder.hpp"
-#include "saved_pause.hpp"
-#include "server_log.hpp"
-#include "settings.hpp"
-#include "silent_readers.hpp"
-#include "slot_files.hpp"
-#include "slots.hpp"
+#include "base/answer_due.hpp"
+#include "base/background.hpp"
+#include "base/callbacks.hpp"
+#include "base/conninfo.hpp"
+#include "base/disk_writer.hpp"
+#include "base/files.hpp"
+#include "base/programs.hpp"
+#include "copy/copier.hpp"
+#include "copy/new_copy.hpp"
+#include "create/new_cluster.hpp"
+#include "datadir/data_directory.hpp"
+#include "datadir/disk_check.hpp"
+#include "datadir/places.hpp"
+#include "datadir/saved_pause.hpp"
+#include "datadir/tablespaces.hpp"
+#include "datadir/writers.hpp"
+#include "observe/replay_watch.hpp"
+#include "rejoin/kept_files.hpp"
+#include "rejoin/rewinder.hpp"
+#include "server/checkpoints.hpp"
+#include "server/local_session.hpp"
+#include "server/postmaster.hpp"
+#include "server/probe.hpp"
+#include "server/server_log.hpp"
+#include "server/silent_readers.hpp"
+#include "server/sync_commits.hpp"
+#include "settings/configuration.hpp"
+#include "settings/pending_restart.hpp"
+#include "settings/settings.hpp"
+#include "site/giving_way.hpp"
+#include "slots/lost_slots.hpp"
+#include "slots/slot_files.hpp"
+#include "slots/slots.hpp"
+#include "slots/subscriptions.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/pg/controller.hpp"
 #include "spilo/pg/give_way.hpp"
 #include "spilo/pg/rejoin.hpp"
-#include "subscriptions.hpp"
-#include "sync_commits.hpp"
-#include "tablespaces.hpp"
-#include "timeline_marks.hpp"
-#include "timelines.hpp"
-#include "unarchived_wal.hpp"
-#include "upstream_log.hpp"
-#include "wal_files.hpp"
-#include "writers.hpp"
+#include "upstream/other_servers.hpp"
+#include "upstream/upstream_log.hpp"
+#include "wal/own_log.hpp"
+#include "wal/restore_calls.hpp"
+#include "wal/timeline_marks.hpp"
+#include "wal/timelines.hpp"
+#include "wal/unarchived_wal.hpp"
+#include "wal/wal_files.hpp"
 
 namespace spilo::pg {
 
@@ -94,7 +94,7 @@ struct PgController::Impl {
   void say(std::string text) { progress = std::move(text); }
   TimePoint answer_due(Duration least = {}) const { return pg::answer_due(clock, options, least); }
 
-  // ---- observe.cpp ----
+  // ---- observe/observe.cpp ----
   Async<NodeView> observe(TimePoint deadline);
   Async<NodeView> observe_now(TimePoint deadline);
   void look_at_directory(NodeView& view);
@@ -106,11 +106,11 @@ struct PgController::Impl {
   void look_at_address(NodeView& view, const PostmasterFile& file) const;
   void report_down(NodeView& view);
 
-  // ---- waiting_standby.cpp ----
+  // ---- observe/waiting_standby.cpp ----
   Async<void> look_for_wait(NodeView* view, TimePoint deadline);
   Async<void> look_for_lock(NodeView* view, PostmasterFile file, TimePoint deadline);
 
-  // ---- server_answer.cpp ----
+  // ---- observe/server_answer.cpp ----
   Async<void> ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline);
   Async<void> ask_connection(Connection* connection, NodeView* view, TimePoint deadline);
   // A standby pauses its replay if it was started with, for example, a lower max_connections than
@@ -122,7 +122,7 @@ struct PgController::Impl {
   void take_answer(const Rows& rows, NodeView& view, bool with_settings);
   void look_at_file(const std::string& file, NodeView& view);
 
-  // ---- instance.cpp ----
+  // ---- server/instance.cpp ----
   // `more`: additional arguments for this start only.
   // `only_replay`: the start is also complete if the standby has replayed its WAL and waits for a primary.
   Async<void> start_server(bool as_primary,
@@ -149,13 +149,13 @@ struct PgController::Impl {
   Async<void> stop_in_order(ha::Task task);
   Async<void> restart(ha::Task task);
 
-  // ---- demotion.cpp ----
+  // ---- site/demotion.cpp ----
   Async<void> stop(ha::Task task);
   Async<void> archive_shutdown_checkpoint();
   Async<bool> has_received(Lsn position, TimePoint deadline);
   Async<void> reach_readers(std::vector<SlotCopy> copies);
 
-  // ---- rest_of_site.cpp ----
+  // ---- site/rest_of_site.cpp ----
   Async<bool> receive_rest(ha::Task task);
   Async<void> restore_rest();
   boost::asio::awaitable<bool> archive_may_have_more();
@@ -164,7 +164,7 @@ struct PgController::Impl {
   boost::asio::awaitable<bool> is_archived_after_all(TimelineId timeline, TimePoint asked_at);
   Async<bool> continue_replay(const NodeView* view);
 
-  // ---- promote.cpp ----
+  // ---- tasks/promote.cpp ----
   Async<void> promote(ha::Task task);
   Async<void> check_unreplayed_wal(TimePoint deadline);
   Async<void> correct_parameters(bool removes_target, TimePoint deadline);
@@ -182,7 +182,7 @@ struct PgController::Impl {
                             TimePoint deadline);
   void wake_startup_process(pid_t startup);
 
-  // ---- blocked_replay.cpp ----
+  // ---- server/blocked_replay.cpp ----
   // Return true if something held up the replay.
   Async<bool> end_blocking_sessions(Connection* connection, TimePoint deadline);
   Async<bool> free_replay();
@@ -190,7 +190,7 @@ struct PgController::Impl {
   std::set<std::string> ended_sessions;  // process ids that were logged
   bool leave_archive(pid_t startup, Duration limit);
 
-  // ---- upstream.cpp ----
+  // ---- upstream/upstream.cpp ----
   Async<Following> following(ha::Upstream upstream, bool answers = true);
   Async<void> follow(ha::Task task);
   NewFile upstream_history_file(const std::vector<TimelineEnd>& history) const;
@@ -198,7 +198,7 @@ struct PgController::Impl {
   std::optional<Following> followed_now() const;     // also for a server that was adopted
   bool follows(const ha::Upstream& upstream) const;  // by the last answer of a running standby
 
-  // ---- start_task.cpp ----
+  // ---- tasks/start_task.cpp ----
   Async<void> start(ha::Task task);
   Async<void> recover_for_standby();
   boost::asio::awaitable<std::unique_ptr<std::istream>> archived_file(std::string file,
@@ -232,7 +232,7 @@ struct PgController::Impl {
   // The same, and returns the reason as an error.
   Async<void> start_with_own_history(ha::Task task, RejoinDecision decision);
 
-  // ---- rejoin_task.cpp ----
+  // ---- rejoin/rejoin_task.cpp ----
   Async<void> rejoin(ha::Task task);
   Async<void> rejoin_unchanged(ha::Task task);
   // Whether a running standby must be stopped for the rejoin.
@@ -250,7 +250,7 @@ struct PgController::Impl {
   // Archives the WAL of a former primary before it is removed.
   Async<void> archive_rest(ha::Task task, RejoinDecision decision);
 
-  // ---- rejoin_facts.cpp ----
+  // ---- rejoin/rejoin_facts.cpp ----
   // `live`: the last answer of the server. The server may have been stopped since.
   Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
   // Fails if a copy of the external server would lose data that the operator has not given up.
@@ -258,26 +258,26 @@ struct PgController::Impl {
   boost::asio::awaitable<void> find_stream_problem(ha::Upstream upstream, const NodeView* live);
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
 
-  // ---- crash_recovery.cpp ----
+  // ---- server/crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true);
   Command single_user_server(bool archive_mode);
   Async<void> run_recovery(Command server);
   Async<void> recover_standby();
 
-  // ---- clone.cpp ----
+  // ---- copy/clone.cpp ----
   Async<void> clone(ha::Task task);
   Async<void> release_shared_memory();
   Async<void> has_room_for_copy(ha::Upstream upstream);
   NodeView before_copy;           // describes the old data while Copier keeps them aside
   bool copy_filled_disk = false;  // the last copy has failed because the disk was full
 
-  // ---- bootstrap.cpp ----
+  // ---- create/bootstrap.cpp ----
   Async<void> bootstrap(ha::Task task);
   Async<void> bootstrap_steps(ha::Task task, DirectoryMethod method);
   void recover_interrupted_bootstrap();
   Result<void> check_port();
 
-  // ---- restored_cluster.cpp ----
+  // ---- create/restored_cluster.cpp ----
   Async<void> make_restored(DirectoryMethod method);
   WallTime restore_began{};  // of the last call of make_restored()
   bool is_backup() const;
@@ -288,7 +288,7 @@ struct PgController::Impl {
   Async<void> finish_restore(ha::Task task);
   Async<void> wait_until_recovered();
 
-  // ---- scripts.cpp ----
+  // ---- base/scripts.cpp ----
   // Runs a configured script, and waits at most `limit` for its end. `within_lease`: the script
   // must end early enough that the server can still be stopped before the lease expires. If there
   // is too little time for that, the script is not started.

@@ -10,7 +10,7 @@
 
 namespace spilo {
 
-// The limits are those of the formats that pg/control_file.cpp and pg/log_end.cpp read.
+// The limits are those of the formats that pg/datadir/control_file.cpp and pg/wal/log_end.cpp read.
 std::string postgres_version_problem(int major) {
   constexpr int oldest = 13;
   constexpr int newest = 18;
@@ -57,7 +57,7 @@ std::string system_tools_problem(std::string_view search_path) {
       out += fmt::format("{}: not found in PATH, so the agent can't {}. ", missing, work);
   };
   need({"/bin/sh", "cp", "mkdir", "mv", "rm", "sync"}, "copy or replace data");
-  // PostgreSQL's shell runs these: see pg/restore_calls.cpp.
+  // PostgreSQL's shell runs these: see pg/wal/restore_calls.cpp.
   need({"cat", "cmp", "grep", "head", "tail", "tr"},
        "check the WAL that a restore_command returns, and a failover can lose commits");
   if (!out.empty()) out += "Install the packages coreutils, diffutils and grep, or correct PATH";

@@ -1,0 +1,455 @@
+#include "spilo/pg/command.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <poll.h>
+#include <spawn.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <array>
+#include <boost/asio/co_spawn.hpp>
+#include <boost/asio/deferred.hpp>
+#include <boost/asio/experimental/parallel_group.hpp>
+#include <boost/asio/posix/stream_descriptor.hpp>
+#include <boost/asio/this_coro.hpp>
+#include <boost/asio/use_awaitable.hpp>
+#include <cerrno>
+#include <csignal>
+#include <cstdlib>
+#include <cstring>
+#include <set>
+
+#include "../../core/file_descriptor.hpp"
+#include "../../runtime/host_programs.hpp"
+#include "base/files.hpp"
+#include "base/script_hint.hpp"
+#include "datadir/server_lock.hpp"
+
+namespace spilo::pg {
+namespace asio = boost::asio;
+using Descriptor = asio::posix::stream_descriptor;
+
+namespace {
+
+constexpr std::size_t kept_bytes = 32 * 1024;
+
+// Keeps only the beginning and the end of a long output. They usually contain the first and the
+// last error.
+class KeptOutput {
+ public:
+  void add(std::string_view piece) {
+    const auto room = kept_bytes - std::min(kept_bytes, head_.size());
+    head_ += piece.substr(0, room);
+    piece.remove_prefix(std::min(room, piece.size()));
+    tail_ += piece;
+    if (tail_.size() > 2 * kept_bytes) {
+      tail_.erase(0, tail_.size() - kept_bytes);
+      cut_ = true;
+    }
+  }
+  std::string take() {
+    if (cut_) head_ += "\n[…]\n";
+    return head_ + tail_;
+  }
+
+ private:
+  std::string head_;
+  std::string tail_;
+  bool cut_ = false;
+};
+
+bool is_ours_alone(std::string_view name) noexcept {
+  return name.starts_with("SPILO_") || name.starts_with("PATRONI_") || name == "NOTIFY_SOCKET" ||
+         name == "WATCHDOG_USEC" || name == "WATCHDOG_PID" || name.starts_with("LISTEN_");
+}
+
+// Whether this variable makes libpq use another server or session setting than the agent has
+// chosen. Other variables, such as PGSSLMODE, only apply where a connection string has no value.
+// Without them, connections could be less secure than the operator wants.
+bool overrides_settings(std::string_view name) noexcept {
+  constexpr std::string_view names[] = {"PGSERVICE",
+                                        "PGHOST",
+                                        "PGHOSTADDR",
+                                        "PGPORT",
+                                        "PGTARGETSESSIONATTRS",
+                                        "PGLOADBALANCEHOSTS",
+                                        "PGAPPNAME",
+                                        "PGOPTIONS",
+                                        "PGCLIENTENCODING",
+                                        "PGDATESTYLE",
+                                        "PGTZ",
+                                        "PGGEQO"};
+  return std::ranges::find(names, name) != std::end(names);
+}
+
+// The variables that hide_libpq_variables() has removed, as "NAME=value".
+std::vector<std::string>& hidden_variables() {
+  static std::vector<std::string> hidden;
+  return hidden;
+}
+
+std::string_view name_of(std::string_view variable) noexcept {
+  return variable.substr(0, variable.find('='));
+}
+
+std::vector<std::string> environment_of(const Command& command) {
+  std::vector<std::string> out;
+  const auto inherit = [&](std::string_view variable) {
+    const auto name = name_of(variable);
+    if (is_ours_alone(name) || command.environment.contains(std::string(name))) return;
+    if (command.is_server && name.starts_with("KUBERNETES_")) return;
+    if ((command.is_server || command.logs_in) && overrides_settings(name)) return;
+    if (command.has_password && name == "PGPASSWORD") return;
+    out.emplace_back(variable);
+  };
+  for (char** entry = environ; entry != nullptr && *entry != nullptr; ++entry) inherit(*entry);
+  for (const auto& variable : hidden_variables()) inherit(variable);
+  for (const auto& [name, value] : command.environment) out.push_back(name + "=" + value);
+  return out;
+}
+
+std::vector<char*> pointers(std::vector<std::string>& texts) {
+  std::vector<char*> out;
+  out.reserve(texts.size() + 1);
+  for (auto& text : texts) out.push_back(text.data());
+  out.push_back(nullptr);
+  return out;
+}
+
+struct ProcessLine {
+  pid_t pid = 0;
+  pid_t parent = 0;
+  pid_t session = 0;
+  char state = 0;
+  std::uint64_t ticks = 0;
+};
+
+// Reads /proc/<pid>/stat. Returns nothing if there is no such process.
+std::optional<ProcessLine> look_at(const char* pid) {
+  std::array<char, 512> buffer{};
+  const FileDescriptor fd(::open(fmt::format("/proc/{}/stat", pid).c_str(), O_RDONLY | O_CLOEXEC));
+  if (fd.get() < 0) return std::nullopt;
+  const auto got = ::read(fd.get(), buffer.data(), buffer.size() - 1);
+  if (got <= 0) return std::nullopt;
+  // The command name is in parentheses and can contain any character. So read the other fields
+  // behind the last closing parenthesis.
+  const char* after = std::strrchr(buffer.data(), ')');
+  if (after == nullptr) return std::nullopt;
+  ProcessLine out;
+  unsigned long user = 0;
+  unsigned long system = 0;
+  if (std::sscanf(after + 1,
+                  " %c %d %*d %d %*d %*d %*u %*u %*u %*u %*u %lu %lu",
+                  &out.state,
+                  &out.parent,
+                  &out.session,
+                  &user,
+                  &system) != 5)
+    return std::nullopt;
+  out.pid = static_cast<pid_t>(std::atol(pid));
+  out.ticks = user + system;
+  return out;
+}
+
+// Returns all processes in the session of `leader`, and also their descendants that have left this
+// session.
+std::vector<ProcessLine> tree_of(pid_t leader) {
+  std::vector<ProcessLine> rest;
+  for (const auto& name : names_in("/proc")) {
+    if (name[0] < '1' || name[0] > '9') continue;
+    if (auto line = look_at(name.c_str())) rest.push_back(*line);
+  }
+  std::vector<ProcessLine> tree;
+  std::set<pid_t> known{leader};
+  for (bool more = true; more;) {
+    const auto belongs = std::partition(rest.begin(), rest.end(), [&](const ProcessLine& line) {
+      return line.session != leader && !known.contains(line.pid) && !known.contains(line.parent);
+    });
+    more = belongs != rest.end();
+    for (auto line = belongs; line != rest.end(); ++line) known.insert(line->pid);
+    tree.insert(tree.end(), belongs, rest.end());
+    rest.erase(belongs, rest.end());
+  }
+  return tree;
+}
+
+int reap(pid_t pid) noexcept {
+  int status = 0;
+  while (::waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+  }
+  return status;
+}
+
+}  // namespace
+
+void hide_libpq_variables() {
+  auto& hidden = hidden_variables();
+  const auto known = hidden.size();
+  for (char** entry = environ; entry != nullptr && *entry != nullptr; ++entry)
+    if (overrides_settings(name_of(*entry))) hidden.emplace_back(*entry);
+  for (auto at = known; at < hidden.size(); ++at)
+    ::unsetenv(std::string(name_of(hidden[at])).c_str());
+}
+
+std::string Outcome::how() const {
+  if (WIFSIGNALED(status)) return fmt::format("signal {}", WTERMSIG(status));
+  return fmt::format("exit status {}", WEXITSTATUS(status));
+}
+
+std::string Outcome::last_words() const {
+  std::string_view text = output;
+  while (!text.empty() && std::strchr(" \t\r\n", text.back()) != nullptr) text.remove_suffix(1);
+  constexpr std::size_t limit = 400;
+  if (text.size() > limit) {
+    text.remove_prefix(text.size() - limit);
+    const auto line = text.find('\n');
+    if (line != std::string_view::npos && line + 1 < text.size()) text.remove_prefix(line + 1);
+  }
+  std::string out;
+  for (const char c : text) {
+    if (c == '\r') continue;
+    if (c == '\n') {
+      out += " | ";
+    } else {
+      out += c;
+    }
+  }
+  return out.empty() ? "(it said nothing)" : out;
+}
+
+Result<pid_t> start_program(const Command& command, int output) {
+  return start_program(command, output, -1);
+}
+
+Result<pid_t> start_program(const Command& command, int output, int lock) {
+  auto argv_texts = command.argv;
+  auto env_texts = environment_of(command);
+  auto argv = pointers(argv_texts);
+  auto env = pointers(env_texts);
+  posix_spawnattr_t attributes;
+  posix_spawn_file_actions_t actions;
+  ::posix_spawnattr_init(&attributes);
+  ::posix_spawn_file_actions_init(&actions);
+  sigset_t every;
+  sigset_t none;
+  sigfillset(&every);
+  sigemptyset(&none);
+  ::posix_spawnattr_setsigdefault(&attributes, &every);
+  ::posix_spawnattr_setsigmask(&attributes, &none);
+  ::posix_spawnattr_setflags(
+      &attributes,
+      static_cast<short>(POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK));
+  ::posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
+  ::posix_spawn_file_actions_adddup2(&actions, output, 1);
+  ::posix_spawn_file_actions_adddup2(&actions, output, 2);
+  if (lock >= 0) ::posix_spawn_file_actions_adddup2(&actions, lock, 3);
+  ::posix_spawn_file_actions_addclosefrom_np(&actions, lock >= 0 ? 4 : 3);
+  if (!command.working_directory.empty())
+    ::posix_spawn_file_actions_addchdir_np(&actions, command.working_directory.c_str());
+  pid_t pid = 0;
+  const int problem = ::posix_spawnp(&pid, argv[0], &actions, &attributes, argv.data(), env.data());
+  ::posix_spawn_file_actions_destroy(&actions);
+  ::posix_spawnattr_destroy(&attributes);
+  if (problem == 0) return pid;
+  const auto hint = script_hint(command);
+  return Error(errc::command_failed,
+               fmt::format("start {}: {}",
+                           command.argv.at(0),
+                           hint.empty() ? std::string(std::strerror(problem)) : hint));
+}
+
+std::string script_hint(const Command& command) {
+  const auto& argv = command.argv;
+  const bool by_shell = argv.size() > 2 && argv[0] == "/bin/sh" && argv[1] == "-c";
+  const auto words = by_shell ? command_words(argv[2]) : argv;
+  if (!words || words->empty()) return {};
+  return script_problem(find_executable(words->front(), own_search_path()), by_shell);
+}
+
+int open_pidfd(pid_t pid) noexcept {
+  return static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
+}
+
+bool has_ended(int pidfd) noexcept {
+  pollfd entry{pidfd, POLLIN, 0};
+  return pidfd < 0 || ::poll(&entry, 1, 0) > 0;
+}
+
+Effort effort_of(pid_t leader) {
+  Effort out;
+  for (const auto& line : tree_of(leader)) {
+    out.ticks += line.ticks;
+    out.waits_for_disk = out.waits_for_disk || line.state == 'D';
+  }
+  return out;
+}
+
+void kill_session(pid_t leader) {
+  if (leader <= 1) return;
+  // Stop all processes with SIGSTOP before killing the first one. A stopped process can't create
+  // new ones. And as long as it exists, its children can be found through it.
+  std::set<pid_t> found;
+  constexpr int rounds_max = 20;
+  for (int round = 0; round < rounds_max; ++round) {
+    bool more = false;
+    for (const auto& line : tree_of(leader)) {
+      if (!found.insert(line.pid).second) continue;
+      ::kill(line.pid, SIGSTOP);
+      more = more || line.state != 'Z';  // usually only the leader is left, as a zombie
+    }
+    if (!more) break;
+  }
+  for (const auto pid : found) ::kill(pid, SIGKILL);
+}
+
+bool reap_killed(pid_t pid) noexcept {
+  const FileDescriptor pidfd(open_pidfd(pid));
+  pollfd entry{pidfd.get(), POLLIN, 0};
+  if (pidfd.get() >= 0) ::poll(&entry, 1, 200);
+  return ::waitpid(pid, nullptr, WNOHANG) != 0;
+}
+
+asio::awaitable<bool> wait_for_end(Clock& clock, pid_t pid, TimePoint deadline) {
+  auto executor = co_await asio::this_coro::executor;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const int fd = open_pidfd(pid);
+  if (fd < 0) co_return errno == ESRCH;
+  Descriptor ended(executor, fd);
+  while (!has_ended(fd)) {
+    auto group = asio::experimental::make_parallel_group(
+        ended.async_wait(Descriptor::wait_read, asio::deferred),
+        asio::co_spawn(executor, sleep_until(clock, deadline), asio::deferred));
+    auto outcome =
+        co_await group.async_wait(asio::experimental::wait_for_one(), asio::use_awaitable);
+    const auto state = co_await asio::this_coro::cancellation_state;
+    if (state.cancelled() != asio::cancellation_type::none) break;
+    if (std::get<0>(outcome)[0] == 1 && clock.now() >= deadline) break;
+  }
+  co_return has_ended(fd);
+}
+
+Async<Outcome> run_program(Clock& clock,
+                           Command command,
+                           TimePoint deadline,
+                           std::function<void(std::string_view)> on_output,
+                           std::function<TimePoint(pid_t)> more_time) {
+  auto executor = co_await asio::this_coro::executor;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  std::array<int, 2> ends{};
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0)
+    co_return Error(errc::command_failed, fmt::format("pipe: {}", std::strerror(errno)));
+  Descriptor pipe(executor, ends[0]);
+  FileDescriptor write_end(ends[1]);
+  pipe.non_blocking(true);
+  const auto started = start_program(command, write_end.get());
+  write_end.reset();
+  if (started.has_error()) co_return started.error();
+  const pid_t pid = *started;
+  const int pidfd = open_pidfd(pid);
+  if (pidfd < 0) {
+    const int problem = errno;
+    kill_session(pid);
+    reap_killed(pid);
+    co_return Error(errc::command_failed,
+                    fmt::format("watch {}: {}", command.argv.at(0), std::strerror(problem)));
+  }
+  Descriptor ended(executor, pidfd);
+  KeptOutput kept;
+  std::array<char, 16 * 1024> buffer{};
+  bool pipe_open = true;
+  const auto drain = [&] {
+    // Limit the number of reads, because a program that writes all the time would keep this loop
+    // busy for ever. 64 reads take more than a pipe can hold.
+    for (int reads_left = 64; reads_left > 0; --reads_left) {
+      const auto got = ::read(pipe.native_handle(), buffer.data(), buffer.size());
+      if (got > 0) {
+        const std::string_view piece(buffer.data(), static_cast<std::size_t>(got));
+        kept.add(piece);
+        if (on_output) on_output(piece);
+        continue;
+      }
+      if (got < 0 && errno == EINTR) continue;
+      if (got == 0 || errno != EAGAIN) pipe_open = false;
+      return;
+    }
+  };
+  for (;;) {
+    if (pipe_open) {
+      auto group = asio::experimental::make_parallel_group(
+          ended.async_wait(Descriptor::wait_read, asio::deferred),
+          asio::co_spawn(executor, sleep_until(clock, deadline), asio::deferred),
+          pipe.async_wait(Descriptor::wait_read, asio::deferred));
+      co_await group.async_wait(asio::experimental::wait_for_one(), asio::use_awaitable);
+    } else {
+      auto group = asio::experimental::make_parallel_group(
+          ended.async_wait(Descriptor::wait_read, asio::deferred),
+          asio::co_spawn(executor, sleep_until(clock, deadline), asio::deferred));
+      co_await group.async_wait(asio::experimental::wait_for_one(), asio::use_awaitable);
+    }
+    if (has_ended(ended.native_handle())) break;
+    drain();
+    const auto state = co_await asio::this_coro::cancellation_state;
+    const bool cancelled = state.cancelled() != asio::cancellation_type::none;
+    if (clock.now() >= deadline && !cancelled && more_time) deadline = more_time(pid);
+    // Check the deadline even if there was output. Otherwise a program that writes all the time
+    // would never be ended.
+    const bool late = clock.now() >= deadline;
+    if (!late && !cancelled) continue;
+    kill_session(pid);
+    reap_killed(pid);
+    drain();
+    const Outcome so_far(0, kept.take());
+    const auto what =
+        fmt::format("{} was ended; its last words: {}", command.argv.at(0), so_far.last_words());
+    if (!cancelled) co_return Error(errc::timed_out, what);
+    co_return Error(errc::cancelled, what);
+  }
+  // Kill the processes that the program has left in its session: they might still write to files
+  // that the next step reads. Do this before waitpid() frees the program's process id. After that,
+  // another process can get the same id.
+  kill_session(pid);
+  drain();
+  const int status = reap(pid);
+  if (WIFEXITED(status) && status != 0)
+    if (const auto hint = script_hint(command); !hint.empty()) kept.add(hint + "\n");
+  co_return Outcome(status, kept.take());
+}
+
+Patience::Patience(Clock& clock, Duration first, Duration next, Duration limit)
+    : clock_(clock), next_(next), limit_(clock.now() + limit), until_(clock.now() + first) {}
+
+void Patience::heard(std::string_view output) {
+  // The output arrives in pieces of any length. So compare only the last line, to find out whether
+  // the program has made progress.
+  while (!output.empty() && (output.back() == '\n' || output.back() == '\r'))
+    output.remove_suffix(1);
+  const auto line = output.substr(output.find_last_of("\r\n") + 1);
+  if (line == last_) return;
+  last_ = line;
+  progressed();
+}
+
+void Patience::progressed() {
+  until_ = std::max(until_, clock_.now() + next_);
+}
+
+TimePoint Patience::more_time(pid_t leader) {
+  // The CPU time, in clock ticks, that counts as progress. A process that only keeps a connection
+  // open uses less.
+  constexpr std::uint64_t ticks_of_work = 3;
+  const auto effort = effort_of(leader);
+  const auto begun = ticks_;
+  ticks_ = effort.ticks;
+  // Waiting for the disk also counts as progress: such a process could not be ended by SIGKILL
+  // anyway.
+  if (effort.ticks >= begun + ticks_of_work || effort.waits_for_disk) progressed();
+  return deadline();
+}
+
+std::optional<std::vector<std::string>> split_command_line(std::string_view text) {
+  return command_words(text);
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,134 @@
+#include "base/conninfo.hpp"
+
+#include <fmt/format.h>
+#include <libpq-fe.h>
+
+#include <algorithm>
+#include <set>
+
+#include "settings/settings.hpp"
+
+namespace spilo::pg {
+
+namespace {
+
+bool libpq_knows(const std::string& option) {
+  static const auto known = [] {
+    std::set<std::string> out;
+    PQconninfoOption* all = PQconndefaults();
+    for (auto* one = all; one != nullptr && one->keyword != nullptr; ++one)
+      out.insert(one->keyword);
+    PQconninfoFree(all);
+    return out;
+  }();
+  return known.contains(option);
+}
+
+}  // namespace
+
+std::optional<ConnectParams> parse_conninfo(const std::string& text) {
+  char* problem = nullptr;
+  PQconninfoOption* parsed = PQconninfoParse(text.c_str(), &problem);
+  if (problem != nullptr) PQfreemem(problem);
+  ConnectParams out;
+  if (parsed == nullptr) {
+    // The text may come from a server that is newer than our libpq. If it has an option that libpq
+    // does not know, such as sslnegotiation, libpq refuses the whole text. Then use the options
+    // that libpq knows.
+    for (const auto& [key, value] : conninfo_pairs(text))
+      if (libpq_knows(key)) out.set(key, value);
+    if (out.find("host") == nullptr) return std::nullopt;
+    return out;
+  }
+  for (auto* option = parsed; option->keyword != nullptr; ++option)
+    if (option->val != nullptr) out.set(option->keyword, option->val);
+  PQconninfoFree(parsed);
+  return out;
+}
+
+std::vector<ConnectParams> each_host(const ConnectParams& params) {
+  const auto* host = params.find("host");
+  const auto* port = params.find("port");
+  if (host == nullptr) return {params};
+  std::string hosts = *host;
+  std::string ports = port != nullptr ? *port : std::string();
+  std::vector<ConnectParams> out;
+  for (auto left = std::ranges::count(hosts, ',') + 1; left > 0; --left) {
+    out.push_back(params);
+    out.back().set("host", hosts.substr(0, hosts.find(',')));
+    if (port != nullptr) out.back().set("port", ports.substr(0, ports.find(',')));
+    hosts.erase(0, hosts.find(',') + 1);
+    // One port can apply to all hosts.
+    if (const auto comma = ports.find(','); comma != std::string::npos) ports.erase(0, comma + 1);
+  }
+  return out;
+}
+
+std::optional<ConnectParams> host_list_in(const std::string& conninfo) {
+  ConnectParams out;
+  for (const auto& [key, value] : conninfo_pairs(conninfo))
+    if ((key == "host" || key == "port") && out.find(key) == nullptr) out.set(key, value);
+  if (out.find("port") == nullptr || each_host(out).size() == 1) return std::nullopt;
+  return out;
+}
+
+std::string host_first(const ConnectParams& list, const ConnectParams& chosen) {
+  auto hosts = each_host(list);
+  const auto found = std::ranges::find_if(hosts, [&](const ConnectParams& one) {
+    return std::ranges::all_of(one.all(), [&](const auto& pair) {
+      const auto* value = chosen.find(pair.first);
+      return value != nullptr && *value == pair.second;
+    });
+  });
+  if (found == hosts.begin() || found == hosts.end()) return {};
+  std::rotate(hosts.begin(), found, found + 1);
+  std::vector<Assignment> address;
+  for (const char* key : {"host", "port"}) {
+    std::string values;
+    for (const auto& one : hosts) values += "," + *one.find(key);
+    address.emplace_back(key, values.substr(1));
+  }
+  return " " + conninfo_text(address);
+}
+
+std::string host_and_port(const std::string& conninfo) {
+  auto params = host_list_in(conninfo);
+  if (!params) params = parse_conninfo(conninfo);
+  if (!params) return {};
+  const auto* host = params->find("host");
+  const auto* port = params->find("port");
+  if (host == nullptr) return {};
+  return fmt::format("{}:{}", *host, port != nullptr ? *port : "5432");
+}
+
+bool accepts_standby(const std::string& conninfo) {
+  const auto params = parse_conninfo(conninfo);
+  const auto* wanted = params ? params->find("target_session_attrs") : nullptr;
+  return wanted != nullptr && *wanted == "any";
+}
+
+std::string application_name_in(const std::string& conninfo) {
+  const auto params = parse_conninfo(conninfo);
+  const auto* name = params ? params->find("application_name") : nullptr;
+  return name != nullptr ? *name : std::string();
+}
+
+void add_account(ConnectParams& params, const Credentials& account) {
+  const auto add = [&](const char* key, const std::string& value) {
+    if (!value.empty()) params.set(key, value);
+  };
+  add("user", account.username);
+  add("password", account.password);
+  add("sslmode", account.sslmode);
+  add("sslcert", account.sslcert);
+  add("sslkey", account.sslkey);
+  add("sslpassword", account.sslpassword);
+  add("sslrootcert", account.sslrootcert);
+  add("sslcrl", account.sslcrl);
+  add("sslcrldir", account.sslcrldir);
+  if (PQlibVersion() >= 170000) add("sslnegotiation", account.sslnegotiation);
+  add("gssencmode", account.gssencmode);
+  add("channel_binding", account.channel_binding);
+}
+
+}  // namespace spilo::pg

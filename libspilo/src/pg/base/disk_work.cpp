@@ -1,0 +1,38 @@
+#include "base/disk_work.hpp"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <boost/asio/as_tuple.hpp>
+#include <boost/asio/use_awaitable.hpp>
+#include <system_error>
+#include <thread>
+#include <utility>
+
+namespace spilo::pg {
+namespace asio = boost::asio;
+
+DiskWork start_disk_work(const asio::any_io_executor& executor, std::function<void()> work) {
+  int ends[2];
+  if (::pipe2(ends, O_CLOEXEC) != 0) return nullptr;
+  auto started = std::make_shared<asio::posix::stream_descriptor>(executor, ends[0]);
+  try {
+    std::thread([work = std::move(work), told = ends[1]] {
+      work();
+      ::close(told);
+    }).detach();
+  } catch (const std::system_error&) {
+    ::close(ends[1]);
+    return nullptr;
+  }
+  return started;
+}
+
+Async<void> wait_for(DiskWork work) {
+  const auto waited = co_await work->async_wait(asio::posix::stream_descriptor::wait_read,
+                                                asio::as_tuple(asio::use_awaitable));
+  if (std::get<0>(waited)) co_return Error(errc::cancelled, "wait for the disk");
+  co_return Result<void>{};
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,102 @@
+#include "base/programs.hpp"
+
+#include <fmt/format.h>
+
+#include <charconv>
+#include <chrono>
+#include <cstdlib>
+#include <filesystem>
+#include <fstream>
+#include <string_view>
+
+#include "../../runtime/host_programs.hpp"
+#include "base/answer_due.hpp"
+#include "base/files.hpp"
+#include "spilo/pg/command.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+// Whether the agent and the guard would not recognise the processes of this program: see
+// runs_postgres() in guard/end_server.cpp. A script is accepted, because it runs another program.
+bool has_unknown_name(const std::filesystem::path& program) {
+  char magic[4] = {};
+  std::ifstream(program, std::ios::binary).read(magic, sizeof magic);
+  std::error_code error;
+  const auto target = std::filesystem::canonical(program, error).filename().string();
+  if (error || std::string_view(magic, sizeof magic) != "\177ELF") return false;
+  for (const char* name : {"postgres", "postmaster"})
+    if (target.find(name) != std::string::npos || program.filename().string().starts_with(name))
+      return false;
+  return true;
+}
+
+}  // namespace
+
+std::string Programs::path(const std::string& name) const {
+  const auto renamed = options_.bin_name.find(name);
+  const auto& file = renamed != options_.bin_name.end() ? renamed->second : name;
+  if (options_.bin_dir.empty() || file.find('/') != std::string::npos) return file;
+  return options_.bin_dir + "/" + file;
+}
+
+std::string Programs::full_path(const std::string& name) const {
+  auto file = path(name);
+  if (file.find('/') != std::string::npos) return from_root(file);
+  const auto found = find_executable(file, own_search_path());
+  return found.empty() ? file : from_root(found);
+}
+
+Async<int> Programs::ask_major() const {
+  Command command(path("postgres"));
+  command.arg("--version");
+  const auto outcome = co_await run_program(clock_, command, answer_due(clock_, options_, 5s));
+  if (outcome.has_error()) co_return outcome.error().in("set bin_dir or PATH");
+  // The output is like "postgres (PostgreSQL) 15.14 (Debian …)".
+  const std::string_view text = outcome->output;
+  const auto mark = text.find("(PostgreSQL) ");
+  int version = 0;
+  if (mark != std::string_view::npos)
+    std::from_chars(text.data() + mark + 13, text.data() + text.size(), version);
+  if (!outcome->ok() || version == 0)
+    co_return Error(errc::unsupported,
+                    fmt::format("{} --version: {}", command.argv[0], outcome->last_words()));
+  co_return version;
+}
+
+Async<void> Programs::look() {
+  const auto version = co_await ask_major();
+  if (version.has_error()) co_return version.error();
+  if (auto problem = postgres_version_problem(*version); !problem.empty())
+    co_return Error(errc::unsupported, std::move(problem));
+  if (has_unknown_name(path("postgres")))
+    co_return Error(errc::unsupported,
+                    fmt::format("the guard can't end a server that runs as {}. Create a link named "
+                                "postgres to this program, and set bin_name.postgres to that link",
+                                path("postgres")));
+  Command rewind(path("pg_rewind"));
+  rewind.arg("--version");
+  const auto rewinds = co_await run_program(clock_, rewind, answer_due(clock_, options_, 5s));
+  if (rewinds.has_error() && rewinds.error().is(errc::cancelled)) co_return rewinds.error();
+  // If pg_rewind does not answer in time, it is installed, and only its disk is slow. The agent
+  // does not check this again later, so do not record pg_rewind as missing.
+  has_pg_rewind_ = rewinds.has_value() ? rewinds->ok() : rewinds.error().is(errc::timed_out);
+  major_ = *version;
+  co_return Result<void>{};
+}
+
+bool Programs::fit(const std::string& version) {
+  fit_ = major_ != 0 && std::atoi(version.c_str()) == major_;
+  return fit_;
+}
+
+void Programs::forget_moved(bool server_runs) {
+  if (!moved_ || (server_runs && fit_)) return;
+  moved_ = fit_ = false;
+  major_ = 0;
+  ++changes_;
+}
+
+}  // namespace spilo::pg

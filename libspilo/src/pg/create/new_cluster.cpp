@@ -1,0 +1,189 @@
+#include "create/new_cluster.hpp"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <chrono>
+#include <string_view>
+#include <vector>
+
+#include "base/answer_due.hpp"
+#include "base/files.hpp"
+#include "datadir/writers.hpp"
+#include "settings/settings.hpp"
+#include "spilo/pg/command.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+bool initdb_refuses(std::string_view name) {
+  for (const char* taken : {"pgdata", "nosync", "no-sync", "pwfile", "sync-only", "version"})
+    if (name == taken) return true;
+  return false;
+}
+
+std::string set_role(const Credentials& account, std::string_view attributes, bool exists) {
+  // In a backup, the password that this statement replaces may have expired.
+  const bool renews = exists && !account.password.empty();
+  return fmt::format("{} ROLE {} WITH {}{}{}",
+                     exists ? "ALTER" : "CREATE",
+                     sql_identifier(account.username),
+                     attributes,
+                     account.password.empty() ? "" : " PASSWORD " + sql_literal(account.password),
+                     renews ? " VALID UNTIL 'infinity'" : "");
+}
+
+}  // namespace
+
+Async<void> NewCluster::run_initdb() {
+  auto cleaned = co_await copy_.clean_leftovers();
+  if (cleaned.has_error()) co_return cleaned.error();
+  auto marked = copy_.mark_building();
+  if (marked.has_error()) co_return marked.error();
+  Command command(programs_.path("initdb"));
+  // By default, initdb lets every local user log in. The options from the configuration follow
+  // later and can override this, even for local or for TCP connections alone.
+  if (!options_.superuser.password.empty()) command.arg("--auth=scram-sha-256");
+  bool auth_given = false;
+  for (const auto& [name, value] : options_.initdb) {
+    if (initdb_refuses(name)) {
+      log_.warning("bootstrap.initdb.{} is not used: libspilo sets this option itself", name);
+      continue;
+    }
+    auth_given = auth_given || name.starts_with("auth");
+    // If the configured WAL directory still has files of an interrupted attempt, use another
+    // directory.
+    const auto given = name == "waldir" ? copy_.free_place(value) : value;
+    command.arg(given.empty() ? "--" + name : fmt::format("--{}={}", name, given));
+  }
+  const auto password_file = places_.new_dir() + ".pw";
+  if (!options_.superuser.username.empty())
+    command.arg("--username=" + options_.superuser.username);
+  if (!options_.superuser.password.empty()) {
+    auto written = write_file(password_file, options_.superuser.password + "\n", 0600);
+    if (written.has_error()) co_return written.error();
+    command.arg("--pwfile=" + password_file);
+  }
+  if (options_.superuser.password.empty() && !auth_given && options_.pg_hba.empty() &&
+      options_.bootstrap_pg_hba.empty())
+    log_.warning(
+        "every user of this machine can log in to the new cluster as a superuser: set "
+        "postgresql.authentication.superuser.password, or pg_hba");
+  command.arg("--pgdata=" + places_.new_dir());
+  command.env("LC_MESSAGES", "C");
+  say_("initdb");
+  const auto outcome = co_await run_program(clock_, command, clock_.now() + 10min);
+  ::unlink(password_file.c_str());
+  if (outcome.has_error()) co_return outcome.error();
+  if (!outcome->ok())
+    co_return Error(errc::command_failed,
+                    fmt::format("initdb ended with {}: {}", outcome->how(), outcome->last_words()));
+  co_return Result<void>{};
+}
+
+Async<void> NewCluster::create_users() {
+  say_("creating users");
+  const auto file = postmaster_.live();
+  if (!file) co_return Error(errc::unavailable, "PostgreSQL ended before its users were created");
+  auto opened = co_await Connection::open(
+      clock_, session_.params(*file, true), answer_due(clock_, options_, 10s));
+  if (opened.has_error()) co_return opened.error().in("create users");
+  const auto connection = std::move(*opened);
+  // A login compares the bytes of names and passwords, so the server must not convert them here. Only
+  // a single-byte encoding accepts all bytes.
+  const std::string keep_bytes =
+      "SELECT set_config('client_encoding', 'SQL_ASCII', false) "
+      "WHERE pg_encoding_max_length(pg_char_to_encoding(getdatabaseencoding())) = 1";
+  const auto kept = co_await connection->query(keep_bytes, answer_due(clock_, options_, 10s));
+  if (kept.has_error()) co_return kept.error().in("create users");
+  // Do not let a DO block choose between CREATE and ALTER: after an error, the server would log its
+  // statement, with the password. So the agent first asks which roles exist.
+  const auto known = [](const Credentials& account) {
+    return fmt::format("EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = {})",
+                       sql_literal(account.username));
+  };
+  const auto question = fmt::format("SELECT {}, {}, {}",
+                                    known(options_.superuser),
+                                    known(options_.replication),
+                                    known(options_.rewind));
+  const auto roles = co_await connection->query(question, answer_due(clock_, options_, 10s));
+  if (roles.has_error()) co_return roles.error().in("create users");
+  std::vector<std::string> statements;
+  // These settings keep passwords out of the server's log. Commits must not wait for a standby,
+  // because none exists yet. A backup's DDL triggers must not refuse the grants.
+  for (const char* setting : {"log_statement=none",
+                              "log_min_duration_statement=-1",
+                              "log_min_error_statement=panic",
+                              "log_min_duration_sample=-1",
+                              "log_transaction_sample_rate=0",
+                              "synchronous_commit=local",
+                              "session_replication_role=replica"}) {
+    const std::string_view text = setting;
+    const auto equals = text.find('=');
+    statements.push_back(
+        fmt::format("SET {} = '{}'", text.substr(0, equals), text.substr(equals + 1)));
+  }
+  // initdb has created the superuser with the configured password. But in a restored cluster, the
+  // superuser still has the password from the time of the backup, so set the configured one.
+  if (session_.is_private() && !options_.superuser.username.empty() &&
+      !options_.superuser.password.empty())
+    statements.push_back(set_role(options_.superuser, "SUPERUSER LOGIN", roles->is_true(0, 0)));
+  if (!options_.replication.username.empty() &&
+      options_.replication.username != options_.superuser.username)
+    statements.push_back(set_role(options_.replication, "LOGIN REPLICATION", roles->is_true(0, 1)));
+  if (!options_.rewind.username.empty() &&
+      options_.rewind.username != options_.superuser.username) {
+    const bool replicates = options_.rewind.username == options_.replication.username;
+    statements.push_back(set_role(options_.rewind,
+                                  replicates ? "LOGIN REPLICATION" : "LOGIN",
+                                  replicates || roles->is_true(0, 2)));
+    const auto name = sql_identifier(options_.rewind.username);
+    for (const char* function : {"pg_ls_dir(text, boolean, boolean)",
+                                 "pg_stat_file(text, boolean)",
+                                 "pg_read_binary_file(text)",
+                                 "pg_read_binary_file(text, bigint, bigint, boolean)"})
+      statements.push_back(
+          fmt::format("GRANT EXECUTE ON FUNCTION pg_catalog.{} TO {}", function, name));
+  }
+  for (const auto& statement : statements) {
+    const auto done = co_await connection->query(statement, answer_due(clock_, options_, 10s));
+    if (done.has_error()) co_return done.error().in("create users");
+  }
+  co_return Result<void>{};
+}
+
+Async<void> NewCluster::run_post_bootstrap() {
+  if (options_.post_bootstrap.empty()) co_return Result<void>{};
+  const auto words = split_command_line(options_.post_bootstrap);
+  if (!words || words->empty())
+    co_return Error(errc::invalid_argument,
+                    "bootstrap.post_bootstrap: a quote is not closed: " + options_.post_bootstrap);
+  const auto file = postmaster_.live();
+  if (!file) co_return Error(errc::unavailable, "PostgreSQL ended before post_bootstrap");
+  const auto params = session_.params(*file, true);
+  std::vector<Assignment> pairs;
+  for (const char* key : {"host", "port", "user", "dbname", "sslmode"})
+    if (const auto* value = params.find(key)) pairs.emplace_back(key, *value);
+  Command command;
+  command.argv = *words;
+  command.arg(conninfo_text(pairs));
+  command.env("PGPASSFILE", places_.passfile());
+  command.env("PGOPTIONS", "-c synchronous_commit=local -c statement_timeout=0");
+  // The script outlives an agent that is killed. With this mark, the next agent ends it.
+  command.env(writes_to, post_bootstrap_mark(places_.data_dir()));
+  say_("running post_bootstrap");
+  // The script might load a large dump, so its time limit is a week. It is also ended if the lease
+  // expires or the agent stops.
+  const auto outcome =
+      co_await run_program(clock_, command, clock_.now() + std::chrono::hours(7 * 24));
+  if (outcome.has_error()) co_return outcome.error().in("post_bootstrap");
+  if (!outcome->ok())
+    co_return Error(
+        errc::command_failed,
+        fmt::format("post_bootstrap ended with {}: {}", outcome->how(), outcome->last_words()));
+  co_return Result<void>{};
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,147 @@
+#include "spilo/pg/control_file.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <array>
+#include <cerrno>
+#include <cstring>
+
+#include "base/bytes.hpp"
+
+namespace spilo::pg {
+namespace {
+
+// Returns the offset of the checksum in pg_control. 0: this pg_control_version is unknown.
+// PostgreSQL 18 has one more field before the checksum. All other offsets that are used here are
+// the same in PostgreSQL 13 to 18.
+constexpr std::size_t checksum_offset(std::uint32_t version) noexcept {
+  return version == 1300 || version == 1700 ? 288 : version == 1800 ? 292 : 0;
+}
+
+constexpr std::array<std::string_view, 7> states = {"starting up",
+                                                    "shut down",
+                                                    "shut down in recovery",
+                                                    "shutting down",
+                                                    "in crash recovery",
+                                                    "in archive recovery",
+                                                    "in production"};
+
+constexpr std::array<std::uint32_t, 256> make_crc_table() {
+  std::array<std::uint32_t, 256> table{};
+  for (std::uint32_t i = 0; i < 256; ++i) {
+    std::uint32_t value = i;
+    for (int bit = 0; bit < 8; ++bit) value = (value & 1) ? (value >> 1) ^ 0x82F63B78U : value >> 1;
+    table[i] = value;
+  }
+  return table;
+}
+
+Result<std::string> read_bytes(const std::string& path) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) {
+    const auto code = errno == ENOENT ? errc::not_found : errc::denied;
+    return Error(code, fmt::format("open {}: {}", path, std::strerror(errno)));
+  }
+  std::string bytes(8192, '\0');
+  const auto got = ::read(fd, bytes.data(), bytes.size());
+  const int problem = errno;
+  ::close(fd);
+  if (got < 0) return Error(errc::denied, fmt::format("read {}: {}", path, std::strerror(problem)));
+  bytes.resize(static_cast<std::size_t>(got));
+  return bytes;
+}
+
+}  // namespace
+
+std::uint32_t crc32c(std::string_view bytes) noexcept {
+  static constexpr auto table = make_crc_table();
+  std::uint32_t crc = 0xFFFFFFFFU;
+  for (const char c : bytes) crc = table[(crc ^ static_cast<unsigned char>(c)) & 0xFF] ^ (crc >> 8);
+  return crc ^ 0xFFFFFFFFU;
+}
+
+Result<ControlData> parse_control_file(std::string_view bytes) {
+  constexpr std::size_t size_min = 296;
+  if (bytes.size() < size_min)
+    return Error(errc::protocol, fmt::format("pg_control has only {} bytes", bytes.size()));
+  const auto version = at<std::uint32_t>(bytes, 8);
+  const auto crc_offset = checksum_offset(version);
+  if (crc_offset == 0)
+    return Error(
+        errc::unsupported,
+        fmt::format("pg_control has version {}, of a PostgreSQL that is not known here: 13 "
+                    "to 18 are",
+                    version));
+  if (at<std::uint32_t>(bytes, crc_offset) != crc32c(bytes.substr(0, crc_offset)))
+    return Error(errc::protocol, "pg_control has a wrong checksum");
+  const auto state = at<std::uint32_t>(bytes, 16);
+  if (state >= states.size())
+    return Error(errc::protocol, fmt::format("pg_control has the unknown state {}", state));
+  ControlData data;
+  data.system_id = SystemId(std::to_string(at<std::uint64_t>(bytes, 0)));
+  data.catalog_version = at<std::uint32_t>(bytes, 12);
+  data.state = states.at(state);
+  data.written = at<std::int64_t>(bytes, 24);
+  data.checkpoint = Lsn{at<std::uint64_t>(bytes, 32)};
+  data.redo = Lsn{at<std::uint64_t>(bytes, 40)};
+  data.timeline = TimelineId{at<std::uint32_t>(bytes, 48)};
+  data.prev_timeline = TimelineId{at<std::uint32_t>(bytes, 52)};
+  data.min_recovery_point = Lsn{at<std::uint64_t>(bytes, 136)};
+  data.min_recovery_timeline = TimelineId{at<std::uint32_t>(bytes, 144)};
+  // From PostgreSQL 15 on, a stop during crash recovery leaves the state of a stopped standby, but no minimum recovery point.
+  // The data files are still those of a crashed primary: they depend on all its WAL.
+  if (data.shut_down_in_recovery() && data.min_recovery_point == Lsn{})
+    data.state = "in crash recovery";
+  data.backup_start = Lsn{at<std::uint64_t>(bytes, 152)};
+  data.minimal_wal = at<std::int32_t>(bytes, 172) == 0;
+  data.wal_log_hints = at<std::uint8_t>(bytes, 176) != 0;
+  data.max_connections = at<std::int32_t>(bytes, 180);
+  data.max_worker_processes = at<std::int32_t>(bytes, 184);
+  data.max_wal_senders = at<std::int32_t>(bytes, 188);
+  data.max_prepared_xacts = at<std::int32_t>(bytes, 192);
+  data.max_locks_per_xact = at<std::int32_t>(bytes, 196);
+  data.wal_block_size = at<std::uint32_t>(bytes, 224);
+  data.wal_segment_size = at<std::uint32_t>(bytes, 228);
+  data.checksums = at<std::uint32_t>(bytes, 252) != 0;
+  return data;
+}
+
+Result<ControlData> read_control_file(const std::string& data_dir) {
+  // The server overwrites the file in place, so a read might get a mixture of old and new bytes.
+  // The checksum shows this. Then read again.
+  Result<ControlData> parsed = Error(errc::protocol);
+  for (int attempt = 0; attempt < 5; ++attempt) {
+    auto bytes = read_bytes(data_dir + "/global/pg_control");
+    if (bytes.has_error()) return bytes.error();
+    parsed = parse_control_file(*bytes);
+    if (parsed.has_value() || !parsed.error().is(errc::protocol)) break;
+  }
+  if (parsed.has_error()) return parsed.error().in(data_dir + "/global/pg_control");
+  return parsed;
+}
+
+Lsn checkpoint_record_end(const ControlData& data) noexcept {
+  // A checkpoint record consists of the XLogRecord header, the short data header and CheckPoint.
+  constexpr std::uint64_t record = 24 + 2 + 88;
+  constexpr std::uint64_t short_header = 24;
+  constexpr std::uint64_t long_header = 40;
+  if (data.wal_block_size == 0 || data.wal_segment_size == 0) return Lsn{};
+  std::uint64_t position = to_int(data.checkpoint);
+  if (position == 0) return Lsn{};
+  std::uint64_t left = record;
+  for (;;) {
+    const std::uint64_t room = data.wal_block_size - position % data.wal_block_size;
+    if (left <= room) {
+      position += left;
+      break;
+    }
+    left -= room;
+    position += room;
+    position += position % data.wal_segment_size == 0 ? long_header : short_header;
+  }
+  return Lsn{(position + 7) & ~std::uint64_t{7}};
+}
+
+}  // namespace spilo::pg

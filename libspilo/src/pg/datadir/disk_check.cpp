@@ -1,0 +1,80 @@
+#include "datadir/disk_check.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <boost/asio/dispatch.hpp>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "spilo/runtime/with_deadline.hpp"
+
+namespace spilo::pg {
+namespace asio = boost::asio;
+namespace {
+
+// Ignores errors, because the agent will read the file itself and report them. This read only shows
+// whether the disk hangs.
+void touch(const std::string& path) noexcept {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (fd < 0) return;
+  char buffer[8192];
+  while (::read(fd, buffer, sizeof buffer) > 0) {
+  }
+  ::close(fd);
+}
+
+}  // namespace
+
+Async<void> DiskCheck::answers(TimePoint deadline) {
+  if (!looking_) {
+    std::vector<std::string> paths;
+    const auto& dir = places_.data_dir();
+    for (const char* file :
+         {"/PG_VERSION", "/postmaster.pid", "/global/pg_control", "/standby.signal"})
+      paths.push_back(dir + file);
+    for (const auto* marker :
+         {&places_.copying_marker(), &places_.creating_marker(), &places_.rewinding_marker()})
+      paths.push_back(*marker);
+    const auto touch_all = [paths = std::move(paths)] {
+      for (const auto& path : paths) touch(path);
+    };
+    looking_ = start_disk_work(background_.executor(), touch_all);
+    // Without a free file descriptor or thread, assume that the disk answers.
+    if (!looking_) co_return Result<void>{};
+  }
+  const auto look = looking_;
+  const auto came = co_await with_deadline(clock_, deadline, wait_for(look));
+  if (came.has_value()) {
+    if (looking_ == look) looking_.reset();
+    co_return Result<void>{};
+  }
+  if (came.error().is(errc::cancelled)) co_return came.error();
+  if (came.error().is(errc::timed_out) && !late_look_awaited_) {
+    late_look_awaited_ = true;
+    look->async_wait(
+        asio::posix::stream_descriptor::wait_read,
+        [this, look, owner = background_.owner()](const boost::system::error_code& ec) {
+          const auto held = owner.lock();
+          if (ec || !held || background_.closed()) return;
+          late_look_awaited_ = false;
+          if (looking_ == look) looking_.reset();
+          background_.changed();
+        });
+  }
+  co_return Error(
+      came.error().code(),
+      fmt::format("the file system of data_dir {} does not answer", places_.data_dir()));
+}
+
+void DiskCheck::stop() {
+  if (!looking_) return;
+  asio::dispatch(background_.executor(), [look = std::exchange(looking_, nullptr)] {
+    boost::system::error_code ignored;
+    look->cancel(ignored);
+  });
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,304 @@
+// Collects the facts for decide_rejoin(), from the files of this server and from its upstream.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "impl.hpp"
+#include "wal/log_end.hpp"
+#include "wal/wal_files.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+// The WAL may be on a volume of its own.
+bool wal_is_mounted(const std::string& data_dir) {
+  const auto wal = without_links(data_dir + "/pg_wal");
+  return exists(wal + "/archive_status") && missing_mount_of(wal).empty();
+}
+
+// Returns the name of the upstream's complete segment with the WAL just before `end`. If a timeline
+// ends within a segment, only a later timeline completes that segment.
+std::string complete_segment(const RejoinFacts& facts, Lsn end) {
+  const std::uint64_t size = facts.local.wal_segment_size;
+  const auto last = to_int(end) - 1;
+  const auto& history = facts.upstream_history;
+  const auto found = std::ranges::find_if(
+      history, [&](const TimelineEnd& line) { return to_int(line.end) / size > last / size; });
+  const auto timeline = found != history.end() ? found->timeline : facts.upstream_timeline;
+  return fmt::format("{:08X}{}", to_int(timeline), segment_with(Lsn{last}, size));
+}
+
+}  // namespace
+
+Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeView* live) {
+  RejoinFacts facts;
+  facts.full_copy_wanted = task.force;
+  if (facts.full_copy_wanted) co_return facts;  // whatever the files are, even unreadable
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error()) co_return control.error();
+  facts.local = *control;
+  // A stalled server can report the timeline that it has only asked for. So after its stop, use only
+  // its files.
+  if (live != nullptr && (postmaster.live() || !replay.stalled())) {
+    // Use the replay position that the running server has reported. The control file has only the
+    // position of the last restartpoint. But once the server is down, only its files count.
+    if (postmaster.live())
+      facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
+    // The server may have reached the next timeline since its report.
+    facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live->timeline);
+  }
+  facts.unfinished_rewind = data.mixed_files();
+  facts.losses = task.losses;
+  facts.granted_timeline = task.granted_timeline;
+  facts.from_before_loss = task.from_before_loss;
+  facts.was_member = seen && !seen->remembered.origin.empty();
+  facts.is_backup = exists(options.data_dir + "/backup_label");
+  facts.lacks_wal =
+      facts.is_backup && !control->was_in_recovery() && !has_wal(options.data_dir, control->redo);
+  facts.cannot_replay = live != nullptr && cannot_replay;
+  facts.wal_gone = wal_gone;
+  // The setting that allows full copies does not apply if the upstream is an external server: that
+  // server might lack this cluster's data.
+  facts.copy_allowed = configuration.settings().copy_on_diverged_timelines && !task.upstream.remote;
+  if (task.upstream.remote) facts.removable = dynamic.maximum_lag_on_failover;
+  // A site that has lost its store may have been created anew, as a copy of the other site.
+  if (!task.upstream.remote && dynamic.standby_cluster && task.from_before_loss)
+    facts.removable = 0;
+  const bool was_standby = control->was_in_recovery() && !facts.is_backup;
+  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+  // A standby that waits for a primary can't report its position. The agent stops it after the replay.
+  // The standby's control file then has the end of the WAL, unless the WAL has grown since.
+  const bool replayed = replayed_timeline == line && control->clean() &&
+                        control->min_recovery_point >= replayed_end &&
+                        log_end(options.data_dir, *control) == replayed_log_end;
+  facts.end_unknown = live == nullptr && was_standby && !replayed;
+  if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
+      (control->min_recovery_timeline > control->timeline || !control->clean()))
+    facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
+  facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
+                          (control->wal_log_hints || control->checksums);
+  facts.rewind_needs_checkpoint = programs.major() < 16;
+  facts.copy_configured = configuration.settings().copy_on_diverged_timelines;
+  const bool was_primary = !control->was_in_recovery();
+  if (was_primary && !control->clean()) {
+    auto end = co_await own_log.find_end(*control, clock.now() + 10s);
+    if (end.has_value()) facts.local_wal_end = *end;
+    // The WAL of a backup usually ends with a complete segment, so find_end() has no result. A crash
+    // recovery would find the end, but would also write WAL that the upstream lacks.
+    if (!facts.local_wal_end && facts.is_backup && !facts.lacks_wal)
+      facts.local_wal_end =
+          std::max(checkpoint_record_end(*control), log_end(options.data_dir, *control));
+  }
+  const auto history =
+      read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(line)));
+  if (history.has_error() && !history.error().is(errc::not_found)) co_return history.error();
+  if (history.has_value()) facts.local_history = parse_timeline_history(*history);
+  if (to_int(line) > 1 && facts.local_history.empty())
+    log.warning(
+        "the history file of our timeline {} is missing or unusable, so only the timeline's number "
+        "can be compared",
+        to_int(line));
+  // A former primary can compare its history only with a server whose promotion is complete. Wait
+  // up to 10 s for that.
+  const auto patience = clock.now() + 10s;
+  Duration pause = 5ms;
+  for (;;) {
+    // A replica does not need the upstream's answer, because it can serve reads without an
+    // upstream. The upstream's machine might be gone for good.
+    const bool needs_answer = was_primary || facts.unfinished_rewind;
+    // A running replica can wait longer for an external server, which may be far away.
+    const bool waits = needs_answer || (task.upstream.remote && live != nullptr);
+    const auto deadline = answer_due(waits ? Duration(5s) : Duration());
+    const auto state = co_await others.ask(task.upstream, deadline);
+    if (state.has_error() && needs_answer) co_return state.error();
+    if (state.has_error()) {
+      facts.upstream_problem = state.error().text();
+      break;
+    }
+    // A fenced former primary is the best host of a list while its successor is down. A rewind to that
+    // host would remove the successor's commits.
+    if (state->read_only && !state->in_recovery && state->timeline < line && !needs_answer &&
+        !task.upstream.own_history) {
+      facts.upstream_problem =
+          "the only primary that answers is read-only, and has an older timeline. Start its "
+          "successor, or add the successor to standby_cluster.host";
+      break;
+    }
+    facts.upstream_system_id = state->system_id;
+    facts.upstream_timeline = state->timeline;
+    facts.upstream_flush = state->flush;
+    if (task.upstream.remote) outside_end = state->flush;
+    facts.upstream_in_recovery = state->in_recovery;
+    facts.standby_cluster = dynamic.standby_cluster && !task.keeps_newer_timeline;
+    facts.upstream_history = state->history;
+    // In a standby cluster, do not wait for a promotion. No member is promoted there, and the
+    // external server might be promoted much later.
+    if (!was_primary || !state->in_recovery || dynamic.standby_cluster) break;
+    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (clock.now() >= patience)
+      co_return Error(errc::unavailable,
+                      fmt::format("rejoin: {} is not a primary yet, and a former primary can "
+                                  "compare its history only with a primary",
+                                  task.upstream.name.str()));
+    co_await sleep_until(clock, clock.now() + pause);
+    pause = std::min<Duration>(pause * 2, 100ms);
+  }
+  // The leader of a standby cluster has less WAL than this replica. The leader may only lag, or an operator
+  // has replaced its data with those of a restored external server. Only that server's position tells which.
+  const auto our_end = facts.local.min_recovery_point;
+  if (live != nullptr && !task.upstream.remote && facts.upstream_in_recovery &&
+      facts.upstream_timeline == line && facts.upstream_flush < our_end &&
+      dynamic.standby_cluster && !dynamic.standby_cluster->host.empty()) {
+    ha::Upstream external;
+    external.name = NodeName(dynamic.standby_cluster->host);
+    external.conn_url = dynamic.standby_cluster->conninfo();
+    external.remote = true;
+    const auto there = co_await others.ask(external, answer_due(5s), false);
+    facts.external_lacks_end = there.has_value() && !there->in_recovery &&
+                               there->system_id == control->system_id && there->timeline == line &&
+                               facts.upstream_flush <= there->flush && there->flush < our_end;
+  }
+  // A copy that is not consistent yet needs all its WAL.
+  if (was_standby && control->backup_start == Lsn{} && !postmaster.live())
+    facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);
+  // An incomplete record has no data that an operator could keep.
+  if (facts.surplus && replay.waits_at_end_of(live, facts.upstream_history) == line)
+    facts.removable.reset();
+  if (facts.upstream_problem.empty() && needs_proof(facts)) {
+    const auto same = co_await upstream_log.has_our_checkpoint(task.upstream, *control);
+    if (same.has_error()) co_return same.error();
+    facts.has_our_checkpoint = *same;
+  }
+  // After a crash, this server's WAL goes on after its checkpoint. So the checkpoint alone does not
+  // prove that the upstream has the rest, too.
+  const bool proves_part = facts.has_our_checkpoint && !control->clean();
+  if (!facts.upstream_problem.empty() || (needs_proof(facts) && !proves_part)) co_return facts;
+  const auto common = common_log(facts);
+  const auto step = decide_rejoin(facts).step;
+  // A running replica connects to a new upstream immediately, without a comparison of their WAL. If
+  // their WAL differs, the replica can't stream, and the next rejoin compares it.
+  // Data from before a loss of the store are always compared: the stream would overwrite their WAL.
+  const bool connects = live != nullptr && !follows(task.upstream) && step == RejoinStep::follow &&
+                        (!facts.from_before_loss || facts.losses.empty());
+  if (!common || connects) co_return facts;
+  bool compared = false;
+  const auto same = co_await upstream_log.is_same(task.upstream, *common, &compared);
+  // If the WAL can't be compared now, the replica can still try to follow, or disconnect from an external
+  // server that lacks its data. All other steps need the result of the comparison.
+  const bool leaves = step == RejoinStep::keep && task.upstream.remote;
+  if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
+  facts.begun_twice = same.has_value() && !*same;
+  // If the upstream has removed this WAL, a former primary continues with the archive's segment.
+  // PostgreSQL would not notice that this segment has another shutdown checkpoint at our position.
+  if (was_primary && !compared && !facts.begun_twice && !task.upstream.remote &&
+      configuration.restores() && control->wal_segment_size != 0) {
+    const auto file = complete_segment(facts, common->at);
+    const auto segment = co_await archived_file(file, 30s);
+    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    facts.begun_twice = segment && upstream_log.differs_from(*segment, *control, common->at);
+  }
+  // If the server can't replay the received WAL, that WAL may have overwritten its own.
+  // Equal bytes then prove nothing.
+  facts.same_log = same.has_value() && *same && compared && !facts.cannot_replay;
+  co_return facts;
+}
+
+// Sets `wal_gone`, `needs_archive` and `cannot_replay` for a standby that has just reported `live`.
+boost::asio::awaitable<void> PgController::Impl::find_stream_problem(ha::Upstream upstream,
+                                                                     const NodeView* live) {
+  bool refused = false;
+  if (!live->streaming && follows(upstream)) {
+    const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
+    const bool gone = removed.has_value() && *removed;
+    needs_archive = configuration.restores() && gone;
+    // While the server replays the WAL that it already has, it does not ask for more. So it does not
+    // matter yet whether the upstream has removed WAL.
+    // The upstream also removes WAL that it has sent. The server may have connected since its report.
+    refused = gone && !live->replays && !has_streaming_receiver(postmaster.pid());
+  }
+  wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
+  if (live->streaming || live->replays || live->replay_paused) co_return;
+  // PostgreSQL soon ends a WAL receiver whose WAL it can't replay.
+  if (start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s) co_return;
+  // `live` does not count the WAL of a stalled replay as received.
+  const auto answer = co_await session.ask("SELECT pg_last_wal_receive_lsn()", answer_due());
+  const auto control = read_control_file(options.data_dir);
+  if (answer.has_error() || control.has_error()) co_return;
+  const auto received = parse_lsn(answer->text(0, 0)).value_or(Lsn{});
+  if (!has_next_record(options.data_dir, *control, live->replayed, received)) co_return;
+  // The startup process may only sleep for wal_retrieve_retry_interval.
+  wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  cannot_replay = replay.refuses_log(*live, clock.now());
+}
+
+// Whether this standby can't finish its start, because its upstream has removed WAL that it lacks.
+// Such a server accepts no connections, so only its files tell the position.
+// `end`: the position at which a standby with consistent data waits; otherwise 0.
+boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream upstream,
+                                                                    Lsn end) {
+  if (!wal_is_mounted(options.data_dir)) co_return false;
+  auto gap = gap_before_start(options.data_dir);
+  const auto control = read_control_file(options.data_dir);
+  if (!gap && control.has_value()) {
+    const auto last = log_end(options.data_dir, *control);
+    // The rule started-alone stops a standby that waits on an older timeline than the leader's. If its
+    // WAL has not grown since, the standby would wait at the same position again.
+    if (!postmaster.live() && replayed_timeline != TimelineId{} && last == replayed_log_end)
+      gap = replayed_end;
+    // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
+    // after its own.
+    if (control->backup_start != Lsn{}) gap = last;
+  }
+  if (end != Lsn{}) gap = end;
+  if (!gap || *gap == Lsn{}) co_return false;
+  const auto removed = co_await upstream_log.has_removed(upstream, *gap);
+  // The server may have received this WAL meanwhile.
+  if (postmaster.live() && has_streaming_receiver(postmaster.pid())) co_return false;
+  NodeView position;
+  position.replayed = *gap;
+  const bool refused = removed.has_value() && *removed;
+  co_return replay.lacks_wal(position, refused, configuration.restores(), clock.now());
+}
+
+Async<void> PgController::Impl::may_copy_outside(ha::Task task) {
+  const auto own = read_control_file(options.data_dir);
+  const auto there = co_await others.ask(task.upstream, answer_due(5s), false);
+  if (there.has_error() && postmaster.live())
+    co_return Error(errc::unavailable, "rejoin: " + there.error().detail());
+  if (own.has_error()) co_return Result<void>{};
+  if (there.has_value() && there->system_id != own->system_id)
+    co_return Error(errc::command_failed,
+                    fmt::format("{} has another cluster's data, so the data here are kept. Check "
+                                "`standby_cluster`, or build this site anew with `spiloctl "
+                                "remove` and empty data directories",
+                                task.upstream.name.str()));
+  if (!task.keeps_wal) co_return Result<void>{};
+  // Compare the positions now: the last comparison may be old, and a WAL receiver also streams from
+  // a server that has less WAL of the same segment.
+  Result<NodeView> view = Error(errc::unavailable);
+  if (postmaster.live()) view = co_await observe_now(answer_due());
+  const NodeView* running = view.has_value() && view->running() ? &*view : nullptr;
+  task.force = false;
+  const auto facts = co_await rejoin_facts(task, running);
+  if (facts.has_error()) co_return facts.error().in("rejoin");
+  if (!facts->upstream_problem.empty())
+    co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
+  const auto ours = give_way_facts(*facts);
+  // WAL that this standby has not replayed yet counts, too.
+  const auto end = std::max(
+      ours.end,
+      running != nullptr ? running->end_of_wal_files() : log_end(options.data_dir, facts->local));
+  const auto common =
+      find_divergence(ours.timeline, ours.history, ours.outside_timeline, ours.outside_history);
+  if (common && common->timeline == ours.timeline &&
+      std::min(common->at, ours.outside_flush) >= end)
+    co_return Result<void>{};
+  co_return Error(errc::command_failed,
+                  fmt::format("{} lacks WAL of this server, so the data here are kept. To delete "
+                              "them, repeat the command with --force",
+                              task.upstream.name.str()));
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,92 @@
+// Frees the replay of a standby from queries and from a WAL archive that hold it up.
+#include <fmt/format.h>
+
+#include <csignal>
+#include <string_view>
+
+#include "base/files.hpp"
+#include "impl.hpp"
+#include "wal/restore_calls.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+// Ends the sessions that the startup process waits for. If it waits for a lock, pg_locks shows their
+// locks. If it waits for a snapshot or a buffer, PostgreSQL does not report the sessions. So end the
+// one with the oldest snapshot, and repeat this until the startup process goes on.
+constexpr const char* end_blockers = R"(
+WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type = 'startup'),
+  blockers AS (
+    SELECT held.pid FROM startup JOIN pg_locks wanted ON wanted.pid = startup.pid
+      JOIN pg_locks held USING (locktype, database, relation)
+      WHERE NOT wanted.granted AND held.granted AND held.pid <> startup.pid
+    UNION
+    (SELECT a.pid FROM startup, pg_stat_activity a
+      WHERE startup.wait_event IN ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace',
+          'BufferPin') AND a.backend_type = 'client backend' AND a.backend_xmin IS NOT NULL
+        AND a.pid <> pg_backend_pid()
+      ORDER BY age(a.backend_xmin) DESC LIMIT 1))
+SELECT pid FROM blockers WHERE pg_terminate_backend(pid))";
+
+}  // namespace
+
+// Queries on a standby can hold up its replay: for max_standby_streaming_delay, by default 30 s, or
+// without a limit. PostgreSQL waits for them even during a promotion, while no client can write.
+Async<bool> PgController::Impl::end_blocking_sessions(Connection* connection, TimePoint deadline) {
+  const auto ended = co_await connection->query(end_blockers, deadline);
+  if (ended.has_error()) co_return ended.error();
+  // A session may need some time to end.
+  for (std::size_t row = 0; row < ended->all().size(); ++row)
+    if (ended_sessions.emplace(ended->text(row, 0)).second)
+      log.warning("the session of process {} held up the replay, and was ended",
+                  ended->text(row, 0));
+  co_return !ended->empty();
+}
+
+// Ends all clients' sessions that are not idle if the replay waits for a lock. New sessions may wait
+// behind it, for example if a backup by pg_dump has read pg_class. Then the agent can't ask the server
+// which session holds the lock.
+void PgController::Impl::end_sessions_unasked(pid_t server) {
+  if (!startup_process_of(server).title.ends_with(" waiting")) return;
+  for (const auto pid : children_of(server)) {
+    const auto file = read_file(fmt::format("/proc/{}/cmdline", pid));
+    if (file.has_error()) continue;
+    // "postgres: NAME OF THE CLUSTER: USER DATABASE ADDRESS(PORT) idle in transaction"
+    const std::string_view title(file->c_str());
+    const bool of_client = title.find(") ") != title.npos || title.find(" [local] ") != title.npos;
+    if (!of_client || title.find(": walsender ") != title.npos || title.ends_with(" idle"))
+      continue;
+    if (postmaster.signal(pid, SIGTERM) && ended_sessions.emplace(std::to_string(pid)).second)
+      log.warning("the session of process {} may hold up the replay, and was ended", pid);
+  }
+}
+
+// Ends all sessions that hold up the replay, one after the other.
+Async<bool> PgController::Impl::free_replay() {
+  const auto limit = answer_due(5s);
+  bool any = false;
+  for (bool more = true; more && clock.now() < limit;) {
+    auto taken = co_await session.take(limit);
+    if (taken.has_error()) co_return taken.error();
+    auto connection = std::move(*taken);
+    const auto ended = co_await end_blocking_sessions(connection.get(), limit);
+    session.give_back(std::move(connection));
+    if (ended.has_error()) co_return ended.error();
+    more = *ended;
+    any = any || more;
+    const bool go_on = co_await sleep_until(clock, clock.now() + 100ms);
+    if (!go_on) co_return Error(errc::cancelled, "rejoin");
+  }
+  co_return any;
+}
+
+// Ends a call of restore_command that takes longer than `limit`.
+bool PgController::Impl::leave_archive(pid_t startup, Duration limit) {
+  const bool ended = end_long_restore(startup, limit, clock.now());
+  if (ended) log.warning("the WAL archive does not answer: ending restore_command");
+  return ended;
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,35 @@
+#include "server/checkpoints.hpp"
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+Async<void> Checkpoints::run(TimePoint deadline) {
+  const auto file = postmaster_.live();
+  if (!file) co_return Error(errc::unavailable, "CHECKPOINT: PostgreSQL is not running");
+  const auto params = session_.params(*file, false);
+  const auto attempt = std::min(deadline, clock_.now() + 5s);
+  auto connection = co_await Connection::open(clock_, params, attempt);
+  if (connection.has_error()) co_return connection.error().in("CHECKPOINT");
+  auto done = co_await (*connection)->query("CHECKPOINT", deadline);
+  if (done.has_error()) co_return done.error().in("CHECKPOINT");
+  co_return Result<void>{};
+}
+
+Async<void> Checkpoints::run_in_background(std::string why) {
+  running_ = true;
+  auto done = co_await run(clock_.now() + checkpoint_limit);
+  running_ = false;
+  if (done.has_error()) log_.warning("{}: {}", why, done.error().text());
+  background_.changed();
+  co_return done;
+}
+
+void Checkpoints::start(std::string why) {
+  if (!running_) background_.spawn(run_in_background(why), why);
+}
+
+}  // namespace spilo::pg

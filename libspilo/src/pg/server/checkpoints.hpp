@@ -1,0 +1,42 @@
+// Runs CHECKPOINT on the local server.
+#pragma once
+
+#include "base/background.hpp"
+#include "server/local_session.hpp"
+#include "server/postmaster.hpp"
+
+namespace spilo::pg {
+
+// Time limit for a checkpoint. It is long, because a checkpoint only slows down the disk.
+constexpr Duration checkpoint_limit = std::chrono::minutes(10);
+
+class Checkpoints {
+ public:
+  Checkpoints(Postmaster& postmaster,
+              LocalSession& session,
+              Clock& clock,
+              Background& background,
+              Logger log)
+      : postmaster_(postmaster),
+        session_(session),
+        clock_(clock),
+        background_(background),
+        log_(std::move(log)) {}
+
+  Async<void> run(TimePoint deadline);
+  // Starts a checkpoint in the background, unless an earlier one that was started here still runs.
+  // `why`: a text for the log.
+  void start(std::string why);
+
+ private:
+  Async<void> run_in_background(std::string why);
+
+  Postmaster& postmaster_;
+  LocalSession& session_;
+  Clock& clock_;
+  Background& background_;
+  Logger log_;
+  bool running_ = false;
+};
+
+}  // namespace spilo::pg

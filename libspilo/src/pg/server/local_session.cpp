@@ -1,0 +1,158 @@
+#include "server/local_session.hpp"
+
+#include <fmt/format.h>
+
+#include <chrono>
+#include <utility>
+
+#include "base/conninfo.hpp"
+#include "base/files.hpp"
+#include "server/probe.hpp"
+#include "settings/settings.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+constexpr Duration probe_every = 30s;
+constexpr Duration probe_limit = 3s;
+constexpr Duration login_limit = 1min;
+
+}  // namespace
+
+std::string LocalSession::host(const PostmasterFile& file, bool unix_socket) const {
+  if (unix_socket && file.socket_dir.starts_with('/')) return file.socket_dir;
+  // If the configured address has changed, the server uses it only after its next restart. So
+  // connect to the address on which the server listens now.
+  const auto running = postmaster_.listen_addresses();
+  return local_address(running.empty() ? options_.listen : running);
+}
+
+ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_timeout) const {
+  ConnectParams out;
+  const auto address =
+      private_socket_.empty() ? host(file, options_.use_unix_socket) : private_socket_;
+  if (!address.empty()) out.set("host", address);
+  out.set("port", std::to_string(file.port != 0 ? file.port : options_.port));
+  if (!options_.database.empty()) out.set("dbname", options_.database);
+  add_account(out, options_.superuser);
+  out.set("application_name", "libspilo");
+  out.set("client_encoding", "UTF8");
+  // Since PostgreSQL 17, a login trigger that fails or hangs could lock the agent out.
+  const auto version = read_file(options_.data_dir + "/PG_VERSION");
+  const bool has_login_triggers = version.has_value() && std::atoi(version->c_str()) >= 17;
+  out.set("options",
+          fmt::format("-c statement_timeout={} -c lock_timeout=0 -c search_path=pg_catalog "
+                      "-c pg_stat_statements.track=none -c lc_messages=C -c role=none "
+                      "-c synchronous_commit=local -c default_transaction_read_only=off {}{}",
+                      statement_timeout ? options_.answer_limit / 1ms : 0,
+                      isolation_option,
+                      has_login_triggers ? " -c event_triggers=off" : ""));
+  return out;
+}
+
+Async<std::unique_ptr<Connection>> LocalSession::take(TimePoint deadline) {
+  const auto file = postmaster_.live();
+  if (!file) co_return Error(errc::unavailable, "PostgreSQL is not running");
+  // After SIGTERM ("smart" shutdown) the server refuses new sessions, and waits for the end of the open
+  // ones. The kept connection would hide this state, and the server would wait for it without a limit.
+  // A new connection would be refused, and would only delay the shutdown.
+  const bool stops = file->status == "stopping";
+  if (idle_ && idle_of_ == file->pid && idle_->usable() && !stops) co_return std::move(idle_);
+  idle_.reset();
+  if (stops) co_return Error(errc::unavailable, "PostgreSQL is shutting down");
+  if (logging_in_to_ == file->pid)
+    co_return Error(errc::timed_out, "new sessions of PostgreSQL wait, perhaps for a lock");
+  const auto account = params(*file, true);
+  auto opened = co_await Connection::open(clock_, account, deadline);
+  if (opened.has_value() || opened.error().is(errc::denied) ||
+      opened.error().is(errc::command_failed)) {
+    probed_at_ = clock_.now();  // the postmaster answered a new connection
+    if (frozen_) background_.changed();
+    frozen_ = false;
+  }
+  co_return opened;
+}
+
+Async<std::unique_ptr<Connection>> LocalSession::take_soon(TimePoint deadline) {
+  const auto limit = std::min<TimePoint>(deadline, clock_.now() + std::chrono::milliseconds(20));
+  while (!idle_ && clock_.now() < limit)
+    if (!co_await pause_until(clock_, limit, given_back_)) co_return Error(errc::cancelled);
+  co_return co_await take(deadline);
+}
+
+Async<Rows> LocalSession::ask(std::string statement, TimePoint deadline) {
+  auto taken = co_await take(deadline);
+  if (taken.has_error()) co_return taken.error();
+  auto connection = std::move(*taken);
+  auto answer = co_await connection->query(std::move(statement), deadline);
+  give_back(std::move(connection));
+  co_return answer;
+}
+
+void LocalSession::give_back(std::unique_ptr<Connection> connection) {
+  const auto pid = postmaster_.pid();
+  if (!connection || !connection->usable() || pid == 0 || background_.closed()) return;
+  address_ = connection->address();
+  idle_ = std::move(connection);
+  idle_of_ = pid;
+  given_back_.notify();
+}
+
+void LocalSession::wait_for_login(const PostmasterFile& file) {
+  if (logging_in_to_ == file.pid || background_.closed()) return;
+  logging_in_to_ = file.pid;
+  background_.spawn(log_in(file), "login");
+}
+
+Async<void> LocalSession::log_in(PostmasterFile file) {
+  auto opened = co_await Connection::open(clock_, params(file, true), clock_.now() + login_limit);
+  if (logging_in_to_ != file.pid) co_return Result<void>{};
+  logging_in_to_ = 0;
+  if (opened.has_error()) co_return opened.error();
+  if (postmaster_.pid() == file.pid) give_back(std::move(*opened));
+  background_.changed();
+  co_return Result<void>{};
+}
+
+void LocalSession::look_for_silence(const PostmasterFile& file) {
+  // A healthy postmaster sleeps or runs. In any other state, check immediately whether it answers.
+  const char state = process_state(file.pid);
+  const bool doubt = frozen_ || (state != 'S' && state != 'R');
+  if (probing_ || background_.closed() || (!doubt && clock_.now() - probed_at_ < probe_every))
+    return;
+  probing_ = true;
+  background_.spawn(probe(file), "new-connection probe");
+}
+
+Async<void> LocalSession::probe(PostmasterFile file) {
+  // `listen` can have a host name, which the probe does not look up. So ask the address that has answered.
+  const std::string address = address_.empty() ? host(file, options_.use_unix_socket) : address_;
+  const int port = file.port != 0 ? file.port : options_.port;
+  const auto limit = clock_.now() + probe_limit;
+  const auto answer = co_await probe_new_connection(clock_, address, port, limit);
+  probing_ = false;
+  probed_at_ = clock_.now();
+  if (background_.closed() || postmaster_.pid() != file.pid) co_return Result<void>{};
+  // Only a missing answer shows that the postmaster hangs. An error, such as a refused connection,
+  // does not.
+  const bool silent = answer.has_value() && !*answer;
+  if (silent != frozen_) {
+    frozen_ = silent;
+    if (silent)
+      log_.warning("PostgreSQL (process {}) did not answer a new connection for {} s",
+                   file.pid,
+                   std::chrono::duration_cast<std::chrono::seconds>(probe_limit).count());
+    background_.changed();
+  }
+  co_return Result<void>{};
+}
+
+void LocalSession::forget_server() {
+  idle_.reset();
+  address_.clear();
+  frozen_ = false;
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,81 @@
+// Connections to the local server. One of them is kept open, and used again.
+#pragma once
+
+#include <memory>
+#include <string>
+
+#include "base/background.hpp"
+#include "server/postmaster.hpp"
+#include "spilo/pg/connection.hpp"
+#include "spilo/pg/options.hpp"
+#include "spilo/ports/clock.hpp"
+#include "spilo/runtime/pause.hpp"
+
+namespace spilo::pg {
+
+class LocalSession {
+ public:
+  LocalSession(const PgOptions& options,
+               Postmaster& postmaster,
+               Clock& clock,
+               Background& background,
+               Logger log)
+      : options_(options),
+        postmaster_(postmaster),
+        clock_(clock),
+        background_(background),
+        log_(std::move(log)) {}
+
+  // Returns the parameters of a new connection, for a caller that can't use the connection that is
+  // kept open.
+  ConnectParams params(const PostmasterFile& file, bool statement_timeout) const;
+  // Returns the connection that is kept open, or a new one.
+  Async<std::unique_ptr<Connection>> take(TimePoint deadline);
+  // Like take(), but first waits a moment if another caller has the kept connection. A new login takes
+  // longer than an observation, and both ends compute the password's hash for it. One caller at a time.
+  Async<std::unique_ptr<Connection>> take_soon(TimePoint deadline);
+  void give_back(std::unique_ptr<Connection> connection);
+  bool has_kept_one() const noexcept { return idle_ != nullptr; }
+  // Runs one statement on the connection that is kept open.
+  Async<Rows> ask(std::string statement, TimePoint deadline);
+
+  // Checks from time to time whether the postmaster still answers new connections.
+  void look_for_silence(const PostmasterFile& file);
+  bool silent() const noexcept { return frozen_; }
+
+  // Lets one login wait in the background. Until it has ended, take() fails at once. Call this if
+  // new sessions wait for a lock: each further login would take up one more connection.
+  void wait_for_login(const PostmasterFile& file);
+
+  // From now on, connects through the socket in this directory. During a recovery the server
+  // listens only there, to keep clients out. Empty: connects as usual again.
+  void use_private_socket(std::string directory) { private_socket_ = std::move(directory); }
+  bool is_private() const noexcept { return !private_socket_.empty(); }
+
+  // Closes the connection that is kept open. Call this when the server has ended or another one has
+  // taken its place.
+  void forget_server();
+  void close() { idle_.reset(); }
+
+ private:
+  std::string host(const PostmasterFile& file, bool unix_socket) const;
+  Async<void> probe(PostmasterFile file);
+  Async<void> log_in(PostmasterFile file);
+
+  const PgOptions& options_;
+  Postmaster& postmaster_;
+  Clock& clock_;
+  Background& background_;
+  Logger log_;
+  std::unique_ptr<Connection> idle_;
+  pid_t idle_of_ = 0;
+  std::string address_;  // the server's IP address in the last kept connection; empty: none
+  Signal given_back_{background_.executor()};
+  pid_t logging_in_to_ = 0;  // the postmaster for which log_in() runs
+  std::string private_socket_;
+  bool probing_ = false;
+  bool frozen_ = false;
+  TimePoint probed_at_{};
+};
+
+}  // namespace spilo::pg

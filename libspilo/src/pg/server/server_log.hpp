@@ -1,0 +1,48 @@
+// The log file of the local server.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+#include "base/background.hpp"
+#include "datadir/places.hpp"
+#include "spilo/ports/clock.hpp"
+
+namespace spilo::pg {
+
+class ServerLog {
+ public:
+  ServerLog(Places& places, Clock& clock, Background& background, Logger log)
+      : places_(places), clock_(clock), background_(background), log_(std::move(log)) {}
+
+  // Opens the log for the next postmaster, and remembers where its messages begin. Returns the
+  // descriptor.
+  int open();
+  // The messages that say why the last postmaster failed.
+  std::string words() const;
+  // The last error of the WAL receiver. Empty if the agent can't read the log, or if the WAL
+  // receiver has connected again since. The text depends on lc_messages, so it is only for people.
+  std::string last_words_of_receiver() const;
+  // Limits the size of the log. It is on the same disk as the database, and no other program limits
+  // it.
+  void keep_small();
+
+ private:
+  const std::string& path() const { return elsewhere_.empty() ? places_.log_file() : elsewhere_; }
+  int open_file();
+  std::string collected_file() const;
+  std::string collected_words() const;
+  Async<void> shorten();
+
+  Places& places_;
+  Clock& clock_;
+  Background& background_;
+  Logger log_;
+  std::string elsewhere_;  // another file, because the usual one could not be opened
+  std::uint64_t begin_ = 0;
+  std::int64_t started_at_s_ = 0;  // when the postmaster was started, by the clock of file times
+  TimePoint looked_at_{};
+  bool shortening_ = false;
+};
+
+}  // namespace spilo::pg

@@ -1,0 +1,69 @@
+// Copies the logical slots of the primary to a replica. The replica can't create such slots itself,
+// but PostgreSQL loads them from its files when it starts.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "datadir/places.hpp"
+#include "settings/settings.hpp"
+#include "upstream/other_servers.hpp"
+
+namespace spilo::pg {
+
+// The files of a logical slot.
+struct SlotCopy {
+  std::string name;
+  std::string state;
+  Lsn confirmed{};  // the reader's position
+  // Lists the transactions that were running at the position where the slot's reader resumes.
+  // Without this file, the reader would miss the first transactions. Empty: the primary has no such
+  // file either.
+  std::string snapshot_file;
+  std::string snapshot;
+};
+
+class SlotFiles {
+ public:
+  // `settings`: the settings with which the server will start.
+  SlotFiles(const PgOptions& options,
+            const Places& places,
+            const Settings& settings,
+            const OtherServers& others,
+            Clock& clock,
+            Logger log)
+      : options_(options),
+        places_(places),
+        settings_(settings),
+        others_(others),
+        clock_(clock),
+        log_(std::move(log)) {}
+
+  // Reads the files of these slots from the upstream. Leaves out slots whose reader could not
+  // continue on this server.
+  Async<std::vector<SlotCopy>> read(ha::Upstream upstream, std::vector<std::string> names) const;
+  // Copies the upstream's pg_logical/mappings, and then calls write(). Decoding needs these files after a
+  // rewrite of a catalogue, for example by VACUUM FULL. The server must be down, because a replica
+  // without a logical slot removes them at each restartpoint.
+  Async<void> install(ha::Upstream upstream, std::vector<SlotCopy> copies) const;
+  // Writes the slots to the data directory. The server must be down.
+  Result<void> write(const std::vector<SlotCopy>& copies) const;
+  void remove(const std::vector<SlotCopy>& copies) const;
+  // Call this before the server starts as a replica. If wal_level is not logical, it removes the
+  // logical slots, because PostgreSQL would not start with them. The `permanent` slots stay: the
+  // primary keeps them too, and raised_parameters() then raises wal_level.
+  void remove_without_logical_wal(const std::vector<LogicalSlot>& permanent) const;
+  // The values that the next start must raise: PostgreSQL refuses to start with more slots than
+  // max_replication_slots, or with a logical slot and a lower wal_level than logical.
+  std::vector<Assignment> raised_parameters() const;
+
+ private:
+  const PgOptions& options_;
+  const Places& places_;
+  const Settings& settings_;
+  const OtherServers& others_;
+  Clock& clock_;
+  Logger log_;
+};
+
+}  // namespace spilo::pg

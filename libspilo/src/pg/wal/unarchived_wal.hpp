@@ -1,0 +1,65 @@
+// Archives the WAL that a former primary had not archived yet.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "settings/configuration.hpp"
+#include "spilo/model/node_view.hpp"
+
+namespace spilo::pg {
+
+class UnarchivedWal {
+ public:
+  // `say`: is called with the progress.
+  UnarchivedWal(const Places& places,
+                const Programs& programs,
+                const Configuration& configuration,
+                Clock& clock,
+                Background& background,
+                Logger log,
+                std::function<void(std::string)> say)
+      : places_(places),
+        programs_(programs),
+        configuration_(configuration),
+        clock_(clock),
+        background_(background),
+        log_(std::move(log)),
+        say_(std::move(say)) {}
+
+  // Runs archive_command for each of these files. The server must be down. `foreign`: the first
+  // segment that differs from the cluster's WAL. Empty: there is none. If the archive does not take
+  // all files, copies the rest to Places::unarchived_dir(), and returns an error that says so.
+  Async<void> archive(TimePoint limit, std::string foreign = "");
+  // For a former primary that is down. Marks its complete segments before `end` as waiting for the
+  // archive, if they have no status file.
+  Async<void> restore_status_files(LogPosition end, std::uint64_t segment_size);
+  // Archives the copied files in the background. Call this again and again while a server runs.
+  void go_on();
+  // Whether the data directory has files that wait for the archive.
+  bool has_waiting_files() const;
+  // For a server that was a primary, was started as a standby before any node led, and has a new leader.
+  // Copies its files that wait for the archive, before the server removes them. Call this after each
+  // observation.
+  void look_at_standby(const NodeView& view);
+
+ private:
+  Async<void> archive_from(std::string directory, std::vector<std::string> files, TimePoint limit);
+  Async<void> keep(std::vector<std::string> files, TimePoint limit);
+  Async<void> keep_of_standby(std::vector<std::string> files);
+  Async<void> archive_kept();
+
+  const Places& places_;
+  const Programs& programs_;
+  const Configuration& configuration_;
+  Clock& clock_;
+  Background& background_;
+  Logger log_;
+  TimePoint next_attempt_{};  // of archive_kept()
+  bool keeps_ = false;        // keep_of_standby() runs
+  int looked_at_ = 0;         // the postmaster whose files look_at_standby() has checked
+  std::function<void(std::string)> say_;
+};
+
+}  // namespace spilo::pg

@@ -1,0 +1,50 @@
+#include "wal/wal_dump.hpp"
+
+#include <algorithm>
+#include <charconv>
+#include <string>
+
+namespace spilo::pg {
+
+std::uint64_t counted(std::string_view text, std::string_view mark) {
+  std::uint64_t all = 0;
+  for (auto at = text.find(mark); at != std::string_view::npos; at = text.find(mark, at + 1)) {
+    const auto word = text.find(' ', at);
+    const auto number = text.find_first_not_of(' ', word);
+    if (word == std::string_view::npos || number == std::string_view::npos) break;
+    std::uint64_t count = 0;
+    std::from_chars(text.data() + number, text.data() + text.size(), count);
+    all += count;
+  }
+  return all;
+}
+
+std::function<void(std::string_view)> by_line(std::function<void(std::string_view)> read) {
+  return [read = std::move(read), rest = std::string()](std::string_view piece) mutable {
+    rest += piece;
+    std::size_t begin = 0;
+    for (auto end = rest.find('\n'); end != std::string::npos; end = rest.find('\n', begin)) {
+      read(std::string_view(rest).substr(begin, end - begin));
+      begin = end + 1;
+    }
+    rest.erase(0, begin);
+  };
+}
+
+TimelineId timeline_of(const ControlData& control) {
+  return std::max(control.timeline, control.min_recovery_timeline);
+}
+
+std::vector<WalSpan> spans_after(const Divergence& parted, GiveWayFacts own) {
+  std::vector<WalSpan> spans;
+  Lsn begin{};
+  own.history.push_back(TimelineEnd{own.timeline, own.end});
+  for (const auto& line : own.history) {
+    const WalSpan span{line.timeline, std::max(begin, parted.at), line.end};
+    begin = line.end;
+    if (span.begin < span.end) spans.push_back(span);
+  }
+  return spans;
+}
+
+}  // namespace spilo::pg
