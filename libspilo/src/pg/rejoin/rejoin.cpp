@@ -3,7 +3,6 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <limits>
 
 namespace spilo::pg {
@@ -155,48 +154,6 @@ std::string_view to_text(RejoinStep step) noexcept {
   return "?";
 }
 
-std::vector<TimelineEnd> parse_timeline_history(std::string_view text) {
-  std::vector<TimelineEnd> out;
-  for (const auto& line : parse_history_lines(text))
-    out.push_back(TimelineEnd{line.timeline, line.switch_lsn});
-  return out;
-}
-
-std::vector<HistoryLine> parse_history_lines(std::string_view text) {
-  const std::vector<HistoryLine> unreadable;
-  std::vector<HistoryLine> out;
-  while (!text.empty()) {
-    const auto end = text.find('\n');
-    auto line = text.substr(0, end);
-    text.remove_prefix(end == std::string_view::npos ? text.size() : end + 1);
-    const auto begin = line.find_first_not_of(" \t\r");
-    if (begin == std::string_view::npos || line[begin] == '#') continue;
-    line.remove_prefix(begin);
-    std::uint32_t timeline = 0;
-    const auto number = std::from_chars(line.data(), line.data() + line.size(), timeline);
-    if (number.ec != std::errc{}) return unreadable;
-    line.remove_prefix(static_cast<std::size_t>(number.ptr - line.data()));
-    const auto word = line.find_first_not_of(" \t");
-    if (word == std::string_view::npos) return unreadable;
-    line.remove_prefix(word);
-    const auto space = line.find_first_of(" \t\r");
-    const auto lsn = parse_lsn(line.substr(0, space));
-    const auto before = out.empty() ? 0 : to_int(out.back().timeline);
-    if (!lsn || timeline <= before) return unreadable;
-    HistoryLine entry;
-    entry.timeline = TimelineId{timeline};
-    entry.switch_lsn = *lsn;
-    line.remove_prefix(std::min(space, line.size()));
-    const auto reason = line.find_first_not_of(" \t\r");
-    if (reason != std::string_view::npos) {
-      line.remove_prefix(reason);
-      entry.reason = line.substr(0, line.find_last_not_of(" \t\r") + 1);
-    }
-    out.push_back(std::move(entry));
-  }
-  return out;
-}
-
 std::optional<Divergence> find_divergence(TimelineId local,
                                           const std::vector<TimelineEnd>& local_history,
                                           TimelineId upstream,
@@ -253,23 +210,215 @@ std::optional<Divergence> common_log(const RejoinFacts& facts) {
 
 namespace {
 
-RejoinDecision decide_by_histories(const RejoinFacts& facts) {
-  if (facts.full_copy_wanted) return {RejoinStep::full_copy, "a full copy was asked for"};
+// Decides the cases in which the histories do not matter, or can't be compared.
+std::optional<RejoinDecision> decide_without_histories(const RejoinFacts& facts) {
+  if (facts.full_copy_wanted)
+    return RejoinDecision{RejoinStep::full_copy, "a full copy was asked for"};
   // The upstream does not answer. Start this replica nevertheless, because clients want to read
   // from it. Its history is compared when the upstream answers.
   if (!facts.upstream_problem.empty())
-    return {RejoinStep::follow,
-            "the upstream's history can't be read, so this replica starts without a comparison: " +
-                facts.upstream_problem};
+    return RejoinDecision{
+        RejoinStep::follow,
+        "the upstream's history can't be read, so this replica starts without a comparison: " +
+            facts.upstream_problem};
   if (facts.local.system_id != facts.upstream_system_id)
-    return {RejoinStep::refuse,
-            fmt::format("the data directory belongs to another cluster: its system identifier is "
-                        "{}, the upstream's is {}; check scope and data_dir, or reinitialize",
-                        facts.local.system_id.str(),
-                        facts.upstream_system_id.str())};
+    return RejoinDecision{
+        RejoinStep::refuse,
+        fmt::format("the data directory belongs to another cluster: its system identifier is "
+                    "{}, the upstream's is {}; check scope and data_dir, or reinitialize",
+                    facts.local.system_id.str(),
+                    facts.upstream_system_id.str())};
   if (facts.unfinished_rewind)
-    return {RejoinStep::full_copy,
-            "an earlier pg_rewind or copy was interrupted, so the files can't be trusted"};
+    return RejoinDecision{
+        RejoinStep::full_copy,
+        "an earlier pg_rewind or copy was interrupted, so the files can't be trusted"};
+  return std::nullopt;
+}
+
+// For a former primary whose timeline the upstream has continued with other WAL.
+RejoinDecision decide_without_our_checkpoint(const RejoinFacts& facts, const LocalEnd& end) {
+  auto why = fmt::format("the upstream's WAL does not have our checkpoint at {} of timeline {}",
+                         to_text(facts.local.checkpoint),
+                         to_int(end.timeline));
+  if (lost_on(facts, end.timeline)) return keep(why);
+  auto decision =
+      copy(facts, why + ": this directory was opened for writes while another server led");
+  decision.parted = Divergence{end.timeline, Lsn{}};  // the upstream archives this timeline
+  return decision;
+}
+
+// The two servers have begun different timelines with the same number. pg_rewind and PostgreSQL
+// would take them for one timeline, so only a full copy helps.
+RejoinDecision decide_begun_twice(const RejoinFacts& facts,
+                                  const LocalEnd& end,
+                                  const Divergence& parted) {
+  auto why = fmt::format(
+      "the upstream and this node have different WAL on timelines with the same number {}: here "
+      "{}",
+      to_int(parted.timeline),
+      describe(end.timeline, end.end));
+  LogPosition last_common;
+  for (const auto& line : facts.local_history)
+    if (line.timeline < parted.timeline) last_common = {line.timeline, line.end};
+  if (may_be_newer(facts.losses, last_common, {end.timeline, end.end}, true)) return keep(why);
+  auto decision = copy(facts, std::move(why));
+  // An external server that was restored from a snapshot continues its timeline with other WAL.
+  if (decision.step == RejoinStep::refuse && facts.removable && !end.as_primary) {
+    decision.step = RejoinStep::keep;
+    decision.why = "the upstream has other WAL than " + describe(end.timeline, end.end);
+  }
+  decision.parted = Divergence{parted.timeline, last_common.lsn};
+  return decision;
+}
+
+// How the end of our WAL relates to the position at which the two histories part.
+struct Parting {
+  LocalEnd end;
+  Divergence parted;
+  std::string where;          // both positions, for RejoinDecision::why
+  bool own_timeline = false;  // this node has left the last common timeline
+  bool fits = false;          // the upstream's history contains `end`
+  // The upstream is a standby that is still on the last common timeline, and this node is not.
+  bool upstream_stayed = false;
+  bool upstream_only_lags = false;
+  bool can_replay = false;  // this node can replay its WAL without an upstream
+};
+
+Parting parting_of(const RejoinFacts& facts, const LocalEnd& end, const Divergence& parted) {
+  Parting out{.end = end, .parted = parted};
+  out.where = fmt::format("here {}, the upstream left at {}",
+                          describe(end.timeline, end.end),
+                          describe(parted.timeline, parted.at));
+  out.own_timeline = parted.timeline != end.timeline;
+  // The WAL of a former primary ends with its shutdown checkpoint. The upstream has this record
+  // only if the next timeline begins exactly at the end of the record. Otherwise the WAL of the two
+  // servers differs.
+  const bool clean_primary = end.as_primary && facts.local.shut_down();
+  out.fits = !out.own_timeline && (clean_primary ? end.end == parted.at : end.end <= parted.at);
+  out.upstream_stayed =
+      out.own_timeline && facts.upstream_in_recovery && facts.upstream_timeline == parted.timeline;
+  // The leader of a standby cluster may be a copy of an old backup. If it has no WAL after the start
+  // of our timeline, it only lags. This replica may then have the last copy of the newer commits.
+  out.upstream_only_lags = out.upstream_stayed && !end.as_primary &&
+                           facts.upstream_flush != Lsn{} && facts.upstream_flush <= parted.at;
+  // A copy that is not consistent yet, or a standby with a gap in its WAL, needs an upstream for its replay.
+  out.can_replay = facts.local.backup_start == Lsn{} && !facts.lacks_wal;
+  return out;
+}
+
+// True if our data may be newer than the upstream's, provided that our WAL ends at `last`.
+bool newer_if_it_ends_at(const RejoinFacts& facts, const Parting& parting, Lsn last) {
+  // With kept data, this replica would not be promoted in place of its lagging leader.
+  if (parting.upstream_only_lags && !facts.removable) return false;
+  // The leader of a standby cluster begins no timeline. If it is still on the common one, `parted`
+  // is where ours began, and that can be after the end of the leader's WAL.
+  const LogPosition common{parting.parted.timeline,
+                           parting.upstream_stayed ? Lsn{} : parting.parted.at};
+  // The upstream may have another timeline with our number, begun by the recovery of a backup.
+  return may_be_newer(facts.losses, common, {parting.end.timeline, last}, parting.own_timeline);
+}
+
+// For a stopped standby whose WAL may go on after the position in its control file. True if the
+// decision needs the real end, which only a replay shows.
+bool must_replay_first(const RejoinFacts& facts, const Parting& parting) {
+  // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
+  // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
+  // pg_rewind would not find these changes.
+  const bool may_be_ahead =
+      facts.local.min_recovery_timeline > facts.local.timeline && parting.can_replay;
+  // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
+  // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
+  const bool may_have_replayed = parting.fits && !facts.local.clean() && parting.can_replay;
+  return facts.removable || may_be_ahead || may_have_replayed ||
+         newer_if_it_ends_at(facts, parting, no_end);
+}
+
+// True if a repair would remove more of our WAL than RejoinFacts::removable allows.
+bool removes_too_much(const RejoinFacts& facts, const Parting& parting) {
+  const auto& parted = parting.parted;
+  // A primary that was restored from a snapshot can end before the position at which our timeline
+  // began. It then also lacks the WAL between these two positions.
+  const bool ends_before = !facts.upstream_in_recovery && facts.upstream_flush != Lsn{} &&
+                           facts.upstream_timeline == parted.timeline;
+  const auto shared = ends_before ? std::min(parted.at, facts.upstream_flush) : parted.at;
+  return facts.removable &&
+         static_cast<std::int64_t>(to_int(parting.end.end) - to_int(shared)) > *facts.removable;
+}
+
+// For a standby whose data fit the upstream's history, but whose WAL files go on beyond it.
+RejoinDecision decide_surplus(const RejoinFacts& facts, const Parting& parting) {
+  const auto& where = parting.where;
+  auto decision = parting.can_replay
+                      ? follow(facts, "the upstream lacks the end of our WAL: " + where)
+                      : copy(facts, "our WAL has a gap, and the upstream lacks its end: " + where);
+  // An external server may lack data that an operator wants to keep.
+  if (decision.step == RejoinStep::follow && !facts.removable) decision.step = RejoinStep::trim;
+  if (decision.step == RejoinStep::full_copy) decision.parted = parting.parted;
+  return decision;
+}
+
+// Chooses between pg_rewind and a full copy, for data with changes that the upstream lacks.
+RejoinDecision decide_diverged(const RejoinFacts& facts, const Parting& parting) {
+  const auto& end = parting.end;
+  const auto& parted = parting.parted;
+  // If both servers have the same timeline number, pg_rewind changes nothing and reports success. This
+  // server would then confirm commits that it can't replay. So only a full copy helps.
+  const bool same_number = parting.own_timeline && end.timeline == facts.upstream_timeline;
+  const auto why = "the timelines diverged: " + parting.where;
+  // Before PostgreSQL 16, pg_rewind can also change nothing if the standby has no checkpoint on its own timeline. The
+  // recovery of a crashed standby may still make such a checkpoint.
+  // In all versions, pg_rewind changes nothing if the standby's timeline has no WAL, as after an interrupted promotion.
+  const bool unseen = (facts.rewind_needs_checkpoint || end.end <= parted.at) &&
+                      parting.own_timeline && !end.as_primary && facts.local.clean() &&
+                      facts.local.timeline <= parted.timeline;
+  auto decision = same_number ? copy(facts, why + "; pg_rewind can't tell the two timelines apart")
+                              : repair(facts, why);
+  if (unseen && !same_number) {
+    const auto reason = why + "; pg_rewind needs a checkpoint on our timeline";
+    // The caller has checked removes_too_much(), so a copy of the external server loses no more than pg_rewind.
+    const bool limited = facts.removable && facts.copy_configured;
+    decision = limited ? RejoinDecision{RejoinStep::full_copy, reason} : copy(facts, reason);
+  }
+  decision.parted = parted;
+  // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
+  // and not if the server was a standby.
+  if (decision.step == RejoinStep::rewind && !facts.local.clean())
+    decision.step = RejoinStep::recover_first;
+  return decision;
+}
+
+// Decides the cases in which at least one of the two servers has left the last common timeline.
+RejoinDecision decide_parted(const RejoinFacts& facts, const Parting& parting) {
+  const auto& where = parting.where;
+  if (parting.fits && !facts.surplus) {
+    auto decision = follow(facts, where);
+    // The copy removes WAL that may still wait for the archive: see archive_rest().
+    if (decision.step == RejoinStep::full_copy) decision.parted = parting.parted;
+    return decision;
+  }
+  if (newer_if_it_ends_at(facts, parting, parting.end.end)) return keep(where);
+  if (facts.end_unknown && facts.lacks_wal && newer_if_it_ends_at(facts, parting, no_end))
+    return keep(where);
+  if (facts.end_unknown && must_replay_first(facts, parting))
+    return {RejoinStep::replay_first,
+            "the upstream lacks the end of our WAL, which is replayed first: " + where};
+  if (removes_too_much(facts, parting))
+    return {RejoinStep::keep, "the external server lacks the end of our WAL: " + where};
+  if (parting.fits) return decide_surplus(facts, parting);
+  if (parting.upstream_only_lags)
+    return {RejoinStep::follow,
+            fmt::format("the upstream is a standby that has WAL only up to {}: {}",
+                        to_text(facts.upstream_flush),
+                        where)};
+  // An external standby may have missed the last failover of its site. The agent asks such a host
+  // while the primary of that site is down.
+  if (parting.upstream_stayed && facts.removable && !parting.end.as_primary)
+    return {RejoinStep::follow, "the upstream is a standby on an older timeline: " + where};
+  return decide_diverged(facts, parting);
+}
+
+RejoinDecision decide_by_histories(const RejoinFacts& facts) {
+  if (auto decision = decide_without_histories(facts)) return std::move(*decision);
   const auto end = local_end(facts);
   const auto parted = find_divergence(
       end.timeline, facts.local_history, facts.upstream_timeline, facts.upstream_history);
@@ -287,138 +436,15 @@ RejoinDecision decide_by_histories(const RejoinFacts& facts) {
             fmt::format("the upstream is a standby on timeline {}, which is older than ours: {}",
                         to_int(facts.upstream_timeline),
                         to_int(end.timeline))};
-  if (goes_on_elsewhere(facts, end, *parted) && !facts.has_our_checkpoint) {
-    auto why = fmt::format("the upstream's WAL does not have our checkpoint at {} of timeline {}",
-                           to_text(facts.local.checkpoint),
-                           to_int(end.timeline));
-    if (lost_on(facts, end.timeline)) return keep(why);
-    auto decision =
-        copy(facts, why + ": this directory was opened for writes while another server led");
-    decision.parted = Divergence{end.timeline, Lsn{}};  // the upstream archives this timeline
-    return decision;
-  }
-  // The two servers have begun different timelines with the same number. pg_rewind and PostgreSQL
-  // would take them for one timeline, so only a full copy helps.
-  if (facts.begun_twice) {
-    auto why = fmt::format(
-        "the upstream and this node have different WAL on timelines with the same number {}: here "
-        "{}",
-        to_int(parted->timeline),
-        describe(end.timeline, end.end));
-    LogPosition last_common;
-    for (const auto& line : facts.local_history)
-      if (line.timeline < parted->timeline) last_common = {line.timeline, line.end};
-    if (may_be_newer(facts.losses, last_common, {end.timeline, end.end}, true)) return keep(why);
-    auto decision = copy(facts, std::move(why));
-    // An external server that was restored from a snapshot continues its timeline with other WAL.
-    if (decision.step == RejoinStep::refuse && facts.removable && !end.as_primary) {
-      decision.step = RejoinStep::keep;
-      decision.why = "the upstream has other WAL than " + describe(end.timeline, end.end);
-    }
-    decision.parted = Divergence{parted->timeline, last_common.lsn};
-    return decision;
-  }
+  if (goes_on_elsewhere(facts, end, *parted) && !facts.has_our_checkpoint)
+    return decide_without_our_checkpoint(facts, end);
+  if (facts.begun_twice) return decide_begun_twice(facts, end, *parted);
   if (parted->at == no_end) return decide_same_timeline(facts, end);
   if (!end.known)
     return {.step = RejoinStep::recover_first,
             .why = "this server crashed as a primary, so the end of its WAL is not known",
             .parted = parted};
-  const auto where = fmt::format("here {}, the upstream left at {}",
-                                 describe(end.timeline, end.end),
-                                 describe(parted->timeline, parted->at));
-  const bool common_timeline = parted->timeline == end.timeline;
-  // The WAL of a former primary ends with its shutdown checkpoint. The upstream has this record
-  // only if the next timeline begins exactly at the end of the record. Otherwise the WAL of the two
-  // servers differs.
-  const bool clean_primary = end.as_primary && facts.local.shut_down();
-  const bool fits =
-      common_timeline && (clean_primary ? end.end == parted->at : end.end <= parted->at);
-  if (fits && !facts.surplus) {
-    auto decision = follow(facts, where);
-    // The copy removes WAL that may still wait for the archive: see archive_rest().
-    if (decision.step == RejoinStep::full_copy) decision.parted = parted;
-    return decision;
-  }
-  // The upstream may have another timeline with our number, begun by the recovery of a backup.
-  const bool own_timeline = !common_timeline;
-  // The leader of a standby cluster begins no timeline. If it is still on the common one, `parted`
-  // is where ours began, and that can be after the end of its log.
-  const bool stayed = facts.upstream_in_recovery && facts.upstream_timeline == parted->timeline;
-  const LogPosition common{parted->timeline, stayed && own_timeline ? Lsn{} : parted->at};
-  // The leader of a standby cluster may be a copy of an old backup. If it has no WAL after the start
-  // of our timeline, it only lags. This replica may then have the last copy of the newer commits.
-  const bool only_lags = stayed && own_timeline && !end.as_primary &&
-                         facts.upstream_flush != Lsn{} && facts.upstream_flush <= parted->at;
-  const auto newer_if_it_ends_at = [&](Lsn last) {
-    // With kept data, this replica would not be promoted in place of its lagging leader.
-    if (only_lags && !facts.removable) return false;
-    return may_be_newer(facts.losses, common, {end.timeline, last}, own_timeline);
-  };
-  if (newer_if_it_ends_at(end.end)) return keep(where);
-  // A copy that is not consistent yet, or a standby with a gap in its WAL, needs an upstream for its replay.
-  const bool can_replay = facts.local.backup_start == Lsn{} && !facts.lacks_wal;
-  // Until its first checkpoint, a new primary keeps the minimum recovery point of its promotion. After a crash and an
-  // interrupted recovery it looks like a standby, but its data files have changes from the WAL after that point.
-  // pg_rewind would not find these changes.
-  const bool may_be_ahead = facts.local.min_recovery_timeline > facts.local.timeline && can_replay;
-  // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
-  // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
-  const bool may_have_replayed = fits && !facts.local.clean() && can_replay;
-  if (facts.end_unknown && facts.lacks_wal && newer_if_it_ends_at(no_end)) return keep(where);
-  if (facts.end_unknown &&
-      (facts.removable || may_be_ahead || may_have_replayed || newer_if_it_ends_at(no_end)))
-    return {RejoinStep::replay_first,
-            "the upstream lacks the end of our WAL, which is replayed first: " + where};
-  // A primary that was restored from a snapshot can end before the position at which our timeline
-  // began. It then also lacks the WAL between these two positions.
-  const bool ends_before = !facts.upstream_in_recovery && facts.upstream_flush != Lsn{} &&
-                           facts.upstream_timeline == parted->timeline;
-  const auto shared = ends_before ? std::min(parted->at, facts.upstream_flush) : parted->at;
-  if (facts.removable &&
-      static_cast<std::int64_t>(to_int(end.end) - to_int(shared)) > *facts.removable)
-    return {RejoinStep::keep, "the external server lacks the end of our WAL: " + where};
-  if (fits) {
-    auto decision =
-        can_replay ? follow(facts, "the upstream lacks the end of our WAL: " + where)
-                   : copy(facts, "our WAL has a gap, and the upstream lacks its end: " + where);
-    // An external server may lack data that an operator wants to keep.
-    if (decision.step == RejoinStep::follow && !facts.removable) decision.step = RejoinStep::trim;
-    if (decision.step == RejoinStep::full_copy) decision.parted = parted;
-    return decision;
-  }
-  if (only_lags)
-    return {RejoinStep::follow,
-            fmt::format("the upstream is a standby that has WAL only up to {}: {}",
-                        to_text(facts.upstream_flush),
-                        where)};
-  // An external standby may have missed the last failover of its site. The agent asks such a host
-  // while the primary of that site is down.
-  if (stayed && own_timeline && facts.removable && !end.as_primary)
-    return {RejoinStep::follow, "the upstream is a standby on an older timeline: " + where};
-  // If both servers have the same timeline number, pg_rewind changes nothing and reports success. This
-  // server would then confirm commits that it can't replay. So only a full copy helps.
-  const bool same_number = own_timeline && end.timeline == facts.upstream_timeline;
-  const auto why = "the timelines diverged: " + where;
-  // Before PostgreSQL 16, pg_rewind can also change nothing if the standby has no checkpoint on its own timeline. The
-  // recovery of a crashed standby may still make such a checkpoint.
-  // In all versions, pg_rewind changes nothing if the standby's timeline has no WAL, as after an interrupted promotion.
-  const bool unseen = (facts.rewind_needs_checkpoint || end.end <= parted->at) && own_timeline &&
-                      !end.as_primary && facts.local.clean() &&
-                      facts.local.timeline <= parted->timeline;
-  auto decision = same_number ? copy(facts, why + "; pg_rewind can't tell the two timelines apart")
-                              : repair(facts, why);
-  if (unseen && !same_number) {
-    const auto reason = why + "; pg_rewind needs a checkpoint on our timeline";
-    // `removable` was checked above, so a copy of the external server loses no more than pg_rewind.
-    const bool limited = facts.removable && facts.copy_configured;
-    decision = limited ? RejoinDecision{RejoinStep::full_copy, reason} : copy(facts, reason);
-  }
-  decision.parted = parted;
-  // Recover a crashed server before pg_rewind. pg_rewind can recover it too, but not in a dry run,
-  // and not if the server was a standby.
-  if (decision.step == RejoinStep::rewind && !facts.local.clean())
-    decision.step = RejoinStep::recover_first;
-  return decision;
+  return decide_parted(facts, parting_of(facts, end, *parted));
 }
 
 // True if the last common timeline is the first one after a loss of the store. No node knew then
