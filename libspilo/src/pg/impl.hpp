@@ -97,14 +97,35 @@ struct PgController::Impl {
   // ---- observe/observe.cpp ----
   Async<NodeView> observe(TimePoint deadline);
   Async<NodeView> observe_now(TimePoint deadline);
+  void look_for_server(NodeView& view);
+  void report_down(NodeView& view);
+  void look_without_postmaster(NodeView& view);
+  void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);
+  boost::asio::awaitable<void> look_at_silent_server(NodeView* view,
+                                                     PostmasterFile file,
+                                                     Error error,
+                                                     TimePoint deadline);
+  void look_at_answering_server(NodeView& view, const PostmasterFile& file);
+  void look_at_wal_timeline(NodeView& view, pid_t server, bool answered);
+  void look_at_address(NodeView& view, const PostmasterFile& file) const;
+
+  // ---- observe/directory_state.cpp ----
+  bool look_at_data(NodeView& view, const Result<void>& ready);
   void look_at_directory(NodeView& view);
   bool has_no_data();  // the data directory is missing, or has only files of the agent
   bool has_unfinished_first_copy() const;  // see NodeView::unfinished_first_copy
   void look_at_control_file(NodeView& view);
-  void look_for_server(NodeView& view);
-  void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);
-  void look_at_address(NodeView& view, const PostmasterFile& file) const;
-  void report_down(NodeView& view);
+  void look_at_notes(NodeView& view);
+
+  // ---- observe/upkeep.cpp ----
+  Async<void> finish_interrupted_work(TimePoint deadline);
+  void repeat_end_of_pause();
+  void look_after_paused_replay(const NodeView& view);
+  void remove_replaced_data(const NodeView& view, bool stream_accepted);
+  void warn_of_unchecked_restore(const NodeView& view);
+  void look_after_running_server(const NodeView& view, pid_t server);
+  void end_own_wal_first(const NodeView& view);
+  boost::asio::awaitable<void> look_after_standby_without_stream(TimePoint deadline);
 
   // ---- observe/waiting_standby.cpp ----
   Async<void> look_for_wait(NodeView* view, TimePoint deadline);

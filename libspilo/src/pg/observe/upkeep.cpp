@@ -1,0 +1,113 @@
+// The small changes that an observation makes on its way. A task owns the data directory and the
+// server, so most of these steps run only between tasks.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "base/warn_of.hpp"
+#include "impl.hpp"
+#include "wal/restore_calls.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+// Completes or undoes what an interrupted task has left. An error: the old data could not be checked.
+// A task can begin during each wait.
+Async<void> PgController::Impl::finish_interrupted_work(TimePoint deadline) {
+  postmaster.end_moved();
+  places.choose();
+  auto checked = co_await copier.check_old_data(deadline);
+  if (!task_running) {
+    copy.finish_swap();
+    const auto ended = co_await marks.end_unseen_promotion();
+    if (ended.has_error()) log.error("{}", ended.error().text());
+  }
+  if (!task_running) set_aside_unfinished();
+  co_return checked;
+}
+
+// Saves the end of the cluster's pause again if the last write has failed.
+void PgController::Impl::repeat_end_of_pause() {
+  if (saved_pause.needs_repeat() && !dynamic.pause && !background.closed())
+    background.spawn(saved_pause.end(configuration.dynamic_config_path(), TimePoint::max()),
+                     "save the end of the pause");
+}
+
+void PgController::Impl::look_after_paused_replay(const NodeView& view) {
+  // resume_replay() can end PostgreSQL. Another member might then be promoted without the rest of the
+  // other site's archive. So leave the restart to the promotion: see correct_parameters().
+  const bool awaits_promotion = configuration.keeps_site_restore_command() && !dynamic.pause;
+  if (view.replay_paused && !awaits_promotion && clock.now() >= replay_looked_at + 30s) {
+    replay_looked_at = clock.now();
+    background.spawn(resume_replay(), "resume the replay");
+  }
+}
+
+// Removes the data that a new copy has replaced, once that copy has proved to be good.
+// `stream_accepted`: the upstream has sent WAL for some time.
+void PgController::Impl::remove_replaced_data(const NodeView& view, bool stream_accepted) {
+  // A new copy can be promoted before a second observation sees its stream. A copy that has never
+  // streamed may be an old backup, so the replaced data are kept then.
+  const bool leads_replica =
+      copy.has_streamed() && view.role == NodeView::Role::primary &&
+      std::ranges::count(view.wal_senders, "streaming", &WalSender::state) > 0;
+  if (view.running()) copy.finish_removal();
+  if (stream_accepted || leads_replica)
+    copy.remove_replaced(view.system_id, leads_replica, view.upstream_end);
+}
+
+void PgController::Impl::warn_of_unchecked_restore(const NodeView& view) {
+  const bool unchecked = !view.restore_command.empty() && !configuration.restores() &&
+                         !is_checked(view.restore_command);
+  if (unchecked && !std::exchange(told_unchecked_restore, true))
+    log.warning(
+        "restore_command is set outside the agent's configuration, so the agent can't check the "
+        "files that it returns. An incomplete WAL segment can then lose commits in a failover. "
+        "Move the setting to postgresql.recovery_conf");
+}
+
+// Starts the background work for a server that answers: for its archive, its log, its configuration
+// files, its synchronous commits and the marks of its timelines.
+void PgController::Impl::look_after_running_server(const NodeView& view, pid_t server) {
+  if (!task_running && !background.closed()) {
+    unarchived_wal.look_at_standby(view);
+    unarchived_wal.go_on();
+  }
+  server_log.keep_small();
+  if (!task_running && !background.closed()) configuration.judge_once(server, pending.loaded_at());
+  const bool primary = view.role == NodeView::Role::primary;
+  if ((primary || !task_running) && !background.closed() && sync_commits.needs_look(primary)) {
+    const Duration limit = primary ? checkpoint_limit : Duration(1s);
+    background.spawn(sync_commits.look(clock.now() + limit), "whether commits wait");
+  }
+  if (!task_running && !background.closed()) {
+    if (primary) {
+      marks.offer_to_archive(server, [this](TimelineId line) { return is_archived(line); });
+      marks.keep_history(view.timeline);
+    }
+    if (view.role == NodeView::Role::replica) marks.clean(server);
+  }
+}
+
+// Ends the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
+void PgController::Impl::end_own_wal_first(const NodeView& view) {
+  if (!view.running() && !view.waits_for_primary) return;
+  const auto kept = read_file(own_wal_first_path());
+  if (kept.has_value() &&
+      (view.waits_for_primary || *kept < fmt::format("{:08X}", to_int(view.timeline))))
+    show_archived_timelines();
+}
+
+boost::asio::awaitable<void> PgController::Impl::look_after_standby_without_stream(
+    TimePoint deadline) {
+  // PostgreSQL also restarts itself, after the crash of a backend. It must find all its WAL then, too.
+  const auto completed = co_await marks.complete_newest(deadline);
+  warn_of(log, completed);
+  // A rejoin task ends a restore_command that hangs. But a replica with the tag nostream gets no such
+  // task while it only waits.
+  if (options.nostream && configuration.restores() && !dynamic.pause && postmaster.is_standby())
+    leave_archive(startup_process_of(postmaster.pid()).pid, 5min);
+}
+
+}  // namespace spilo::pg
