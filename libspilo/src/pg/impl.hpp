@@ -31,6 +31,7 @@
 #include "observe/replay_watch.hpp"
 #include "rejoin/kept_files.hpp"
 #include "rejoin/rewinder.hpp"
+#include "rejoin/standby_report.hpp"
 #include "server/checkpoints.hpp"
 #include "server/local_session.hpp"
 #include "server/postmaster.hpp"
@@ -239,7 +240,6 @@ struct PgController::Impl {
   bool told_unchecked_restore = false;  // warned of a restore_command from another file
   // Marks a former primary's segments before `end` for the archive, if their status files are lost.
   boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
-  boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
   Result<void> put_own_wal_first(const ha::Task& task);
   std::string own_wal_first_path() const;
   void show_archived_timelines();
@@ -256,28 +256,69 @@ struct PgController::Impl {
   // ---- rejoin/rejoin_task.cpp ----
   Async<void> rejoin(ha::Task task);
   Async<void> rejoin_unchanged(ha::Task task);
+  Async<void> stop_for_rejoin(Duration timeout);
+  Async<void> rejoin_stopped(ha::Task task, const NodeView* live, StreamProblem problem);
+  Async<void> prepare_wal(ha::Task task, const RejoinFacts* facts, RejoinDecision* decision);
+  Async<void> repair(ha::Task task,
+                     RejoinDecision decision,
+                     StreamProblem problem,
+                     bool upstream_answers = true);
+  boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
+  // Archives the WAL of a former primary before it is removed.
+  Async<void> archive_rest(ha::Task task, RejoinDecision decision, StreamProblem problem);
+  // StreamProblem::wal_gone of the last rejoin. A later task that makes a copy reads it, too.
+  bool rejoin_lacked_wal = false;
+
+  // ---- rejoin/running_standby.cpp ----
+  Async<StandbyReport> examine_standby(ha::Task* task);
+  Async<void> fall_back_on_archive(ha::Task task, Error silence);
+  boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
   // Whether a running standby must be stopped for the rejoin.
-  Async<bool> must_stop(ha::Task task, const NodeView* live);
+  Async<bool> must_stop(ha::Task task, const NodeView* live, StreamProblem problem);
+  Async<bool> must_stop_to_give_way(ha::Task task,
+                                    const NodeView* live,
+                                    const RejoinFacts* facts,
+                                    StreamProblem problem);
+  Async<bool> must_stop_for_repair(ha::Task task, const NodeView* live, RejoinDecision decision);
+  bool must_stop_to_compare(const RejoinFacts& facts);
+  boost::asio::awaitable<bool> must_stop_for_missing_wal(ha::Task task,
+                                                         const NodeView* live,
+                                                         const RejoinFacts* facts,
+                                                         StreamProblem problem);
+  Async<bool> must_stop_to_stream(ha::Task task,
+                                  const NodeView* live,
+                                  const RejoinFacts* facts,
+                                  StreamProblem problem);
   // Lets the running standby follow another server. True: the standby must be stopped for this.
   Async<bool> must_stop_to_follow(ha::Task task);
   boost::asio::awaitable<bool> connection_changed(ha::Upstream upstream);
-  Async<bool> repair_stream(ha::Task task, const NodeView* live, const RejoinFacts* facts);
-  Async<void> repair(ha::Task task, RejoinDecision decision, bool upstream_answers = true);
-  boost::asio::awaitable<std::vector<SlotCopy>> copy_logical_slots(ha::Upstream upstream);
-  Lsn outside_end{};           // end of the external server's log when it was asked last
-  bool wal_gone = false;       // the upstream of this rejoin has removed WAL that this node needs
-  bool needs_archive = false;  // the same, but the archive may still have this WAL
-  bool cannot_replay = false;  // for a minute now, WAL from the upstream was not replayed
-  // Archives the WAL of a former primary before it is removed.
-  Async<void> archive_rest(ha::Task task, RejoinDecision decision);
+  Async<bool> repair_stream(ha::Task task,
+                            const NodeView* live,
+                            const RejoinFacts* facts,
+                            StreamProblem problem);
 
   // ---- rejoin/rejoin_facts.cpp ----
   // `live`: the last answer of the server. The server may have been stopped since.
-  Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live = nullptr);
+  Async<RejoinFacts> rejoin_facts(ha::Task task, const NodeView* live, StreamProblem problem);
+  void add_reported_position(RejoinFacts& facts, const NodeView& live);
+  void add_allowed_repairs(RejoinFacts& facts, const ha::Task& task);
+  void add_state_of_files(RejoinFacts& facts,
+                          const ha::Task& task,
+                          const ControlData& control,
+                          bool answered);
+  boost::asio::awaitable<void> add_end_after_crash(RejoinFacts* facts, ControlData control);
+  Async<void> add_upstream_state(RejoinFacts* facts, ha::Task task, bool answered);
+  boost::asio::awaitable<void> add_external_position(RejoinFacts* facts);
+  Async<void> add_wal_comparison(RejoinFacts* facts,
+                                 ha::Upstream upstream,
+                                 ControlData control,
+                                 bool answered);
   // Fails if a copy of the external server would lose data that the operator has not given up.
   Async<void> may_copy_outside(ha::Task task);
-  boost::asio::awaitable<void> find_stream_problem(ha::Upstream upstream, const NodeView* live);
+  boost::asio::awaitable<StreamProblem> find_stream_problem(ha::Upstream upstream,
+                                                            const NodeView* live);
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
+  Lsn outside_end{};  // end of the external server's log when it was asked last
 
   // ---- server/crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true);

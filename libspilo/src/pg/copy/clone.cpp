@@ -86,7 +86,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   auto methods = copy_methods(task, local, options, dynamic);
   // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
   // restore the same backup again, whose next WAL no longer exists.
-  if (wal_gone && replay.lacks_wal_again())
+  if (rejoin_lacked_wal && replay.lacks_wal_again())
     std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
       return one.command.empty();
     });

@@ -30,35 +30,85 @@ std::string complete_segment(const RejoinFacts& facts, Lsn end) {
   return fmt::format("{:08X}{}", to_int(timeline), segment_with(Lsn{last}, size));
 }
 
+// The timeline that the data have reached. Its first checkpoint may still be missing.
+TimelineId reached_timeline(const RejoinFacts& facts) {
+  return std::max(facts.local.timeline, facts.local.min_recovery_timeline);
+}
+
+bool is_former_standby(const RejoinFacts& facts) {
+  return facts.local.was_in_recovery() && !facts.is_backup;
+}
+
+Result<std::vector<TimelineEnd>> read_own_history(const std::string& data_dir,
+                                                  TimelineId line,
+                                                  const Logger& log) {
+  const auto text = read_file(fmt::format("{}/pg_wal/{:08X}.history", data_dir, to_int(line)));
+  if (text.has_error() && !text.error().is(errc::not_found)) return text.error();
+  std::vector<TimelineEnd> history;
+  if (text.has_value()) history = parse_timeline_history(*text);
+  if (to_int(line) > 1 && history.empty())
+    log.warning(
+        "the history file of our timeline {} is missing or unusable, so only the timeline's number "
+        "can be compared",
+        to_int(line));
+  return history;
+}
+
 }  // namespace
 
-Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeView* live) {
+Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task,
+                                                    const NodeView* live,
+                                                    StreamProblem problem) {
   RejoinFacts facts;
   facts.full_copy_wanted = task.force;
   if (facts.full_copy_wanted) co_return facts;  // whatever the files are, even unreadable
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) co_return control.error();
   facts.local = *control;
+  if (live != nullptr) add_reported_position(facts, *live);
+  facts.cannot_replay = live != nullptr && problem.cannot_replay;
+  facts.wal_gone = problem.wal_gone;
+  add_allowed_repairs(facts, task);
+  add_state_of_files(facts, task, *control, live != nullptr);
+  if (!control->was_in_recovery() && !control->clean())
+    co_await add_end_after_crash(&facts, *control);
+  const auto line = reached_timeline(facts);
+  auto history = read_own_history(options.data_dir, line, log);
+  if (history.has_error()) co_return history.error();
+  facts.local_history = std::move(*history);
+  const auto asked = co_await add_upstream_state(&facts, task, live != nullptr);
+  if (asked.has_error()) co_return asked.error();
+  if (live != nullptr && !task.upstream.remote) co_await add_external_position(&facts);
+  // A copy that is not consistent yet needs all its WAL.
+  if (is_former_standby(facts) && control->backup_start == Lsn{} && !postmaster.live())
+    facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);
+  // An incomplete record has no data that an operator could keep.
+  if (facts.surplus && replay.waits_at_end_of(live, facts.upstream_history) == line)
+    facts.removable.reset();
+  if (!facts.upstream_problem.empty()) co_return facts;
+  const auto compared =
+      co_await add_wal_comparison(&facts, task.upstream, *control, live != nullptr);
+  if (compared.has_error()) co_return compared.error();
+  co_return facts;
+}
+
+void PgController::Impl::add_reported_position(RejoinFacts& facts, const NodeView& live) {
   // A stalled server can report the timeline that it has only asked for. So after its stop, use only
   // its files.
-  if (live != nullptr && (postmaster.live() || !replay.stalled())) {
-    // Use the replay position that the running server has reported. The control file has only the
-    // position of the last restartpoint. But once the server is down, only its files count.
-    if (postmaster.live())
-      facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live->replayed);
-    // The server may have reached the next timeline since its report.
-    facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live->timeline);
-  }
-  facts.unfinished_rewind = data.mixed_files();
+  if (!postmaster.live() && replay.stalled()) return;
+  // Use the replay position that the running server has reported. The control file has only the
+  // position of the last restartpoint. But once the server is down, only its files count.
+  if (postmaster.live())
+    facts.local.min_recovery_point = std::max(facts.local.min_recovery_point, live.replayed);
+  // The server may have reached the next timeline since its report.
+  facts.local.min_recovery_timeline = std::max(facts.local.min_recovery_timeline, live.timeline);
+}
+
+// Adds what the settings, the programs and the store's records allow a repair to do.
+void PgController::Impl::add_allowed_repairs(RejoinFacts& facts, const ha::Task& task) {
   facts.losses = task.losses;
   facts.granted_timeline = task.granted_timeline;
   facts.from_before_loss = task.from_before_loss;
-  facts.was_member = seen && !seen->remembered.origin.empty();
-  facts.is_backup = exists(options.data_dir + "/backup_label");
-  facts.lacks_wal =
-      facts.is_backup && !control->was_in_recovery() && !has_wal(options.data_dir, control->redo);
-  facts.cannot_replay = live != nullptr && cannot_replay;
-  facts.wal_gone = wal_gone;
   // The setting that allows full copies does not apply if the upstream is an external server: that
   // server might lack this cluster's data.
   facts.copy_allowed = configuration.settings().copy_on_diverged_timelines && !task.upstream.remote;
@@ -66,73 +116,85 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
   // A site that has lost its store may have been created anew, as a copy of the other site.
   if (!task.upstream.remote && dynamic.standby_cluster && task.from_before_loss)
     facts.removable = 0;
-  const bool was_standby = control->was_in_recovery() && !facts.is_backup;
-  const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
-  // A standby that waits for a primary can't report its position. The agent stops it after the replay.
-  // The standby's control file then has the end of the WAL, unless the WAL has grown since.
-  const bool replayed = replayed_timeline == line && control->clean() &&
-                        control->min_recovery_point >= replayed_end &&
-                        log_end(options.data_dir, *control) == replayed_log_end;
-  facts.end_unknown = live == nullptr && was_standby && !replayed;
-  if (facts.end_unknown && !task.upstream.remote && control->backup_start == Lsn{} &&
-      (control->min_recovery_timeline > control->timeline || !control->clean()))
-    facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
   facts.rewind_possible = configuration.settings().use_pg_rewind && programs.has_pg_rewind() &&
-                          (control->wal_log_hints || control->checksums);
+                          (facts.local.wal_log_hints || facts.local.checksums);
   facts.rewind_needs_checkpoint = programs.major() < 16;
   facts.copy_configured = configuration.settings().copy_on_diverged_timelines;
-  const bool was_primary = !control->was_in_recovery();
-  if (was_primary && !control->clean()) {
-    auto end = co_await own_log.find_end(*control, clock.now() + 10s);
-    if (end.has_value()) facts.local_wal_end = *end;
-    // The WAL of a backup usually ends with a complete segment, so find_end() has no result. A crash
-    // recovery would find the end, but would also write WAL that the upstream lacks.
-    if (!facts.local_wal_end && facts.is_backup && !facts.lacks_wal)
-      facts.local_wal_end =
-          std::max(checkpoint_record_end(*control), log_end(options.data_dir, *control));
-  }
-  const auto history =
-      read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(line)));
-  if (history.has_error() && !history.error().is(errc::not_found)) co_return history.error();
-  if (history.has_value()) facts.local_history = parse_timeline_history(*history);
-  if (to_int(line) > 1 && facts.local_history.empty())
-    log.warning(
-        "the history file of our timeline {} is missing or unusable, so only the timeline's number "
-        "can be compared",
-        to_int(line));
+}
+
+// `control`: the control file, without the position that the server has reported.
+// `answered`: the server has reported its position.
+void PgController::Impl::add_state_of_files(RejoinFacts& facts,
+                                            const ha::Task& task,
+                                            const ControlData& control,
+                                            bool answered) {
+  facts.unfinished_rewind = data.mixed_files();
+  facts.was_member = seen && !seen->remembered.origin.empty();
+  facts.is_backup = exists(options.data_dir + "/backup_label");
+  facts.lacks_wal =
+      facts.is_backup && !control.was_in_recovery() && !has_wal(options.data_dir, control.redo);
+  // A standby that waits for a primary can't report its position. The agent stops it after the replay.
+  // The standby's control file then has the end of the WAL, unless the WAL has grown since.
+  const bool replayed = replayed_timeline == reached_timeline(facts) && control.clean() &&
+                        control.min_recovery_point >= replayed_end &&
+                        log_end(options.data_dir, control) == replayed_log_end;
+  facts.end_unknown = !answered && is_former_standby(facts) && !replayed;
+  if (facts.end_unknown && !task.upstream.remote && control.backup_start == Lsn{} &&
+      (control.min_recovery_timeline > control.timeline || !control.clean()))
+    facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
+}
+
+// Finds the end of the WAL of a primary that has not shut down cleanly.
+boost::asio::awaitable<void> PgController::Impl::add_end_after_crash(RejoinFacts* facts,
+                                                                     ControlData control) {
+  const auto end = co_await own_log.find_end(control, clock.now() + 10s);
+  if (end.has_value()) facts->local_wal_end = *end;
+  // The WAL of a backup usually ends with a complete segment, so find_end() has no result. A crash
+  // recovery would find the end, but would also write WAL that the upstream lacks.
+  if (!facts->local_wal_end && facts->is_backup && !facts->lacks_wal)
+    facts->local_wal_end =
+        std::max(checkpoint_record_end(control), log_end(options.data_dir, control));
+}
+
+// Asks the upstream for its position and its history. Without a usable answer, a replica gets
+// `upstream_problem`, and a former primary an error.
+Async<void> PgController::Impl::add_upstream_state(RejoinFacts* facts,
+                                                   ha::Task task,
+                                                   bool answered) {
+  const bool was_primary = !facts->local.was_in_recovery();
+  // A replica does not need the upstream's answer, because it can serve reads without an
+  // upstream. The upstream's machine might be gone for good.
+  const bool needs_answer = was_primary || facts->unfinished_rewind;
+  // A running replica can wait longer for an external server, which may be far away.
+  const bool waits = needs_answer || (task.upstream.remote && answered);
   // A former primary can compare its history only with a server whose promotion is complete. Wait
   // up to 10 s for that.
   const auto patience = clock.now() + 10s;
   Duration pause = 5ms;
   for (;;) {
-    // A replica does not need the upstream's answer, because it can serve reads without an
-    // upstream. The upstream's machine might be gone for good.
-    const bool needs_answer = was_primary || facts.unfinished_rewind;
-    // A running replica can wait longer for an external server, which may be far away.
-    const bool waits = needs_answer || (task.upstream.remote && live != nullptr);
     const auto deadline = answer_due(waits ? Duration(5s) : Duration());
     const auto state = co_await others.ask(task.upstream, deadline);
     if (state.has_error() && needs_answer) co_return state.error();
     if (state.has_error()) {
-      facts.upstream_problem = state.error().text();
+      facts->upstream_problem = state.error().text();
       break;
     }
     // A fenced former primary is the best host of a list while its successor is down. A rewind to that
     // host would remove the successor's commits.
-    if (state->read_only && !state->in_recovery && state->timeline < line && !needs_answer &&
-        !task.upstream.own_history) {
-      facts.upstream_problem =
+    if (state->read_only && !state->in_recovery && state->timeline < reached_timeline(*facts) &&
+        !needs_answer && !task.upstream.own_history) {
+      facts->upstream_problem =
           "the only primary that answers is read-only, and has an older timeline. Start its "
           "successor, or add the successor to standby_cluster.host";
       break;
     }
-    facts.upstream_system_id = state->system_id;
-    facts.upstream_timeline = state->timeline;
-    facts.upstream_flush = state->flush;
+    facts->upstream_system_id = state->system_id;
+    facts->upstream_timeline = state->timeline;
+    facts->upstream_flush = state->flush;
     if (task.upstream.remote) outside_end = state->flush;
-    facts.upstream_in_recovery = state->in_recovery;
-    facts.standby_cluster = dynamic.standby_cluster && !task.keeps_newer_timeline;
-    facts.upstream_history = state->history;
+    facts->upstream_in_recovery = state->in_recovery;
+    facts->standby_cluster = dynamic.standby_cluster && !task.keeps_newer_timeline;
+    facts->upstream_history = state->history;
     // In a standby cluster, do not wait for a promotion. No member is promoted there, and the
     // external server might be promoted much later.
     if (!was_primary || !state->in_recovery || dynamic.standby_cluster) break;
@@ -145,92 +207,101 @@ Async<RejoinFacts> PgController::Impl::rejoin_facts(ha::Task task, const NodeVie
     co_await sleep_until(clock, clock.now() + pause);
     pause = std::min<Duration>(pause * 2, 100ms);
   }
-  // The leader of a standby cluster has less WAL than this replica. The leader may only lag, or an operator
-  // has replaced its data with those of a restored external server. Only that server's position tells which.
-  const auto our_end = facts.local.min_recovery_point;
-  if (live != nullptr && !task.upstream.remote && facts.upstream_in_recovery &&
-      facts.upstream_timeline == line && facts.upstream_flush < our_end &&
-      dynamic.standby_cluster && !dynamic.standby_cluster->host.empty()) {
-    ha::Upstream external;
-    external.name = NodeName(dynamic.standby_cluster->host);
-    external.conn_url = dynamic.standby_cluster->conninfo();
-    external.remote = true;
-    const auto there = co_await others.ask(external, answer_due(5s), false);
-    facts.external_lacks_end = there.has_value() && !there->in_recovery &&
-                               there->system_id == control->system_id && there->timeline == line &&
-                               facts.upstream_flush <= there->flush && there->flush < our_end;
+  co_return Result<void>{};
+}
+
+// For a running replica of a standby cluster whose leader has less WAL. The leader may only lag, or an
+// operator has replaced its data with those of a restored external server. Only that server's position
+// tells which.
+boost::asio::awaitable<void> PgController::Impl::add_external_position(RejoinFacts* facts) {
+  const auto line = reached_timeline(*facts);
+  const auto our_end = facts->local.min_recovery_point;
+  const bool leader_has_less = facts->upstream_in_recovery && facts->upstream_timeline == line &&
+                               facts->upstream_flush < our_end;
+  if (!leader_has_less || !dynamic.standby_cluster || dynamic.standby_cluster->host.empty())
+    co_return;
+  ha::Upstream external;
+  external.name = NodeName(dynamic.standby_cluster->host);
+  external.conn_url = dynamic.standby_cluster->conninfo();
+  external.remote = true;
+  const auto there = co_await others.ask(external, answer_due(5s), false);
+  facts->external_lacks_end =
+      there.has_value() && !there->in_recovery && there->system_id == facts->local.system_id &&
+      there->timeline == line && facts->upstream_flush <= there->flush && there->flush < our_end;
+}
+
+// Compares the WAL of the two servers where equal histories do not prove that it is the same.
+Async<void> PgController::Impl::add_wal_comparison(RejoinFacts* facts,
+                                                   ha::Upstream upstream,
+                                                   ControlData control,
+                                                   bool answered) {
+  if (needs_proof(*facts)) {
+    const auto found = co_await upstream_log.has_our_checkpoint(upstream, control);
+    if (found.has_error()) co_return found.error();
+    facts->has_our_checkpoint = *found;
+    // After a crash, this server's WAL goes on after its checkpoint. So the checkpoint alone does not
+    // prove that the upstream has the rest, too.
+    const bool proves_only_part = *found && !control.clean();
+    if (!proves_only_part) co_return Result<void>{};
   }
-  // A copy that is not consistent yet needs all its WAL.
-  if (was_standby && control->backup_start == Lsn{} && !postmaster.live())
-    facts.surplus = log_goes_past(options.data_dir, facts.local, facts.upstream_history);
-  // An incomplete record has no data that an operator could keep.
-  if (facts.surplus && replay.waits_at_end_of(live, facts.upstream_history) == line)
-    facts.removable.reset();
-  if (facts.upstream_problem.empty() && needs_proof(facts)) {
-    const auto same = co_await upstream_log.has_our_checkpoint(task.upstream, *control);
-    if (same.has_error()) co_return same.error();
-    facts.has_our_checkpoint = *same;
-  }
-  // After a crash, this server's WAL goes on after its checkpoint. So the checkpoint alone does not
-  // prove that the upstream has the rest, too.
-  const bool proves_part = facts.has_our_checkpoint && !control->clean();
-  if (!facts.upstream_problem.empty() || (needs_proof(facts) && !proves_part)) co_return facts;
-  const auto common = common_log(facts);
-  const auto step = decide_rejoin(facts).step;
+  const auto common = common_log(*facts);
+  const auto step = decide_rejoin(*facts).step;
   // A running replica connects to a new upstream immediately, without a comparison of their WAL. If
   // their WAL differs, the replica can't stream, and the next rejoin compares it.
   // Data from before a loss of the store are always compared: the stream would overwrite their WAL.
-  const bool connects = live != nullptr && !follows(task.upstream) && step == RejoinStep::follow &&
-                        (!facts.from_before_loss || facts.losses.empty());
-  if (!common || connects) co_return facts;
+  const bool connects = answered && !follows(upstream) && step == RejoinStep::follow &&
+                        (!facts->from_before_loss || facts->losses.empty());
+  if (!common || connects) co_return Result<void>{};
   bool compared = false;
-  const auto same = co_await upstream_log.is_same(task.upstream, *common, &compared);
+  const auto same = co_await upstream_log.is_same(upstream, *common, &compared);
   // If the WAL can't be compared now, the replica can still try to follow, or disconnect from an external
   // server that lacks its data. All other steps need the result of the comparison.
-  const bool leaves = step == RejoinStep::keep && task.upstream.remote;
+  const bool leaves = step == RejoinStep::keep && upstream.remote;
   if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
-  facts.begun_twice = same.has_value() && !*same;
+  facts->begun_twice = same.has_value() && !*same;
   // If the upstream has removed this WAL, a former primary continues with the archive's segment.
   // PostgreSQL would not notice that this segment has another shutdown checkpoint at our position.
-  if (was_primary && !compared && !facts.begun_twice && !task.upstream.remote &&
-      configuration.restores() && control->wal_segment_size != 0) {
-    const auto file = complete_segment(facts, common->at);
+  if (!control.was_in_recovery() && !compared && !facts->begun_twice && !upstream.remote &&
+      configuration.restores() && control.wal_segment_size != 0) {
+    const auto file = complete_segment(*facts, common->at);
     const auto segment = co_await archived_file(file, 30s);
     if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
-    facts.begun_twice = segment && upstream_log.differs_from(*segment, *control, common->at);
+    facts->begun_twice = segment && upstream_log.differs_from(*segment, control, common->at);
   }
   // If the server can't replay the received WAL, that WAL may have overwritten its own.
   // Equal bytes then prove nothing.
-  facts.same_log = same.has_value() && *same && compared && !facts.cannot_replay;
-  co_return facts;
+  facts->same_log = same.has_value() && *same && compared && !facts->cannot_replay;
+  co_return Result<void>{};
 }
 
-// Sets `wal_gone`, `needs_archive` and `cannot_replay` for a standby that has just reported `live`.
-boost::asio::awaitable<void> PgController::Impl::find_stream_problem(ha::Upstream upstream,
-                                                                     const NodeView* live) {
+// For a standby that has just reported `live`.
+boost::asio::awaitable<StreamProblem> PgController::Impl::find_stream_problem(
+    ha::Upstream upstream, const NodeView* live) {
+  StreamProblem problem;
   bool refused = false;
   if (!live->streaming && follows(upstream)) {
     const auto removed = co_await upstream_log.has_removed(upstream, live->last_lsn());
     const bool gone = removed.has_value() && *removed;
-    needs_archive = configuration.restores() && gone;
+    problem.needs_archive = configuration.restores() && gone;
     // While the server replays the WAL that it already has, it does not ask for more. So it does not
     // matter yet whether the upstream has removed WAL.
     // The upstream also removes WAL that it has sent. The server may have connected since its report.
     refused = gone && !live->replays && !has_streaming_receiver(postmaster.pid());
   }
-  wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
-  if (live->streaming || live->replays || live->replay_paused) co_return;
+  problem.wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
+  if (live->streaming || live->replays || live->replay_paused) co_return problem;
   // PostgreSQL soon ends a WAL receiver whose WAL it can't replay.
-  if (start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s) co_return;
+  if (start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s) co_return problem;
   // `live` does not count the WAL of a stalled replay as received.
   const auto answer = co_await session.ask("SELECT pg_last_wal_receive_lsn()", answer_due());
   const auto control = read_control_file(options.data_dir);
-  if (answer.has_error() || control.has_error()) co_return;
+  if (answer.has_error() || control.has_error()) co_return problem;
   const auto received = parse_lsn(answer->text(0, 0)).value_or(Lsn{});
-  if (!has_next_record(options.data_dir, *control, live->replayed, received)) co_return;
+  if (!has_next_record(options.data_dir, *control, live->replayed, received)) co_return problem;
   // The startup process may only sleep for wal_retrieve_retry_interval.
   wake_startup_process(startup_process_of(postmaster.pid()).pid);
-  cannot_replay = replay.refuses_log(*live, clock.now());
+  problem.cannot_replay = replay.refuses_log(*live, clock.now());
+  co_return problem;
 }
 
 // Whether this standby can't finish its start, because its upstream has removed WAL that it lacks.
@@ -281,7 +352,8 @@ Async<void> PgController::Impl::may_copy_outside(ha::Task task) {
   if (postmaster.live()) view = co_await observe_now(answer_due());
   const NodeView* running = view.has_value() && view->running() ? &*view : nullptr;
   task.force = false;
-  const auto facts = co_await rejoin_facts(task, running);
+  const StreamProblem no_problem;
+  const auto facts = co_await rejoin_facts(task, running, no_problem);
   if (facts.has_error()) co_return facts.error().in("rejoin");
   if (!facts->upstream_problem.empty())
     co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
