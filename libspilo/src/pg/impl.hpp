@@ -223,18 +223,18 @@ struct PgController::Impl {
   // ---- tasks/start_task.cpp ----
   Async<void> start(ha::Task task);
   Async<void> recover_for_standby();
-  boost::asio::awaitable<std::unique_ptr<std::istream>> archived_file(std::string file,
-                                                                      Duration limit);
-  boost::asio::awaitable<std::optional<std::string>> archived_history(TimelineId timeline,
-                                                                      Duration limit);
-  boost::asio::awaitable<std::string> newest_archived_history(TimelineId first);
+  static constexpr Duration archive_limit = std::chrono::seconds(10);  // for one question
+  Async<std::unique_ptr<std::istream>> archived_file(std::string file, Duration limit);
+  Async<std::string> archived_history(TimelineId timeline, Duration limit);
+  Async<std::string> newest_archived_history(TimelineId first);
   boost::asio::awaitable<bool> unhide_timelines(TimelineId hidden, TimelineId own);
-  boost::asio::awaitable<bool> is_archived(TimelineId timeline,
-                                           Duration limit = std::chrono::seconds(10));
+  boost::asio::awaitable<bool> is_archived(TimelineId timeline, Duration limit = archive_limit);
+  boost::asio::awaitable<bool> archive_answers(TimelineId timeline);
   boost::asio::awaitable<TimelineId> foreign_timeline(ha::Task task);
   boost::asio::awaitable<void> hide_new_timelines(ha::Task task);
   boost::asio::awaitable<TimelineId> free_timeline(TimelineId first);
-  bool archive_hangs = false;  // it did not answer the last question of the agent
+  // The archive did not answer the last question of the agent. Later steps then ask it less, or not at all.
+  bool archive_hangs = false;
   // At the last start of this standby, PostgreSQL refused to start with restore_command.
   bool archive_refused = false;
   bool told_unchecked_restore = false;  // warned of a restore_command from another file

@@ -266,7 +266,8 @@ Async<void> PgController::Impl::add_wal_comparison(RejoinFacts* facts,
     const auto file = complete_segment(*facts, common->at);
     const auto segment = co_await archived_file(file, 30s);
     if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
-    facts->begun_twice = segment && upstream_log.differs_from(*segment, control, common->at);
+    facts->begun_twice =
+        segment.has_value() && upstream_log.differs_from(**segment, control, common->at);
   }
   // If the server can't replay the received WAL, that WAL may have overwritten its own.
   // Equal bytes then prove nothing.

@@ -112,9 +112,9 @@ boost::asio::awaitable<bool> PgController::Impl::needs_restart_for_archive(ha::T
       !follows(task.upstream) || !seen || !seen->lacks_archive || !seen->restore_command.empty() ||
       seen->streaming || seen->replay_paused)
     co_return false;
-  co_await is_archived(seen->timeline);
+  const bool answers = co_await archive_answers(seen->timeline);
   const bool called_off = co_await cancelled();
-  co_return !archive_hangs && !called_off;
+  co_return answers && !called_off;
 }
 
 Async<bool> PgController::Impl::must_stop(ha::Task task,
@@ -234,8 +234,8 @@ boost::asio::awaitable<bool> PgController::Impl::must_stop_for_missing_wal(ha::T
   // If the archive did not answer at the server's start, the server does not use it until it is
   // started again.
   if (!archive_refused && live->restore_command.empty()) {
-    co_await is_archived(live->timeline);
-    if (!archive_hangs) co_return true;
+    const bool answers = co_await archive_answers(live->timeline);
+    if (answers) co_return true;
   }
   // The same applies if its start has hidden the number of the timeline on which it is now.
   const auto hidden = first_hidden_by(live->restore_command);

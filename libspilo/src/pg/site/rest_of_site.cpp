@@ -53,8 +53,8 @@ boost::asio::awaitable<bool> PgController::Impl::has_replayed_timeline() {
     co_return false;
   const auto file = fmt::format(
       "{:08X}{}", to_int(view->timeline), segment_with(view->replayed, control->wal_segment_size));
-  const auto segment = co_await archived_file(file, 10s);
-  co_return !segment && !archive_hangs;
+  const auto segment = co_await archived_file(file, archive_limit);
+  co_return segment.has_error() && segment.error().is(errc::not_found);
 }
 
 // Repeats a question for `timeline` that began at `asked_at`, because a failed call looks like a
@@ -76,8 +76,9 @@ boost::asio::awaitable<bool> PgController::Impl::archive_may_have_more() {
   if (hidden != TimelineId{}) {
     if (co_await unhide_timelines(hidden, own)) co_return true;
   }
-  if (co_await is_archived(next)) co_return true;
-  if (archive_hangs) co_return false;
+  const auto history = co_await archived_history(next, archive_limit);
+  if (history.has_value()) co_return true;
+  if (history.error().is(errc::timed_out)) co_return false;
   if (!co_await has_replayed_timeline()) co_return true;
   co_return co_await is_archived_after_all(next, began);
 }

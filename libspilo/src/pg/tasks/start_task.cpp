@@ -120,10 +120,11 @@ Async<void> PgController::Impl::recover_for_standby() {
   co_return co_await recover_single_user(false);
 }
 
-// Opens a copy of a file in the WAL archive. Null: the file is missing, or the archive does not answer
-// within `limit`. Read only the part that you need, because a segment can have 1 GB.
-boost::asio::awaitable<std::unique_ptr<std::istream>> PgController::Impl::archived_file(
-    std::string file, Duration limit) {
+// Opens a copy of a file in the WAL archive. Read only the part that you need, because a segment can
+// have 1 GB. errc::timed_out: the archive does not answer within `limit`. errc::not_found: any other
+// failure, because restore_command does not tell it from a missing file.
+Async<std::unique_ptr<std::istream>> PgController::Impl::archived_file(std::string file,
+                                                                       Duration limit) {
   const auto place = "pg_wal/spilo." + file;
   const auto path = options.data_dir + "/" + place;
   ::unlink(path.c_str());
@@ -135,16 +136,17 @@ boost::asio::awaitable<std::unique_ptr<std::istream>> PgController::Impl::archiv
   archive_hangs = outcome.has_error() && outcome.error().is(errc::timed_out);
   std::unique_ptr<std::istream> found = std::make_unique<std::ifstream>(path, std::ios::binary);
   ::unlink(path.c_str());
-  if (outcome.has_error() || !outcome->ok() || found->fail()) found.reset();
-  co_return found;
+  if (archive_hangs) co_return outcome.error();
+  if (outcome.has_error() || !outcome->ok() || found->fail())
+    co_return Error(errc::not_found, file);
+  co_return std::move(found);
 }
 
-boost::asio::awaitable<std::optional<std::string>> PgController::Impl::archived_history(
-    TimelineId timeline, Duration limit) {
+Async<std::string> PgController::Impl::archived_history(TimelineId timeline, Duration limit) {
   const auto name = fmt::format("{:08X}.history", to_int(timeline));
   const auto file = co_await archived_file(name, limit);
-  std::optional<std::string> history;
-  if (file) history = (std::ostringstream() << file->rdbuf()).str();
+  if (file.has_error()) co_return file.error();
+  std::string history = (std::ostringstream() << (*file)->rdbuf()).str();
   co_return history;
 }
 
@@ -153,17 +155,22 @@ boost::asio::awaitable<bool> PgController::Impl::is_archived(TimelineId timeline
   co_return history.has_value();
 }
 
+// Asks for the history of `timeline`. True: the archive has answered, with or without that file.
+boost::asio::awaitable<bool> PgController::Impl::archive_answers(TimelineId timeline) {
+  const auto history = co_await archived_history(timeline, archive_limit);
+  co_return history.has_value() || history.error().is(errc::not_found);
+}
+
 // Returns the number and the history of the archive's newest timeline. Like PostgreSQL, looks only up
-// to the first missing number. Empty: the archive lacks `first`, or does not answer.
-boost::asio::awaitable<std::string> PgController::Impl::newest_archived_history(TimelineId first) {
+// to the first missing number. Empty: the archive lacks `first`. An error: it does not answer.
+Async<std::string> PgController::Impl::newest_archived_history(TimelineId first) {
   std::string newest;
   for (auto line = first;; line = after(line)) {
-    const auto history = co_await archived_history(line, 10s);
-    if (!history) break;
+    const auto history = co_await archived_history(line, archive_limit);
+    if (history.has_error() && history.error().is(errc::not_found)) co_return newest;
+    if (history.has_error()) co_return history.error();
     newest = fmt::format("{:08X}\n{}", to_int(line), *history);
   }
-  if (archive_hangs) newest.clear();
-  co_return newest;
 }
 
 // Ends the limit of limited_restore_command() if the archive's newest timeline is no longer the foreign
@@ -176,14 +183,15 @@ boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId hid
   if (foreign->empty()) co_return false;
   const auto newest = co_await newest_archived_history(std::max(hidden, own));
   if (co_await cancelled()) co_return false;
+  if (newest.has_error()) co_return false;
   // The timeline is not foreign if this server has since streamed it.
   const auto ours =
       read_file(fmt::format("{}/pg_wal/{:08X}.history", options.data_dir, to_int(own)));
-  const bool is_ours = ours.has_value() && newest == fmt::format("{:08X}\n{}", to_int(own), *ours);
-  const bool is_foreign = newest == *foreign && !is_ours;
+  const bool is_ours = ours.has_value() && *newest == fmt::format("{:08X}\n{}", to_int(own), *ours);
+  const bool is_foreign = *newest == *foreign && !is_ours;
   // If the limit hides this server's own timeline, the server needs no history file from the archive.
   // An operator may have removed that file together with the foreign ones.
-  if (archive_hangs || is_foreign || (newest.empty() && own < hidden)) co_return false;
+  if (is_foreign || (newest->empty() && own < hidden)) co_return false;
   co_return ::unlink(path.c_str()) == 0;
 }
 
@@ -303,7 +311,8 @@ void PgController::Impl::show_archived_timelines() {
 // not descend from `own`. No value: the archive has no newer timeline, or does not answer.
 boost::asio::awaitable<std::optional<Lsn>> PgController::Impl::archived_end_of(TimelineId own) {
   const auto newest = co_await newest_archived_history(after(own));
-  const auto history = parse_timeline_history(newest.substr(newest.find('\n') + 1));
+  if (newest.has_error()) co_return std::nullopt;
+  const auto history = parse_timeline_history(newest->substr(newest->find('\n') + 1));
   // The mark of a skipped number has the position 0/1. If it is the last file, the next call has failed.
   if (history.empty() || history.back().end == Lsn{1}) co_return std::nullopt;
   const auto line = std::ranges::find(history, own, &TimelineEnd::timeline);
@@ -359,10 +368,12 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
     // Only the promotion of a standby cluster reads the content: see unhide_timelines().
     // Before the store has recorded a demotion, the other site's timeline only looks foreign. So write a
     // text that equals no history file: the promotion then restores that timeline.
-    if (task.own_wal_first && task.newest_timeline != TimelineId{})
+    if (task.own_wal_first && task.newest_timeline != TimelineId{}) {
       files[0].content = "hidden until the demotion\n";
-    else if (dynamic.standby_cluster)
-      files[0].content = co_await newest_archived_history(foreign);
+    } else if (dynamic.standby_cluster) {
+      const auto newest = co_await newest_archived_history(foreign);
+      if (newest.has_value()) files[0].content = *newest;
+    }
     const auto written =
         co_await writer.write(std::move(files), clock.now() + options.pg_ctl_timeout);
     if (written.has_error()) co_return written.error();
