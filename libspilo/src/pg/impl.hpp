@@ -188,6 +188,11 @@ struct PgController::Impl {
 
   // ---- tasks/promote.cpp ----
   Async<void> promote(ha::Task task);
+  Async<void> fetch_last_wal(ha::Task task);
+  Async<void> restart_before_promotion(ha::Task* task, TimePoint deadline);
+  Async<void> set_first_sync_names(SyncNames names, TimePoint deadline);
+  boost::asio::awaitable<void> end_failed_promotion(Error failure);
+  boost::asio::awaitable<void> finish_promotion(bool others_may_be_ahead);
   Async<void> check_unreplayed_wal(TimePoint deadline);
   Async<void> correct_parameters(bool removes_target, TimePoint deadline);
   Async<void> forget_unreached(TimelineId first_free, TimePoint deadline);

@@ -132,9 +132,9 @@ Async<void> PgController::Impl::restart_standby(std::optional<Following> wanted,
   co_return co_await start_server(false, std::move(wanted), left, std::move(more));
 }
 
-Async<void> PgController::Impl::promote(ha::Task task) {
-  const auto checked = co_await check_unreplayed_wal(answer_due(30s));
-  if (checked.has_error()) co_return checked.error().in("promote");
+// Lets this standby get the last WAL of its upstream, by the stream or from the other site's archive.
+// Fails only if it is cancelled.
+Async<void> PgController::Impl::fetch_last_wal(ha::Task task) {
   bool may_lack_wal = task.upstream.remote;
   if (!task.upstream.conn_url.empty()) {
     const auto received = co_await receive_rest(task);
@@ -152,6 +152,57 @@ Async<void> PgController::Impl::promote(ha::Task task) {
       log.warning("the archive may have commits that this server lacks: {}",
                   restored.error().text());
   }
+  co_return Result<void>{};
+}
+
+// Restarts a standby that could not be promoted as it runs. May raise `task->timeline_min`.
+Async<void> PgController::Impl::restart_before_promotion(ha::Task* task, TimePoint deadline) {
+  // The election has usually just observed this server. Unless the server has got more WAL since, do
+  // not delay the promotion by a question.
+  const bool observed = task->upstream.conn_url.empty() && seen && seen->running() &&
+                        seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
+  if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
+    const auto raised = co_await correct_parameters(task->removes_target, deadline);
+    if (raised.has_error()) co_return raised.error();
+  }
+  // The server may have got more of the other site's WAL since the last observation.
+  bool current = !task->upstream.remote;
+  if (!current) {
+    const auto view = co_await observe_now(answer_due());
+    current = view.has_value() && view->problem.empty();
+    if (current) seen = *view;
+  }
+  if (current && task->timeline_min != TimelineId{}) {
+    // The server may be on a newer timeline now. The other site might use the next number.
+    if (task->upstream.remote)
+      task->timeline_min = std::max(task->timeline_min, TimelineId{to_int(seen->timeline) + 2});
+    const auto forgotten = co_await forget_unreached(task->timeline_min, deadline);
+    if (forgotten.has_error()) co_return forgotten.error();
+  }
+  co_return Result<void>{};
+}
+
+// Sets synchronous_standby_names before the promotion: even the first commit of the new primary
+// must wait for its standbys.
+Async<void> PgController::Impl::set_first_sync_names(SyncNames names, TimePoint deadline) {
+  auto followed = followed_now();
+  auto set = co_await sync_commits.set(names, std::move(followed), deadline);
+  if (set.has_error()) {
+    // A server that accepts no connections can't tell whether commits would wait for standbys. They
+    // do so from the beginning if the server is started with these names. Do not rely on
+    // postmaster.pid: after the crash of a backend it still says "ready".
+    const bool starting = seen && seen->process == NodeView::Process::starting;
+    const auto killed = starting ? postmaster.kill_now() : Result<void>();
+    if (killed.has_error()) log.error("{}", killed.error().text());
+  }
+  co_return set;
+}
+
+Async<void> PgController::Impl::promote(ha::Task task) {
+  const auto checked = co_await check_unreplayed_wal(answer_due(30s));
+  if (checked.has_error()) co_return checked.error().in("promote");
+  const auto fetched = co_await fetch_last_wal(task);
+  if (fetched.has_error()) co_return fetched.error();
   if (!options.pre_promote.empty()) {
     // The script gets up to 10 minutes, because it might have to fence another machine.
     auto ready = co_await run_script("pre_promote", options.pre_promote, 10min, false);
@@ -160,47 +211,16 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   }
   const auto deadline =
       clock.now() + (task.timeout > Duration{} ? task.timeout : options.pg_ctl_timeout);
-  // The election has usually just observed this server. Unless the server has got more WAL since, do
-  // not delay the promotion by a question.
-  const bool observed = task.upstream.conn_url.empty() && seen && seen->running() &&
-                        seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
-  if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
-    const auto raised = co_await correct_parameters(task.removes_target, deadline);
-    if (raised.has_error()) co_return raised.error().in("promote");
-  }
-  // The server may have got more of the other site's WAL since the last observation.
-  bool current = !task.upstream.remote;
-  if (!current) {
-    const auto view = co_await observe_now(answer_due());
-    current = view.has_value() && view->problem.empty();
-    if (current) seen = *view;
-  }
-  if (current && task.timeline_min != TimelineId{}) {
-    // The server may be on a newer timeline now. The other site might use the next number.
-    if (task.upstream.remote)
-      task.timeline_min = std::max(task.timeline_min, TimelineId{to_int(seen->timeline) + 2});
-    const auto forgotten = co_await forget_unreached(task.timeline_min, deadline);
-    if (forgotten.has_error()) co_return forgotten.error().in("promote");
-  }
+  const auto restarted = co_await restart_before_promotion(&task, deadline);
+  if (restarted.has_error()) co_return restarted.error().in("promote");
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "promote: PostgreSQL is not running");
   postmaster.adopt(file->pid);
   postmaster.forget_status();  // the end of this task already leads to an observation
   say("promoting");
   if (task.sync_names.count > 0 || configuration.sync_names().count > 0) {
-    // Set synchronous_standby_names before the promotion: even the first commit of the new primary
-    // must wait for its standbys.
-    auto followed = followed_now();
-    auto set = co_await sync_commits.set(task.sync_names, std::move(followed), deadline);
-    if (set.has_error()) {
-      // A server that accepts no connections can't tell whether commits would wait for standbys. They
-      // do so from the beginning if the server is started with these names. Do not rely on
-      // postmaster.pid: after the crash of a backend it still says "ready".
-      const bool starting = seen && seen->process == NodeView::Process::starting;
-      const auto killed = starting ? postmaster.kill_now() : Result<void>();
-      if (killed.has_error()) log.error("{}", killed.error().text());
-      co_return set.error().in("promote");
-    }
+    const auto set = co_await set_first_sync_names(task.sync_names, deadline);
+    if (set.has_error()) co_return set.error().in("promote");
   }
   const auto completed = co_await marks.complete_newest(deadline);
   if (completed.has_error()) co_return completed.error().in("promote");
@@ -225,26 +245,35 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   auto promoted = co_await ask_for_promotion(*file, std::move(taken), deadline);
   if (promoted.has_value()) promoted = co_await marks.check_new(first_free);
   if (promoted.has_error()) {
-    // A promotion can't be cancelled after the request. It might complete at any time, even when
-    // another node is already the leader. So end the server. After its next start it is a replica,
-    // even if it has been a primary for a moment.
-    log.warning("{}; ending PostgreSQL, or it would become a primary later",
-                promoted.error().text());
-    const auto killed = postmaster.kill_now();
-    if (killed.has_error()) log.error("{}", killed.error().text());
-    // First write standby.signal, which shows whether the disk answers. Then remove the history files
-    // that take_lower() wrote for timelines that do not exist. Otherwise the server would try to
-    // follow the last one at its next start. Do not leave this to the agent's next start of the
-    // server: an administrator might start it first.
-    auto signals = standby_signal(options.data_dir, true);
-    const auto demoted = co_await writer.write(std::move(signals), clock.now() + 5s);
-    if (demoted.has_error()) log.error("{}", demoted.error().text());
-    if (killed.has_value() && demoted.has_value()) marks.remove_topmost();
-    // If the disk has not answered, or this agent ends while it waits, the next observation finds
-    // the note of this promotion, and checks the timeline again.
-    if (killed.has_value() && demoted.has_value()) marks.forget_promotion();
+    co_await end_failed_promotion(promoted.error());
     co_return promoted.error();
   }
+  co_await finish_promotion(task.others_may_be_ahead);
+  co_return Result<void>{};
+}
+
+// A promotion can't be cancelled after the request. It might complete at any time, even when
+// another node is already the leader. So end the server. After its next start it is a replica,
+// even if it has been a primary for a moment.
+boost::asio::awaitable<void> PgController::Impl::end_failed_promotion(Error failure) {
+  log.warning("{}; ending PostgreSQL, or it would become a primary later", failure.text());
+  const auto killed = postmaster.kill_now();
+  if (killed.has_error()) log.error("{}", killed.error().text());
+  // First write standby.signal, which shows whether the disk answers. Then remove the history files
+  // that take_lower() wrote for timelines that do not exist. Otherwise the server would try to
+  // follow the last one at its next start. Do not leave this to the agent's next start of the
+  // server: an administrator might start it first.
+  auto signals = standby_signal(options.data_dir, true);
+  const auto demoted = co_await writer.write(std::move(signals), clock.now() + 5s);
+  if (demoted.has_error()) log.error("{}", demoted.error().text());
+  if (killed.has_value() && demoted.has_value()) marks.remove_topmost();
+  // If the disk has not answered, or this agent ends while it waits, the next observation finds
+  // the note of this promotion, and checks the timeline again.
+  if (killed.has_value() && demoted.has_value()) marks.forget_promotion();
+}
+
+// The steps after the server has become the primary. A failure here does not fail the promotion.
+boost::asio::awaitable<void> PgController::Impl::finish_promotion(bool others_may_be_ahead) {
   marks.forget_promotion();
   configuration.forget_following();
   // If a standby has both signal files, PostgreSQL removes only standby.signal. The agent would take
@@ -257,7 +286,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   // A standby with more WAL of the old timeline reports its own position as flushed, and no commit
   // before that position waits any more. This agent's members do not connect then, but Patroni's do.
   // The position can only be in the segment in which our timeline began. So leave this segment.
-  if (task.others_may_be_ahead) {
+  if (others_may_be_ahead) {
     const auto left = co_await session.ask("SELECT pg_switch_wal()", answer_due(5s));
     if (left.has_error()) log.warning("after the promotion: {}", left.error().text());
   }
@@ -274,7 +303,6 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     background.spawn(checkpoint_after_standbys(), "checkpoint after promotion");
   else
     checkpoints.start("checkpoint after promotion");
-  co_return Result<void>{};
 }
 
 // During a fast checkpoint PostgreSQL does not read its configuration. With a large cache, such a
