@@ -142,6 +142,11 @@ struct PgController::Impl {
   // that an operator has requested stays. While the cluster is paused, only notes the problem.
   Async<void> resume_replay();
   void take_answer(const Rows& rows, NodeView& view, bool with_settings);
+  void take_sync_names(const Rows& rows, NodeView& view, bool with_settings);
+  void take_slots(const Rows& rows, NodeView& view);
+  void take_replay(const Rows& rows, NodeView& view);
+  void take_stream(const Rows& rows, NodeView& view);
+  void take_settings(const Rows& rows, NodeView& view, bool with_settings);
   void look_at_file(const std::string& file, NodeView& view);
 
   // ---- server/instance.cpp ----

@@ -44,6 +44,69 @@ Result<std::string> first_foreign_entry(const std::string& path) {
   return std::string();
 }
 
+// Says why this user can't use or create the data directory. Empty: there is no problem. `mode` is then
+// set if the directory exists.
+std::string access_problem(const std::string& path, std::optional<mode_t>& mode) {
+  if (::geteuid() == 0)
+    return "PostgreSQL refuses to run as root, so the agent must not be root either: "
+           "start it as the user that owns " +
+           path;
+  struct stat info {};
+  if (::stat(path.c_str(), &info) != 0) {
+    if (errno == EIO || errno == ESTALE)
+      return fmt::format("the file system of data_dir {} has failed ({}): check its volume",
+                         path,
+                         std::strerror(errno));
+    if (errno != ENOENT)
+      return fmt::format(
+          "data_dir {} can't be read by this user (id {}): {}; correct data_dir, or "
+          "give the user access to the directories above it",
+          path,
+          ::geteuid(),
+          std::strerror(errno));
+    if (::access(parent_of(path).c_str(), W_OK | X_OK) != 0)
+      return fmt::format(
+          "data_dir {} does not exist and can't be created in {} by this user (id {}): "
+          "{}; create that directory and give it to the user, or correct data_dir",
+          path,
+          parent_of(path),
+          ::geteuid(),
+          std::strerror(errno));
+    return {};
+  }
+  if (!S_ISDIR(info.st_mode)) return "data_dir " + path + " is not a directory";
+  if (info.st_uid != ::geteuid())
+    return fmt::format(
+        "data_dir {} belongs to user id {}, but this agent runs as user id "
+        "{}: start it as the owner, or give the directory to it",
+        path,
+        info.st_uid,
+        ::geteuid());
+  if (::access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
+    const char* cure =
+        errno == EROFS ? "check its volume, and mount it for writing" : "chmod 700 it";
+    return fmt::format("data_dir {} is not writable: {}; {}", path, std::strerror(errno), cure);
+  }
+  mode = info.st_mode & 07777;
+  return {};
+}
+
+// PostgreSQL does not start if other users can write to the directory. With `fsGroup`, Kubernetes
+// gives the group this right each time it mounts the volume. Returns why the mode stays wrong, or nothing.
+std::string restrict_mode(const std::string& path, mode_t before, const Logger& log) {
+  if ((before & 0027) == 0) return {};
+  struct stat info {};
+  if (::chmod(path.c_str(), before & 0750) != 0 || ::stat(path.c_str(), &info) != 0 ||
+      (info.st_mode & 0027) != 0)
+    return fmt::format(
+        "data_dir {} has mode {:04o}, and this agent can't change it: PostgreSQL "
+        "wants 0700 or 0750",
+        path,
+        before);
+  log.info("the mode of data_dir {} was {:04o}, and is {:04o} now", path, before, before & 0750);
+  return {};
+}
+
 std::string file_id(const std::string& path) {
   struct statx info {};
   if (::statx(AT_FDCWD, path.c_str(), AT_STATX_DONT_SYNC, STATX_INO | STATX_BTIME, &info) != 0)
@@ -94,49 +157,11 @@ void PgController::Impl::look_at_directory(NodeView& view) {
     view.data_dir = NodeView::DataDir::unusable;
     view.problem = std::move(why);
   };
-  if (::geteuid() == 0)
-    return unusable(
-        "PostgreSQL refuses to run as root, so the agent must not be root either: "
-        "start it as the user that owns " +
-        path);
-  struct stat info {};
-  if (::stat(path.c_str(), &info) != 0) {
-    if (errno == EIO || errno == ESTALE)
-      return unusable(
-          fmt::format("the file system of data_dir {} has failed ({}): check its volume",
-                      path,
-                      std::strerror(errno)));
-    if (errno != ENOENT)
-      return unusable(
-          fmt::format("data_dir {} can't be read by this user (id {}): {}; correct data_dir, or "
-                      "give the user access to the directories above it",
-                      path,
-                      ::geteuid(),
-                      std::strerror(errno)));
+  std::optional<mode_t> mode;
+  if (auto why = access_problem(path, mode); !why.empty()) return unusable(std::move(why));
+  if (!mode) {
     view.data_dir = NodeView::DataDir::empty;
-    if (::access(parent_of(path).c_str(), W_OK | X_OK) != 0)
-      unusable(
-          fmt::format("data_dir {} does not exist and can't be created in {} by this user (id {}): "
-                      "{}; create that directory and give it to the user, or correct data_dir",
-                      path,
-                      parent_of(path),
-                      ::geteuid(),
-                      std::strerror(errno)));
     return;
-  }
-  if (!S_ISDIR(info.st_mode)) return unusable("data_dir " + path + " is not a directory");
-  if (info.st_uid != ::geteuid())
-    return unusable(
-        fmt::format("data_dir {} belongs to user id {}, but this agent runs as user id "
-                    "{}: start it as the owner, or give the directory to it",
-                    path,
-                    info.st_uid,
-                    ::geteuid()));
-  if (::access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
-    const char* cure =
-        errno == EROFS ? "check its volume, and mount it for writing" : "chmod 700 it";
-    return unusable(
-        fmt::format("data_dir {} is not writable: {}; {}", path, std::strerror(errno), cure));
   }
   if (data.exchanging())
     return unusable(
@@ -175,18 +200,7 @@ void PgController::Impl::look_at_directory(NodeView& view) {
                     std::atoi(version->c_str()),
                     options.bin_dir.empty() ? "PATH" : options.bin_dir,
                     programs.major()));
-  // PostgreSQL does not start if other users can write to the directory. With `fsGroup`, Kubernetes
-  // gives the group this right each time it mounts the volume.
-  if (const auto before = info.st_mode & 07777; (before & 0027) != 0) {
-    if (::chmod(path.c_str(), before & 0750) != 0 || ::stat(path.c_str(), &info) != 0 ||
-        (info.st_mode & 0027) != 0)
-      return unusable(
-          fmt::format("data_dir {} has mode {:04o}, and this agent can't change it: PostgreSQL "
-                      "wants 0700 or 0750",
-                      path,
-                      before));
-    log.info("the mode of data_dir {} was {:04o}, and is {:04o} now", path, before, before & 0750);
-  }
+  if (auto why = restrict_mode(path, *mode, log); !why.empty()) return unusable(std::move(why));
   view.data_dir = NodeView::DataDir::initialized;
 }
 

@@ -302,6 +302,33 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.start_time = rows.text(0, Column::start_time);
   view.restore_command = rows.text(0, Column::restore_command);
   view.wal_senders = wal_senders(rows.text(0, Column::senders));
+  take_sync_names(rows, view, with_settings);
+  take_slots(rows, view);
+  silent_readers.free_checkpoint(rows.text(0, Column::awaited));
+  view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
+  view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
+  view.just_opened = rows.is_true(0, Column::just_opened);
+  view.replayed = replica ? to_lsn(rows.text(0, Column::replayed)) : Lsn{};
+  view.upstream_end = replica ? to_lsn(rows.text(0, Column::upstream_end)) : Lsn{};
+  if (replica) {
+    take_replay(rows, view);
+    take_stream(rows, view);
+    if (!task_running) postmaster.watch_status();
+  } else {
+    view.timeline =
+        TimelineId{static_cast<std::uint32_t>(to_number(rows.text(0, Column::timeline)))};
+    postmaster.forget_receiver();
+    postmaster.forget_status();
+  }
+  view.history = timelines.history(view.timeline);
+  take_settings(rows, view, with_settings);
+  // A primary that has just opened needs the kept connection to set its synchronous standbys.
+  if (dynamic.synchronous_mode && !replica && !view.just_opened)
+    add_problem(view, subscriptions.warning());
+}
+
+void PgController::Impl::take_sync_names(const Rows& rows, NodeView& view, bool with_settings) {
+  const bool replica = view.role == NodeView::Role::replica;
   view.sync_names = replica ? SyncNames{} : parse_sync_names(rows.text(0, Column::sync_names));
   if (!replica) view.sync_names_text = rows.text(0, Column::sync_names);
   view.sync_names_emptied = replica && dynamic.synchronous_mode &&
@@ -317,112 +344,113 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   if (dynamic.synchronous_mode && !replica && view.sync_names.count == 0 &&
       !rows.text(0, Column::sync_names).empty())
     view.sync_names = {.count = 1, .names = {NodeName("*")}};
-  if (const auto parsed = json::parse(rows.text(0, Column::slots)); parsed.has_value()) {
-    if (const auto* slots = parsed->as_object())
-      for (const auto& [name, about] : *slots) {
-        const auto* logical = about.as_array();
-        if (logical == nullptr || logical->size() != 8) {
-          view.slots[name] = about.is_string() ? to_lsn(*about.as_string()) : Lsn{};
-          continue;
-        }
-        const auto& confirmed = (*logical)[2];
-        view.logical_slots.push_back(
-            {.name = name,
-             .database = (*logical)[0].scalar_text(),
-             .plugin = (*logical)[1].scalar_text(),
-             .confirmed = confirmed.is_string() ? to_lsn(*confirmed.as_string()) : Lsn{},
-             .synced = (*logical)[3].as_bool() == true,
-             .lost = (*logical)[4].is_string(),
-             .restart = to_lsn((*logical)[6].scalar_text()),
-             .two_phase = (*logical)[7].as_bool() == true});
-        const auto text = [&](std::size_t at) {
-          return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
-        };
-        lost_slots.look(view.logical_slots.back(), text(4), text(5), replica);
-      }
+}
+
+void PgController::Impl::take_slots(const Rows& rows, NodeView& view) {
+  const auto parsed = json::parse(rows.text(0, Column::slots));
+  const auto* all = parsed.has_value() ? parsed->as_object() : nullptr;
+  if (all == nullptr) return;
+  for (const auto& [name, about] : *all) {
+    const auto* logical = about.as_array();
+    if (logical == nullptr || logical->size() != 8) {
+      view.slots[name] = about.is_string() ? to_lsn(*about.as_string()) : Lsn{};
+      continue;
+    }
+    const auto& confirmed = (*logical)[2];
+    view.logical_slots.push_back(
+        {.name = name,
+         .database = (*logical)[0].scalar_text(),
+         .plugin = (*logical)[1].scalar_text(),
+         .confirmed = confirmed.is_string() ? to_lsn(*confirmed.as_string()) : Lsn{},
+         .synced = (*logical)[3].as_bool() == true,
+         .lost = (*logical)[4].is_string(),
+         .restart = to_lsn((*logical)[6].scalar_text()),
+         .two_phase = (*logical)[7].as_bool() == true});
+    const auto text = [&](std::size_t at) {
+      return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
+    };
+    lost_slots.look(
+        view.logical_slots.back(), text(4), text(5), view.role == NodeView::Role::replica);
   }
-  silent_readers.free_checkpoint(rows.text(0, Column::awaited));
-  view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
-  view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
-  view.just_opened = rows.is_true(0, Column::just_opened);
-  view.replayed = replica ? to_lsn(rows.text(0, Column::replayed)) : Lsn{};
-  view.upstream_end = replica ? to_lsn(rows.text(0, Column::upstream_end)) : Lsn{};
-  if (replica) {
-    view.received =
-        std::max(to_lsn(rows.text(0, Column::received)), to_lsn(rows.text(0, Column::written)));
-    view.replay_paused = rows.is_true(0, Column::paused);
-    const auto own_log = rows.text(0, Column::own_log);
-    bool restores = own_log == "restores" && !view.restore_command.empty();
-    if (restores) {
-      // PostgreSQL runs restore_command for each segment before it reads the file in pg_wal.
-      const auto control = read_control_file(options.data_dir);
-      restores = control.has_value() && !log_goes_on(options.data_dir, *control, view.replayed);
-    }
-    bool busy = !own_log.empty();
-    if (!busy && view.received > view.replayed) {
-      // A frozen startup process keeps its last wait event. It has not tried to replay the rest.
-      const auto state = process_state(startup_process_of(postmaster.pid()).pid);
-      busy = state == 'T' || state == 't' || state == 'D';
-    }
-    replay.look(view, busy, restores, clock.now());
-    // After the end of its WAL receiver, the startup process can sleep for wal_retrieve_retry_interval before it reads the
-    // last WAL. Wake the process, or this WAL would not count in an election.
-    if (replay.idles() && rows.text(0, Column::receiver_pid).empty())
-      wake_startup_process(startup_process_of(postmaster.pid()).pid);
-    view.replays_own_log = view.replays && rows.text(0, Column::received).empty();
-    if (view.replays_own_log)
-      if (const auto control = read_control_file(options.data_dir); control.has_value())
-        view.own_log_end = log_end(options.data_dir, *control);
-    // A person may have deleted WAL that is not replayed yet. A promotion would end at the first missing segment, without
-    // an error. So the WAL after that segment does not count in an election.
-    for (Lsn* end : {&view.received, &view.own_log_end}) {
-      if (*end <= view.replayed) continue;
-      if (const auto control = read_control_file(options.data_dir); control.has_value())
-        *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
-    }
-    view.replayed_timestamp = rows.text(0, Column::replayed_at);
-    const int receiver = to_number(rows.text(0, Column::receiver_pid));
-    // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
-    const bool known = receiver == connected_receiver;
-    const bool connected = (known || rows.is_true(0, Column::stream_began)) &&
-                           rows.text(0, Column::receiver_status) == "streaming";
-    connected_receiver = connected ? receiver : 0;
-    // PostgreSQL ends a receiver whose WAL it can't replay. So if the same receiver is still connected, a
-    // stalled replay only waits for the rest of a large record.
-    view.streaming = connected && (known || !replay.stalled());
-    view.may_have_split_record =
-        replay.stalled() || may_end_with_split_record(options.data_dir, view);
-    if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
-      view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
-    } else {
-      view.timeline = timelines.of_wal(view.timeline, std::max(view.received, view.replayed));
-    }
-    seen_system_id = SystemId(std::string(rows.text(0, Column::system_id)));
-    seen_conninfo = rows.text(0, Column::conninfo);
-    seen_slot = rows.text(0, Column::slot);
-    view.names_no_slot = seen_slot.empty();
-    view.upstream = host_and_port(seen_conninfo);
-    view.upstream_is_standby = accepts_standby(seen_conninfo);
-    view.streams_as = application_name_in(seen_conninfo);
-    const bool has_slot =
-        !configuration.settings().use_slots || seen_slot == codec::slot_name(options.name);
-    view.lacks_name_or_slot = view.streams_as.empty() || !has_slot;
-    // Without a WAL receiver, this server does not know how much WAL its upstream has. Use the last
-    // position that the agent got from the external server.
-    const auto& outside = dynamic.standby_cluster;
-    if (view.upstream_end == Lsn{} && outside && view.upstream == outside->endpoint())
-      view.upstream_end = outside_end;
-    const int streamer = view.streaming ? receiver : 0;
-    if (std::exchange(streaming_receiver, streamer) != streamer) streams_since = clock.now();
-    if (receiver > 0 && view.streaming) postmaster.watch_receiver(receiver);
-    if (!task_running) postmaster.watch_status();
+}
+
+// How much WAL a standby has, and what its replay does.
+void PgController::Impl::take_replay(const Rows& rows, NodeView& view) {
+  view.received =
+      std::max(to_lsn(rows.text(0, Column::received)), to_lsn(rows.text(0, Column::written)));
+  view.replay_paused = rows.is_true(0, Column::paused);
+  const auto own_log = rows.text(0, Column::own_log);
+  bool restores = own_log == "restores" && !view.restore_command.empty();
+  if (restores) {
+    // PostgreSQL runs restore_command for each segment before it reads the file in pg_wal.
+    const auto control = read_control_file(options.data_dir);
+    restores = control.has_value() && !log_goes_on(options.data_dir, *control, view.replayed);
+  }
+  bool busy = !own_log.empty();
+  if (!busy && view.received > view.replayed) {
+    // A frozen startup process keeps its last wait event. It has not tried to replay the rest.
+    const auto state = process_state(startup_process_of(postmaster.pid()).pid);
+    busy = state == 'T' || state == 't' || state == 'D';
+  }
+  replay.look(view, busy, restores, clock.now());
+  // After the end of its WAL receiver, the startup process can sleep for wal_retrieve_retry_interval before it reads the
+  // last WAL. Wake the process, or this WAL would not count in an election.
+  if (replay.idles() && rows.text(0, Column::receiver_pid).empty())
+    wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  view.replays_own_log = view.replays && rows.text(0, Column::received).empty();
+  if (view.replays_own_log)
+    if (const auto control = read_control_file(options.data_dir); control.has_value())
+      view.own_log_end = log_end(options.data_dir, *control);
+  // A person may have deleted WAL that is not replayed yet. A promotion would end at the first missing segment, without
+  // an error. So the WAL after that segment does not count in an election.
+  for (Lsn* end : {&view.received, &view.own_log_end}) {
+    if (*end <= view.replayed) continue;
+    if (const auto control = read_control_file(options.data_dir); control.has_value())
+      *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
+  }
+  view.replayed_timestamp = rows.text(0, Column::replayed_at);
+}
+
+// Whether a standby streams, from which upstream, and on which timeline.
+void PgController::Impl::take_stream(const Rows& rows, NodeView& view) {
+  const int receiver = to_number(rows.text(0, Column::receiver_pid));
+  // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
+  const bool known = receiver == connected_receiver;
+  const bool connected = (known || rows.is_true(0, Column::stream_began)) &&
+                         rows.text(0, Column::receiver_status) == "streaming";
+  connected_receiver = connected ? receiver : 0;
+  // PostgreSQL ends a receiver whose WAL it can't replay. So if the same receiver is still connected, a
+  // stalled replay only waits for the rest of a large record.
+  view.streaming = connected && (known || !replay.stalled());
+  view.may_have_split_record =
+      replay.stalled() || may_end_with_split_record(options.data_dir, view);
+  if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
+    view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
   } else {
-    view.timeline =
-        TimelineId{static_cast<std::uint32_t>(to_number(rows.text(0, Column::timeline)))};
-    postmaster.forget_receiver();
-    postmaster.forget_status();
+    view.timeline = timelines.of_wal(view.timeline, std::max(view.received, view.replayed));
   }
-  view.history = timelines.history(view.timeline);
+  seen_system_id = SystemId(std::string(rows.text(0, Column::system_id)));
+  seen_conninfo = rows.text(0, Column::conninfo);
+  seen_slot = rows.text(0, Column::slot);
+  view.names_no_slot = seen_slot.empty();
+  view.upstream = host_and_port(seen_conninfo);
+  view.upstream_is_standby = accepts_standby(seen_conninfo);
+  view.streams_as = application_name_in(seen_conninfo);
+  const bool has_slot =
+      !configuration.settings().use_slots || seen_slot == codec::slot_name(options.name);
+  view.lacks_name_or_slot = view.streams_as.empty() || !has_slot;
+  // Without a WAL receiver, this server does not know how much WAL its upstream has. Use the last
+  // position that the agent got from the external server.
+  const auto& outside = dynamic.standby_cluster;
+  if (view.upstream_end == Lsn{} && outside && view.upstream == outside->endpoint())
+    view.upstream_end = outside_end;
+  const int streamer = view.streaming ? receiver : 0;
+  if (std::exchange(streaming_receiver, streamer) != streamer) streams_since = clock.now();
+  if (receiver > 0 && view.streaming) postmaster.watch_receiver(receiver);
+}
+
+// Which settings wait for a restart, and what is wrong with the configuration.
+void PgController::Impl::take_settings(const Rows& rows, NodeView& view, bool with_settings) {
   if (with_settings) {
     const auto next_value = [this](const std::string& name) {
       return configuration.on_command_line(name);
@@ -443,9 +471,6 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
         view,
         "the replay has stopped, because the primary has a higher max_connections or another "
         "parameter of this kind: restart this member (`spiloctl restart`)");
-  // A primary that has just opened needs the kept connection to set its synchronous standbys.
-  if (dynamic.synchronous_mode && !replica && !view.just_opened)
-    add_problem(view, subscriptions.warning());
 }
 
 // Reports a server that does not use the agent's configuration file, or whose command line
