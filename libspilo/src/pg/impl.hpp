@@ -338,6 +338,8 @@ struct PgController::Impl {
 
   // ---- copy/clone.cpp ----
   Async<void> clone(ha::Task task);
+  Async<std::vector<DirectoryMethod>> choose_copy_methods(ha::Task task);
+  Async<void> install_copy();
   Async<void> release_shared_memory();
   Async<void> has_room_for_copy(ha::Upstream upstream);
   NodeView before_copy;           // describes the old data while Copier keeps them aside
@@ -355,6 +357,9 @@ struct PgController::Impl {
   bool is_backup() const;
   void set_aside_unfinished();
   Async<void> recover_restored(DirectoryMethod method, bool is_new);
+  Result<std::string> prepare_recovery(const DirectoryMethod& method, bool is_new);
+  Async<void> request_new_timeline(DirectoryMethod method);
+  Async<void> hold_back_archiving(std::vector<std::string>* more);
   void end_abandoned_recovery();
   bool pauses_at_target(const DirectoryMethod& method) const;
   Async<void> finish_restore(ha::Task task);

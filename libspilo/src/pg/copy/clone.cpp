@@ -54,6 +54,52 @@ Async<void> PgController::Impl::has_room_for_copy(ha::Upstream upstream) {
                   options.data_dir));
 }
 
+// Returns the methods in the order in which they are tried. Fails if the disk has no room for the copy.
+Async<std::vector<DirectoryMethod>> PgController::Impl::choose_copy_methods(ha::Task task) {
+  auto methods = copy_methods(task, local, options, dynamic);
+  // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
+  // restore the same backup again, whose next WAL no longer exists.
+  if (rejoin_lacked_wal && replay.lacks_wal_again())
+    std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
+      return one.command.empty();
+    });
+  // The old data must stay usable until the new copy is complete. This does not apply to files that
+  // are useless already.
+  const bool usable = !data.mixed_files() && read_control_file(options.data_dir).has_value();
+  // A file system that compresses files needs less room than the size of the data. So check the room
+  // only after a copy has filled the disk. An operator may have made room since.
+  bool checks_room = copy_filled_disk && !task.force && exists(options.data_dir + "/base") &&
+                     std::ranges::none_of(methods, &DirectoryMethod::keep_data);
+  if (task.only_copy && usable &&
+      std::erase_if(methods, [](const DirectoryMethod& one) { return one.keep_data; }) > 0) {
+    log.warning(
+        "methods with keep_data are not used, because they would write over the last other copy of "
+        "the data");
+    checks_room = true;
+    if (methods.empty()) methods.push_back(DirectoryMethod{.name = "basebackup"});
+  }
+  if (checks_room) {
+    const auto room = co_await has_room_for_copy(task.upstream);
+    if (room.has_error()) co_return room.error();
+  }
+  co_return methods;
+}
+
+// Makes the copy beside the data directory a standby, and puts it in the place of the old data.
+Async<void> PgController::Impl::install_copy() {
+  forget_cluster_memory(places.new_dir());
+  // A restore tool may have left the file recovery.signal. The agent takes this file for a sign
+  // that an administrator has restored the data, so replace it with standby.signal. Otherwise, if
+  // the leader were lost before this copy is started, the copy could not be elected.
+  auto complete = set_standby_signal(places.new_dir(), true);
+  if (complete.has_value()) complete = configuration.save_dynamic_config_in(places.new_dir());
+  if (complete.has_value()) complete = copy.mark_complete();
+  if (complete.has_error()) co_return complete.error();
+  const auto released = co_await release_shared_memory();
+  if (released.has_error()) log.debug("shared memory: {}", released.error().text());
+  co_return copy.swap_in();
+}
+
 Async<void> PgController::Impl::clone(ha::Task task) {
   if (task.upstream.conn_url.empty() &&
       std::ranges::none_of(copy_methods(task, local, options, dynamic),
@@ -83,39 +129,15 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     wanted = *made;
   }
   if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
-  auto methods = copy_methods(task, local, options, dynamic);
-  // Try pg_basebackup first if the last rejoin has not helped. A configured program would probably
-  // restore the same backup again, whose next WAL no longer exists.
-  if (rejoin_lacked_wal && replay.lacks_wal_again())
-    std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
-      return one.command.empty();
-    });
-  // The old data must stay usable until the new copy is complete. This does not apply to files that
-  // are useless already.
-  const bool usable = !data.mixed_files() && read_control_file(options.data_dir).has_value();
-  // A file system that compresses files needs less room than the size of the data. So check the room
-  // only after a copy has filled the disk. An operator may have made room since.
-  bool checks_room = copy_filled_disk && !task.force && exists(options.data_dir + "/base") &&
-                     std::ranges::none_of(methods, &DirectoryMethod::keep_data);
-  if (task.only_copy && usable &&
-      std::erase_if(methods, [](const DirectoryMethod& one) { return one.keep_data; }) > 0) {
-    log.warning(
-        "methods with keep_data are not used, because they would write over the last other copy of "
-        "the data");
-    checks_room = true;
-    if (methods.empty()) methods.push_back(DirectoryMethod{.name = "basebackup"});
-  }
-  if (checks_room) {
-    const auto room = co_await has_room_for_copy(task.upstream);
-    if (room.has_error()) co_return room.error();
-  }
+  auto methods = co_await choose_copy_methods(task);
+  if (methods.has_error()) co_return methods.error();
   const bool was_empty = has_no_data();
   if (task.expects_empty && !was_empty)
     co_return Error(errc::conflict, "data_dir is no longer empty, so no copy is made");
   const auto old = co_await observe_now(answer_due(5s));
   if (old.has_error()) co_return old.error();
   before_copy = *old;
-  auto copied = co_await copier.copy(task.upstream, std::move(methods));
+  auto copied = co_await copier.copy(task.upstream, std::move(*methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
   const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
@@ -126,18 +148,8 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     // PG_VERSION: `mv` puts them below a directory that exists, and `cp` may not have finished.
     if (was_empty && !has_no_data())
       co_return Error(errc::conflict, "data_dir got data during the copy: the copy is not used");
-    forget_cluster_memory(places.new_dir());
-    // A restore tool may have left the file recovery.signal. The agent takes this file for a sign
-    // that an administrator has restored the data, so replace it with standby.signal. Otherwise, if
-    // the leader were lost before this copy is started, the copy could not be elected.
-    auto complete = set_standby_signal(places.new_dir(), true);
-    if (complete.has_value()) complete = configuration.save_dynamic_config_in(places.new_dir());
-    if (complete.has_value()) complete = copy.mark_complete();
-    if (complete.has_error()) co_return complete.error();
-    const auto released = co_await release_shared_memory();
-    if (released.has_error()) log.debug("shared memory: {}", released.error().text());
-    auto swapped = copy.swap_in();
-    if (swapped.has_error()) co_return swapped.error();
+    const auto installed = co_await install_copy();
+    if (installed.has_error()) co_return installed.error();
   }
   data.note_new_files();
   std::optional<Following> after = wanted;

@@ -98,6 +98,33 @@ boost::asio::awaitable<void> warn_of_inherited_archive(const Configuration& conf
       name);
 }
 
+// The arguments that decide where the recovery ends. `pauses`: at its target. `only_backup`: at the end
+// of the WAL in the backup.
+void add_recovery_arguments(std::vector<std::string>& more, bool pauses, bool only_backup) {
+  // A delay is meant for a replica, but PostgreSQL would also apply it to this recovery.
+  more.emplace_back("--recovery_min_apply_delay=0");
+  // If this recovery fails, the next attempt begins at the backup again, and needs the same WAL.
+  more.emplace_back("--archive_cleanup_command=");
+  // At a recovery target, PostgreSQL would pause by default, and no operator might notice. So let
+  // it promote. Switch hot_standby off, because a hot standby refuses to start if, for example, its
+  // max_connections is lower than on the primary.
+  if (!pauses) {
+    more.emplace_back("--recovery_target_action=promote");
+    more.emplace_back("--hot_standby=off");
+  }
+  // Recover only the WAL in the backup, and all of it. An earlier restore of the same cluster may have
+  // left other settings in postgresql.auto.conf. Arguments take precedence over them.
+  if (only_backup)
+    for (const char* setting : {"restore_command=false",
+                                "recovery_target_timeline=latest",
+                                "recovery_target=",
+                                "recovery_target_lsn=",
+                                "recovery_target_name=",
+                                "recovery_target_time=",
+                                "recovery_target_xid="})
+      more.push_back(fmt::format("--{}", setting));
+}
+
 }  // namespace
 
 Async<void> PgController::Impl::make_restored(DirectoryMethod method) {
@@ -174,6 +201,86 @@ void PgController::Impl::set_aside_unfinished() {
   ::unlink(places.creating_marker().c_str());
 }
 
+// Sets the signal files as `method` asks, and returns the settings for the recovery.
+Result<std::string> PgController::Impl::prepare_recovery(const DirectoryMethod& method,
+                                                         bool is_new) {
+  auto recovery_settings = conf_line("include", configuration.path());
+  // If an administrator has left other recovery settings in postgresql.auto.conf, PostgreSQL uses
+  // those.
+  if (!is_new)
+    for (const auto& [name, value] : configuration.settings().recovery)
+      recovery_settings += conf_line(name, value);
+  if (!method.keep_existing_recovery_conf) {
+    if (has_signal_file(options.data_dir))
+      log.warning(
+          "ignoring the restore_command and the recovery target in the restored files. To use "
+          "them, restore again with bootstrap.{}.keep_existing_recovery_conf: true",
+          method.name);
+    auto signalled = set_standby_signal(options.data_dir, false);
+    if (signalled.has_error()) return signalled.error();
+  }
+  if (const auto* recovery = method.recovery_conf.as_object(); recovery && !recovery->empty()) {
+    auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
+    if (asked.has_error()) return asked.error();
+    if (!method.keep_existing_recovery_conf) {
+      // The backup's files may have the target of an earlier restore. Reset all targets first:
+      // PostgreSQL refuses even an empty target after another one was set.
+      for (const auto& [name, value] : standby_targets())
+        recovery_settings += conf_line(name, value);
+      recovery_settings += conf_line("recovery_target_inclusive", "on");
+      // Also use the recovery settings of the cluster's configuration, for example restore_command.
+      for (const auto& [name, value] : configuration.settings().recovery)
+        recovery_settings += conf_line(name, value);
+    }
+    for (const auto& [name, value] : *recovery)
+      if (const auto text = parameter_text(value); text && is_recovery_parameter(name))
+        recovery_settings += conf_line(name, *text);
+  }
+  return recovery_settings;
+}
+
+// Lets a backup without a signal file recover its own WAL, and then begin a new timeline.
+Async<void> PgController::Impl::request_new_timeline(DirectoryMethod method) {
+  if (method.keep_existing_recovery_conf)
+    log.warning(
+        "recovering only the WAL in the backup. To use an archive, bootstrap.{}.command must "
+        "create recovery.signal",
+        method.name);
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_value() && wal_was_reset(*control)) {
+    // pg_resetwal skips WAL positions, so a former member with newer data can seem to lag. The real end
+    // of the backup is unknown. So note position 0: all data on this timeline then count as newer.
+    // The first leader adds this note to the key `losses`.
+    ClusterMemory memory;
+    memory.losses.push_back({control->timeline, Lsn{}});
+    const auto notes = cluster_memory_file(options, memory);
+    const auto noted = write_file(notes.path, notes.content, 0600);
+    if (noted.has_error()) co_return noted.error();
+    // After pg_resetwal, PostgreSQL refuses recovery.signal until a server has recorded its wal_level.
+    const auto recorded = co_await recover_single_user(false);
+    if (recorded.has_error()) co_return recorded.error();
+  }
+  co_return write_file(options.data_dir + "/recovery.signal", "", 0600);
+}
+
+// If the agent and its guard are killed, the recovering server continues while another node creates the
+// cluster. Its timeline must not get into the archive then. Without an archive command, PostgreSQL
+// keeps the files until its next start.
+Async<void> PgController::Impl::hold_back_archiving(std::vector<std::string>* more) {
+  more->emplace_back("--archive_command=");
+  if (programs.major() >= 15) more->emplace_back("--archive_library=");
+  // With `always`, PostgreSQL would also keep each restored segment, and could fill the disk.
+  const auto mode = co_await configuration.in_files("archive_mode");
+  if (mode.has_error()) co_return mode.error();
+  if (*mode == "always") more->emplace_back("--archive_mode=on");
+  if (*mode != "off") {
+    co_await warn_of_inherited_archive(configuration, "archive_command", log);
+    if (programs.major() >= 15)
+      co_await warn_of_inherited_archive(configuration, "archive_library", log);
+  }
+  co_return Result<void>{};
+}
+
 // Runs the configured recovery to its end, on a server that clients can't reach. If the cluster is
 // new, its accounts then get the configured passwords.
 Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is_new) {
@@ -194,65 +301,14 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   configuration.keep_recovery_conf(false);
   if (valid.has_value()) valid = drop_inherited_cleanup(options, log);
   if (valid.has_error()) co_return valid.error();
-  // Put these settings in a file, because they contain passwords. Every local user can read the
-  // arguments of a process.
-  auto recovery_settings = conf_line("include", configuration.path());
-  // If an administrator has left other recovery settings in postgresql.auto.conf, PostgreSQL uses
-  // those.
-  if (!is_new)
-    for (const auto& [name, value] : configuration.settings().recovery)
-      recovery_settings += conf_line(name, value);
-  if (!method.keep_existing_recovery_conf) {
-    if (has_signal_file(options.data_dir))
-      log.warning(
-          "ignoring the restore_command and the recovery target in the restored files. To use "
-          "them, restore again with bootstrap.{}.keep_existing_recovery_conf: true",
-          method.name);
-    auto signalled = set_standby_signal(options.data_dir, false);
-    if (signalled.has_error()) co_return signalled.error();
-  }
-  if (const auto* recovery = method.recovery_conf.as_object(); recovery && !recovery->empty()) {
-    auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
-    if (asked.has_error()) co_return asked.error();
-    if (!method.keep_existing_recovery_conf) {
-      // The backup's files may have the target of an earlier restore. Reset all targets first:
-      // PostgreSQL refuses even an empty target after another one was set.
-      for (const auto& [name, value] : standby_targets())
-        recovery_settings += conf_line(name, value);
-      recovery_settings += conf_line("recovery_target_inclusive", "on");
-      // Also use the recovery settings of the cluster's configuration, for example restore_command.
-      for (const auto& [name, value] : configuration.settings().recovery)
-        recovery_settings += conf_line(name, value);
-    }
-    for (const auto& [name, value] : *recovery)
-      if (const auto text = parameter_text(value); text && is_recovery_parameter(name))
-        recovery_settings += conf_line(name, *text);
-  }
+  const auto recovery_settings = prepare_recovery(method, is_new);
+  if (recovery_settings.has_error()) co_return recovery_settings.error();
   // Without recovery.signal the new cluster would continue the timeline of the backup. Members with
   // newer data of this timeline would then lose them when they join.
   const bool only_backup = is_new && !has_signal_file(options.data_dir) && is_backup();
   if (only_backup) {
-    if (method.keep_existing_recovery_conf)
-      log.warning(
-          "recovering only the WAL in the backup. To use an archive, bootstrap.{}.command must "
-          "create recovery.signal",
-          method.name);
-    const auto control = read_control_file(options.data_dir);
-    if (control.has_value() && wal_was_reset(*control)) {
-      // pg_resetwal skips WAL positions, so a former member with newer data can seem to lag. The real end
-      // of the backup is unknown. So note position 0: all data on this timeline then count as newer.
-      // The first leader adds this note to the key `losses`.
-      ClusterMemory memory;
-      memory.losses.push_back({control->timeline, Lsn{}});
-      const auto notes = cluster_memory_file(options, memory);
-      const auto noted = write_file(notes.path, notes.content, 0600);
-      if (noted.has_error()) co_return noted.error();
-      // After pg_resetwal, PostgreSQL refuses recovery.signal until a server has recorded its wal_level.
-      const auto recorded = co_await recover_single_user(false);
-      if (recorded.has_error()) co_return recorded.error();
-    }
-    auto asked = write_file(options.data_dir + "/recovery.signal", "", 0600);
-    if (asked.has_error()) co_return asked.error();
+    const auto requested = co_await request_new_timeline(method);
+    if (requested.has_error()) co_return requested.error();
   }
   // Replace standby.signal by recovery.signal. With standby.signal the recovery would never end.
   if (exists(options.data_dir + "/standby.signal") &&
@@ -265,47 +321,16 @@ Async<void> PgController::Impl::recover_restored(DirectoryMethod method, bool is
   const auto hba = options.data_dir + "/pg_hba.creating.conf";
   auto written = write_file(hba, "local all all trust\n", 0600);
   if (written.has_error()) co_return written.error();
+  // Put the recovery settings in a file, because they contain passwords. Every local user can read the
+  // arguments of a process.
   const auto conf = options.data_dir + std::string(recovery_conf_name);
-  written = write_file(conf, recovery_settings, 0600);
+  written = write_file(conf, *recovery_settings, 0600);
   if (written.has_error()) co_return written.error();
   std::vector<std::string> more{"--config-file=" + conf};
-  // A delay is meant for a replica, but PostgreSQL would also apply it to this recovery.
-  more.emplace_back("--recovery_min_apply_delay=0");
-  // If this recovery fails, the next attempt begins at the backup again, and needs the same WAL.
-  more.emplace_back("--archive_cleanup_command=");
-  // At a recovery target, PostgreSQL would pause by default, and no operator might notice. So let
-  // it promote. Switch hot_standby off, because a hot standby refuses to start if, for example, its
-  // max_connections is lower than on the primary.
-  if (!pauses) {
-    more.emplace_back("--recovery_target_action=promote");
-    more.emplace_back("--hot_standby=off");
-  }
-  // Recover only the WAL in the backup, and all of it. An earlier restore of the same cluster may have
-  // left other settings in postgresql.auto.conf. Arguments take precedence over them.
-  if (only_backup)
-    for (const char* setting : {"restore_command=false",
-                                "recovery_target_timeline=latest",
-                                "recovery_target=",
-                                "recovery_target_lsn=",
-                                "recovery_target_name=",
-                                "recovery_target_time=",
-                                "recovery_target_xid="})
-      more.push_back(fmt::format("--{}", setting));
-  // If the agent and its guard are killed, this server continues while another node creates the
-  // cluster. Its timeline must not get into the archive then. Without an archive command, PostgreSQL
-  // keeps the files until its next start.
+  add_recovery_arguments(more, pauses, only_backup);
   if (is_new) {
-    more.emplace_back("--archive_command=");
-    if (programs.major() >= 15) more.emplace_back("--archive_library=");
-    // With `always`, PostgreSQL would also keep each restored segment, and could fill the disk.
-    const auto mode = co_await configuration.in_files("archive_mode");
-    if (mode.has_error()) co_return mode.error();
-    if (*mode == "always") more.emplace_back("--archive_mode=on");
-    if (*mode != "off") {
-      co_await warn_of_inherited_archive(configuration, "archive_command", log);
-      if (programs.major() >= 15)
-        co_await warn_of_inherited_archive(configuration, "archive_library", log);
-    }
+    const auto held = co_await hold_back_archiving(&more);
+    if (held.has_error()) co_return held.error();
   }
   more.emplace_back("--listen_addresses=");
   more.push_back("--unix_socket_directories=" + socket.path());
