@@ -157,6 +157,8 @@ struct PgController::Impl {
                            Duration timeout,
                            std::vector<std::string> more = {},
                            bool only_replay = false);
+  Async<void> wait_for_old_server(TimePoint deadline);
+  Async<void> prepare_start(bool as_primary, std::optional<Following> wanted, TimePoint deadline);
   // Starts the server with the configuration of its last start, because it has refused the current
   // one.
   Async<void> start_as_before(Launch launch, Error refusal);
@@ -168,6 +170,7 @@ struct PgController::Impl {
                           bool checkpoint_first,
                           Duration timeout,
                           bool starts_again = false);
+  boost::asio::awaitable<void> checkpoint_before_stop(bool writes);
   // Call this before a stop. It ends the connections of replicas, and of other readers of the WAL,
   // that no longer respond, because the shutdown would wait for them. `writes`: the server is a
   // primary.

@@ -46,21 +46,8 @@ Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<
   return started;
 }
 
-Async<void> PgController::Impl::start_server(bool as_primary,
-                                             std::optional<Following> wanted,
-                                             Duration timeout,
-                                             std::vector<std::string> more,
-                                             bool only_replay) {
-  if (data.mixed_files())
-    co_return Error(
-        errc::command_failed,
-        fmt::format("{} says that pg_rewind or a copy was interrupted, so these files "
-                    "must not be started: rejoin or reinitialize this member. If you have put "
-                    "complete data there since, delete {}that file",
-                    exists(places.rewinding_marker()) ? places.rewinding_marker()
-                                                      : options.data_dir + "/PG_VERSION",
-                    exists(places.rewinding_marker()) ? "" : "the second line of "));
-  const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
+// Fails if a process of an earlier server remains.
+Async<void> PgController::Impl::wait_for_old_server(TimePoint deadline) {
   if (postmaster.live()) co_return Error(errc::command_failed, "PostgreSQL is running already");
   postmaster.ended(postmaster.pid());
   if (!postmaster.left_nothing())
@@ -76,8 +63,13 @@ Async<void> PgController::Impl::start_server(bool as_primary,
                                   old));
     postmaster.ended(old);
   }
-  say("starting PostgreSQL");
-  replayed_timeline = TimelineId{};
+  co_return Result<void>{};
+}
+
+// Brings the configuration, standby.signal, the slots and the marks of timelines into line with the role.
+Async<void> PgController::Impl::prepare_start(bool as_primary,
+                                              std::optional<Following> wanted,
+                                              TimePoint deadline) {
   configuration.put_back_files();
   if (configuration.settings().depends_on_role) apply_settings(role_of(as_primary, wanted));
   auto valid = co_await configuration.validate(wanted);
@@ -98,6 +90,30 @@ Async<void> PgController::Impl::start_server(bool as_primary,
   }
   marks.remove_topmost();
   marks.forget_promotion();  // that promotion was the previous server's
+  co_return Result<void>{};
+}
+
+Async<void> PgController::Impl::start_server(bool as_primary,
+                                             std::optional<Following> wanted,
+                                             Duration timeout,
+                                             std::vector<std::string> more,
+                                             bool only_replay) {
+  if (data.mixed_files())
+    co_return Error(
+        errc::command_failed,
+        fmt::format("{} says that pg_rewind or a copy was interrupted, so these files "
+                    "must not be started: rejoin or reinitialize this member. If you have put "
+                    "complete data there since, delete {}that file",
+                    exists(places.rewinding_marker()) ? places.rewinding_marker()
+                                                      : options.data_dir + "/PG_VERSION",
+                    exists(places.rewinding_marker()) ? "" : "the second line of "));
+  const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
+  const auto gone = co_await wait_for_old_server(deadline);
+  if (gone.has_error()) co_return gone.error();
+  say("starting PostgreSQL");
+  replayed_timeline = TimelineId{};
+  const auto prepared = co_await prepare_start(as_primary, wanted, deadline);
+  if (prepared.has_error()) co_return prepared.error();
   // The file of a primary has no recovery targets. If a standby had them only from its file,
   // PostgreSQL would report errors in the file at each reload after the promotion.
   if (!as_primary)
@@ -236,6 +252,25 @@ asio::awaitable<void> PgController::Impl::leave_silent_readers(bool writes, bool
   if (ready.has_error()) log.debug("the replicas are not known: {}", ready.error().text());
 }
 
+// Makes the shutdown short, during which the server serves no clients. `writes`: it is a primary.
+asio::awaitable<void> PgController::Impl::checkpoint_before_stop(bool writes) {
+  say("CHECKPOINT before the stop");
+  // If the disk hangs, a checkpoint does not show it: it may first have to write many other files.
+  // But then the WAL of this small transaction is not written either, and observations show that
+  // (NodeView::waits_for_disk). PostgreSQL answers without waiting for the disk.
+  // The transaction is rolled back: a demotion would count it as a commit that the other site lacks.
+  if (writes)
+    (void)co_await session.ask("SELECT txid_current(); BEGIN; ROLLBACK", clock.now() + 1s);
+  // The agent does not update `synchronous_standby_names` during this checkpoint. If a standby
+  // fails meanwhile, commits wait for it, so the time is limited.
+  const bool commits = dynamic.synchronous_mode && writes;
+  const Duration limit = commits ? options.pg_ctl_timeout : checkpoint_limit;
+  auto done = co_await checkpoints.run(clock.now() + limit);
+  // If the checkpoint has failed, stop the server all the same. The shutdown also writes a
+  // checkpoint, and only takes longer.
+  warn_of(log, done);
+}
+
 Async<void> PgController::Impl::stop_server(ha::StopMode mode,
                                             bool checkpoint_first,
                                             Duration timeout,
@@ -258,23 +293,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     co_return Result<void>{};
   }
   postmaster.adopt(file->pid);
-  if (fast && checkpoint_first) {
-    say("CHECKPOINT before the stop");
-    // If the disk hangs, a checkpoint does not show it: it may first have to write many other files.
-    // But then the WAL of this small transaction is not written either, and observations show that
-    // (NodeView::waits_for_disk). PostgreSQL answers without waiting for the disk.
-    // The transaction is rolled back: a demotion would count it as a commit that the other site lacks.
-    if (writes)
-      (void)co_await session.ask("SELECT txid_current(); BEGIN; ROLLBACK", clock.now() + 1s);
-    // The agent does not update `synchronous_standby_names` during this checkpoint. If a standby
-    // fails meanwhile, commits wait for it, so the time is limited.
-    const bool commits = dynamic.synchronous_mode && writes;
-    const Duration limit = commits ? options.pg_ctl_timeout : checkpoint_limit;
-    auto done = co_await checkpoints.run(clock.now() + limit);
-    // If the checkpoint has failed, stop the server all the same. The shutdown also writes a
-    // checkpoint, and only takes longer.
-    warn_of(log, done);
-  }
+  if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
   if (fast) co_await leave_silent_readers(writes, starts_again);
   if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
