@@ -224,6 +224,54 @@ Result<void> Configuration::add_missing_hba(std::vector<NewFile>& out, mode_t mo
 }
 
 // Returns all configuration files with their new contents.
+// Wraps the configured restore_command `value` in the checks that a standby needs.
+std::string Configuration::guarded_restore_command(std::string value,
+                                                   const Following& following) const {
+  const auto control = read_control_file(options_.data_dir);
+  // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
+  const bool may_hide = control.has_value() && site_restore_command_.empty();
+  if (following.conninfo.empty()) {
+    value = checked_restore_command(value);
+    // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
+    // sets the upstream. A start without an upstream removes the history file.
+    const bool may_confirm =
+        dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
+    if (may_confirm && may_hide)
+      value = fmt::format("if [ -e {} ]; then {}fi; {}",
+                          upstream_history_path,
+                          without_left_segments("", control->wal_segment_size),
+                          value);
+    return value;
+  }
+  if (may_hide) value = without_left_segments(value, control->wal_segment_size);
+  return restore_command_for_standby(value);
+}
+
+// Adds postgresql.auto.conf without the settings that the agent must control, if it has any of them.
+void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode) const {
+  const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
+  auto present = read_file(auto_conf);
+  if (present.has_error() || keeps_recovery_conf_) return;
+  // An included file can override the agent's value. So replace the include lines with the included settings, as ALTER SYSTEM does.
+  const auto all = dynamic_.synchronous_mode ? read_conf_lines(auto_conf) : ConfLines{};
+  if (all.complete && includes_sync_names(all)) {
+    log_.warning(
+        "{} includes a file that sets {}: copying the included settings into this file, without "
+        "that parameter. Later changes of the included files have no effect",
+        auto_conf,
+        sync_parameter);
+    present->clear();
+    for (const auto& line : all.lines) *present += line.text + '\n';
+  }
+  const auto cleaned =
+      without_recovery_parameters(*present, dynamic_.synchronous_mode ? sync_parameter : "");
+  if (cleaned.size() < present->size()) out.push_back({auto_conf, cleaned, mode});
+  // Backup tools leave most recovery settings there, but only a person sets this one.
+  constexpr std::string_view delay = "recovery_min_apply_delay";
+  if (present->find(delay) != present->npos && cleaned.find(delay) == cleaned.npos)
+    log_.warning("removing {} from {}: set it under postgresql.recovery_conf", delay, auto_conf);
+}
+
 Result<std::vector<NewFile>> Configuration::files_for(
     const std::optional<Following>& following) const {
   std::vector<NewFile> out;
@@ -249,27 +297,9 @@ Result<std::vector<NewFile>> Configuration::files_for(
                                                      : options_.custom_conf;
   auto used = settings_;
   if (keeps_recovery_conf_) used.recovery.clear();
-  for (auto& [name, value] : used.recovery) {
-    if (!following || name != "restore_command" || value.empty()) continue;
-    const auto control = read_control_file(options_.data_dir);
-    // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
-    const bool may_hide = control.has_value() && site_restore_command_.empty();
-    if (following->conninfo.empty()) {
-      value = checked_restore_command(value);
-      // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
-      // sets the upstream. A start without an upstream removes the history file.
-      const bool may_confirm =
-          dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
-      if (may_confirm && may_hide)
-        value = fmt::format("if [ -e {} ]; then {}fi; {}",
-                            upstream_history_path,
-                            without_left_segments("", control->wal_segment_size),
-                            value);
-      continue;
-    }
-    if (may_hide) value = without_left_segments(value, control->wal_segment_size);
-    value = restore_command_for_standby(value);
-  }
+  for (auto& [name, value] : used.recovery)
+    if (following && name == "restore_command" && !value.empty())
+      value = guarded_restore_command(value, *following);
   auto text = render_postgresql_conf(used, included, following, hba, ident);
   // Outside of the data directory, postgresql.conf must set data_directory: Debian's file names the
   // directory in which the cluster was created. Inside of the data directory, it must not do so: a
@@ -300,27 +330,7 @@ Result<std::vector<NewFile>> Configuration::files_for(
     if (!settings_.pg_ident.empty() || !exists(ident))
       replace("pg_ident", ident, settings_.pg_ident);
   }
-  const auto auto_conf = places_.data_dir() + "/postgresql.auto.conf";
-  if (auto present = read_file(auto_conf); present.has_value() && !keeps_recovery_conf_) {
-    // An included file can override the agent's value. So replace the include lines with the included settings, as ALTER SYSTEM does.
-    const auto all = dynamic_.synchronous_mode ? read_conf_lines(auto_conf) : ConfLines{};
-    if (all.complete && includes_sync_names(all)) {
-      log_.warning(
-          "{} includes a file that sets {}: copying the included settings into this file, without "
-          "that parameter. Later changes of the included files have no effect",
-          auto_conf,
-          sync_parameter);
-      present->clear();
-      for (const auto& line : all.lines) *present += line.text + '\n';
-    }
-    const auto cleaned =
-        without_recovery_parameters(*present, dynamic_.synchronous_mode ? sync_parameter : "");
-    if (cleaned.size() < present->size()) out.push_back({auto_conf, cleaned, mode});
-    // Backup tools leave most recovery settings there, but only a person sets this one.
-    constexpr std::string_view delay = "recovery_min_apply_delay";
-    if (present->find(delay) != present->npos && cleaned.find(delay) == cleaned.npos)
-      log_.warning("removing {} from {}: set it under postgresql.recovery_conf", delay, auto_conf);
-  }
+  add_cleaned_auto_conf(out, mode);
   if (!dynamic_.document.is_null() && !planned_)
     out.push_back({dynamic_config_path(), json::dump(dynamic_.document), 0600});
   return out;

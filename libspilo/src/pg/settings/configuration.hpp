@@ -138,6 +138,8 @@ class Configuration {
   Async<void> leave_out_refused(TimePoint deadline);
   void tell_refused(const std::string& lines);
   Result<std::vector<NewFile>> files_for(const std::optional<Following>& following) const;
+  std::string guarded_restore_command(std::string value, const Following& following) const;
+  void add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode) const;
   Result<void> add_base_file(std::vector<NewFile>& out, mode_t mode) const;
   Result<void> add_missing_hba(std::vector<NewFile>& out, mode_t mode) const;
   Async<void> save_judged(NewFile file);

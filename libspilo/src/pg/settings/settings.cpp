@@ -135,6 +135,22 @@ bool flag(const PgOptions& options, const json::Value* dynamic, std::string_view
   return value != nullptr ? parse_switch(*value).value_or(local) : local;
 }
 
+// Divides the parameters into those for the command line and those for postgresql.conf.
+void set_parameters(Settings& out, const PgOptions& options, Layers& layers, int major) {
+  out.fixed.emplace_back("listen_addresses", options.listen);
+  out.fixed.emplace_back("port", std::to_string(options.port));
+  out.fixed.emplace_back("cluster_name", options.scope.str());
+  for (const auto& parameter : shared_parameters())
+    if (!parameter.name.starts_with("wal_keep_"))
+      out.fixed.emplace_back(std::string(parameter.name), shared_value(out, parameter, layers));
+  for (const auto& [name, value] : layers.plain) out.parameters.emplace_back(name, value);
+  if (major >= 13) fix_wal_keep(out, layers);
+  std::sort(out.parameters.begin(), out.parameters.end());
+  out.own = std::move(layers.own);
+  out.own_hba_file = layers.plain.contains("hba_file");
+  out.own_ident_file = layers.plain.contains("ident_file");
+}
+
 void set_recovery(Settings& settings,
                   const PgOptions& options,
                   const json::Value* dynamic,
@@ -295,18 +311,7 @@ Settings effective_settings(const PgOptions& options,
   // invalidate them.
   const bool copies_age = major >= 18 && !dynamic.logical_slots.empty();
   if (copies_age && role != "primary") layers.plain["idle_replication_slot_timeout"] = "0";
-  out.fixed.emplace_back("listen_addresses", options.listen);
-  out.fixed.emplace_back("port", std::to_string(options.port));
-  out.fixed.emplace_back("cluster_name", options.scope.str());
-  for (const auto& parameter : shared_parameters())
-    if (!parameter.name.starts_with("wal_keep_"))
-      out.fixed.emplace_back(std::string(parameter.name), shared_value(out, parameter, layers));
-  for (const auto& [name, value] : layers.plain) out.parameters.emplace_back(name, value);
-  if (major >= 13) fix_wal_keep(out, layers);
-  std::sort(out.parameters.begin(), out.parameters.end());
-  out.own = std::move(layers.own);
-  out.own_hba_file = layers.plain.contains("hba_file");
-  out.own_ident_file = layers.plain.contains("ident_file");
+  set_parameters(out, options, layers, major);
   const auto lines = [&](const std::string& key, const std::vector<std::string>& local) {
     auto found = lines_of(options.local_document.find(of_role(key)));
     if (found.empty()) found = lines_of(in_store(of_role(key)));
