@@ -54,12 +54,7 @@ void check_removed_wal(Node& a, Node& b) {
   REQUIRE_OK(b.stop());
   REQUIRE(a.observe_until([](const NodeView& view) { return view.wal_senders.empty(); }));
   REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
-  REQUIRE_OK(a.sql("ALTER SYSTEM SET wal_keep_size = 0"));
-  REQUIRE_OK(a.sql("SELECT pg_reload_conf()"));
-  for (int i = 0; i < 4; ++i) {
-    REQUIRE_OK(a.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
-    REQUIRE_OK(a.sql("CHECKPOINT"));
-  }
+  forget_wal(a);
   REQUIRE_OK(b.perform(ha::TaskKind::start, a));
   REQUIRE(b.observe_until(
       [&](const NodeView&) { return b.perform(ha::TaskKind::rejoin, a).has_value(); }));

@@ -235,6 +235,16 @@ inline std::string stand_in(const Bench& bench, const std::string& name, const s
     REQUIRE(spilo_result.has_value());                                                          \
   } while (false)
 
+// Makes the primary remove all WAL that is older than its latest checkpoint.
+inline void forget_wal(Node& primary) {
+  REQUIRE_OK(primary.sql("ALTER SYSTEM SET wal_keep_size = 0"));
+  REQUIRE_OK(primary.sql("SELECT pg_reload_conf()"));
+  for (int i = 0; i < 4; ++i) {
+    REQUIRE_OK(primary.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
+    REQUIRE_OK(primary.sql("CHECKPOINT"));
+  }
+}
+
 // The task that `spiloctl reinit` starts.
 inline ha::Task reinit_from(const Node& node) {
   ha::Task task{.kind = ha::TaskKind::rejoin, .upstream = node.as_upstream()};

@@ -374,20 +374,6 @@ TEST_CASE("a former primary is copied if it made a lost commit without wal_log_h
   CHECK(a.observe_until([&](const NodeView&) { return a.value("SELECT count(*) FROM t") == "0"; }));
 }
 
-namespace {
-
-// Makes the primary remove all WAL that is older than its latest checkpoint.
-void forget_wal(Node& primary) {
-  REQUIRE_OK(primary.sql("ALTER SYSTEM SET wal_keep_size = 0"));
-  REQUIRE_OK(primary.sql("SELECT pg_reload_conf()"));
-  for (int i = 0; i < 4; ++i) {
-    REQUIRE_OK(primary.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
-    REQUIRE_OK(primary.sql("CHECKPOINT"));
-  }
-}
-
-}  // namespace
-
 TEST_CASE(
     "a replica whose next WAL was removed is copied again, wherever its server writes its log") {
   Bench bench;

@@ -234,12 +234,7 @@ TEST_CASE_FIXTURE(
   REQUIRE(a.observe_until([](const NodeView& view) { return view.wal_senders.empty(); }));
   REQUIRE_OK(a.sql("COMMIT PREPARED 'open'"));
   REQUIRE_OK(a.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots"));
-  REQUIRE_OK(a.sql("ALTER SYSTEM SET wal_keep_size = 0"));
-  REQUIRE_OK(a.sql("SELECT pg_reload_conf()"));
-  for (int i = 0; i < 4; ++i) {
-    REQUIRE_OK(a.sql("SELECT pg_switch_wal() FROM pg_logical_emit_message(false, '', '')"));
-    REQUIRE_OK(a.sql("CHECKPOINT"));
-  }
+  forget_wal(a);
   begin_start();
   REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
   SUBCASE("it still runs") {}
