@@ -21,7 +21,7 @@ void record_positions(const Situation& s, AcquireLock& order) {
 }
 
 // Whether the facts fit what the caller names as its basis.
-bool supports(const Situation& s, const Basis& basis) {
+[[maybe_unused]] bool supports(const Situation& s, const Basis& basis) {
   if (std::holds_alternative<Elected>(basis)) return s.unlocked && s.is_replica();
   if (std::holds_alternative<Named>(basis)) return s.unlocked && s.request.candidate == s.id.node;
   if (std::holds_alternative<Adopted>(basis)) return s.unlocked && s.writable && !s.mem.was_primary;
