@@ -211,14 +211,7 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        "acquire-lock",
        {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":"n3",)"
         R"("replayed":{"n1":1000}})"}},
-      {"an asynchronous replica with the whole log first leaves the lock to a synchronous standby",
-       [&](Case& c) {
-         lost(c, "3", 0);
-         ended(c, 1000);
-       },
-       "acquire-lock",
-       {"probe n3"}},
-      {"an asynchronous replica with the whole log takes the lock if no synchronous standby does",
+      {"an asynchronous replica with the whole log takes the lock beside a synchronous standby",
        [&](Case& c) {
          lost(c, "3", 0);
          ended(c, 1000);

@@ -56,8 +56,6 @@ void release(Plan& plan, Release how) {
 
 void release_with_status(Plan& plan) {
   release(plan, Release::with_status);
-  // If no other member takes the lock, this node must lead again despite its lost leases.
-  if (lease::loses_leases(plan)) lease::forget_lost_leases(plan.memory);
 }
 
 }  // namespace spilo::ha

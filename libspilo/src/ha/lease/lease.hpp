@@ -69,9 +69,6 @@ std::optional<AskFailsafe> renew_promises(Inquiry& s, Memory& memory);
 // primary has answered them: see leader_was_paused(). From now on this agent knows no more about
 // the lock than an agent that has just started.
 void forget_expired_lease(Update& u);
-// True if this primary has lost its lease twice within ten minutes. Its network fails again and
-// again, or its machine stands still.
-bool loses_leases(const Situation& s);
 // From now on this agent knows no more about the lock than one that has just started.
 void start_anew(Update& u);
 void note_renewal(Update& u, LeaseRenewed event);
@@ -97,11 +94,6 @@ void note_refusal(Update& u, const Error& error);
 void stand_down(Update& u);
 void note_release(Update& u);
 void note_failed_release(Update& u, const Error& error);
-// Notes that this primary ends because its lease was not renewed.
-void note_lost_lease(const Situation& s, Memory& memory);
-void forget_lost_leases(Memory& memory);
-// An operator has chosen this node, although it may have lost its lease before.
-void pardon_lost_lease(Memory& memory);
 void note_lost_guard(Update& u);
 void note_guard(Update& u, GuardReady event);
 

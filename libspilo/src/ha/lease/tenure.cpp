@@ -57,10 +57,6 @@ void forget_expired_lease(Update& u) {
   u.facts.session_valid_until = TimePoint{};
 }
 
-bool loses_leases(const Situation& s) {
-  return s.mem.lease_lost_before != TimePoint{} && s.now < s.mem.lease_lost_before + 10min;
-}
-
 void start_anew(Update& u) {
   u.memory.started_at = u.now;
 }
@@ -114,7 +110,6 @@ bool note_read(Update& u, const ClusterView& view, bool went_back) {
   const bool other = view.leader->holder != u.id.node;
   // From now on this agent sees each change of the lock. But its own old key may be from a backup.
   if (other || view.leader->version == u.f.lock_granted) u.memory.was_cut_off = false;
-  if (other) forget_lost_leases(u.memory);
   return granted;
 }
 
@@ -185,25 +180,6 @@ void note_failed_release(Update& u, const Error& error) {
   note_lock_change(u, true);
   if (!is_certain(error) && u.f.cluster && u.f.cluster->leader)
     u.memory.release_unanswered = u.f.cluster->leader->version;
-}
-
-void note_lost_lease(const Situation& s, Memory& memory) {
-  // Several decisions can end the server for the same lease. If its processes wait for the disk,
-  // this can take longer than a lease lasts.
-  const auto last = s.mem.lease_lost_at;
-  if (last == TimePoint{} || s.now >= last + s.lease_length / 2) {
-    memory.lease_lost_thrice = loses_leases(s);
-    memory.lease_lost_before = last;
-  }
-  memory.lease_lost_at = s.now;
-}
-
-void forget_lost_leases(Memory& memory) {
-  memory.lease_lost_at = memory.lease_lost_before = TimePoint{};
-}
-
-void pardon_lost_lease(Memory& memory) {
-  memory.lease_lost_before = TimePoint{};
 }
 
 void note_lost_guard(Update& u) {

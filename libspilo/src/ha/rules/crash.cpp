@@ -81,40 +81,6 @@ bool fail_over_after_crash(Plan& plan) {
                   no_guard ? plan.f.guard_problem : attempt->failure->text());
 }
 
-// A leader whose network port fails every few seconds loses its lease, and gets its lock back when
-// the port works again. Clients could then hardly ever write. So after the second or third time,
-// another member leads. This server must be down before that: otherwise the other members would
-// wait for the end of its log.
-bool lease_lost_again(Plan& plan) {
-  if (!lease::loses_leases(plan) || plan.writable || plan.f.task || plan.paused) return false;
-  if (plan.standby != nullptr || plan.mem.handover || !lease::may_open_for_writes(plan))
-    return false;
-  const auto& node = *plan.node;
-  const auto last = std::max({node.checkpoint_end, node.last_lsn(), plan.cluster->status.optime});
-  // The second time, perhaps only the store has failed twice, or the machine was suspended twice.
-  // That is no reason to lose commits that this node has. So the candidate needs the whole log. In
-  // synchronous mode a candidate has every acknowledged commit anyway.
-  const bool may_lack_some = plan.synchronous || plan.mem.lease_lost_thrice;
-  const bool end_known = plan.is_replica() || node.checkpoint_end != Lsn{};
-  if (!may_lack_some && !end_known) return false;
-  const auto required = may_lack_some ? plan.within_lag_of(last) : last;
-  // Answers from before the last renewal may be from a time when the network failed.
-  const auto renewed = plan.f.session_valid_until - plan.f.session_granted;
-  const auto candidates = data::find_candidate(plan, {}, required, renewed);
-  if (!candidates.waiting_for.empty() && candidates.best == nullptr)
-    return plan.say("the lease was lost twice within ten minutes; asking {} whether it can lead",
-                    candidates.waiting_for.str());
-  if (candidates.best == nullptr) return false;
-  if (node.down())
-    release_with_status(plan);
-  else
-    plan.kill("its node loses its lease again and again, and another one is to lead");
-  return plan.say(
-      "giving the lock away: this node has lost its lease twice within ten minutes; {} or another "
-      "member can lead",
-      candidates.best->node.str());
-}
-
 // Whether a crashed primary may start again although its lease has expired during an outage of the
 // store: all members have promised not to take the lock.
 bool restarts_on_promises(const Situation& s) {
@@ -404,9 +370,6 @@ constexpr std::array crash_table = {
         "If standby_cluster names a server that leads, the cluster follows it and promotes no "
         "node.",
         yield_to_outside},
-    RuleEntry{"lease-lost-again",
-              "A node that has lost its lease twice within ten minutes lets another member lead.",
-              lease_lost_again},
     RuleEntry{"restart-in-place",
               "A crashed primary that still leads is started again.",
               restart_in_place},

@@ -187,38 +187,6 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
       plan.id.node.str());
 }
 
-// A promotion first replays all WAL, and no client can write meanwhile. So if `peer` has the same
-// WAL and has replayed much more of it, leave the lock to that member for a limited time.
-bool leaves_lock_to_faster(Plan& plan, const PeerStatus& peer) {
-  constexpr std::uint64_t much = 64 << 20;  // about a second of replay
-  const auto until = plan.mem.compared_since + times::candidate(plan.t.loop_wait);
-  const bool is_equal = peer.lsn == plan.node->last_lsn() &&
-                        !plan.cluster->term.released_by(peer.node) &&
-                        peer.failover_priority >= plan.id.tags.failover_priority;
-  const auto replayed = to_int(plan.node->replayed);
-  const bool is_faster = replayed != 0 && to_int(peer.replayed) >= replayed + much;
-  if (!is_equal || !is_faster || !plan.waits_until(until)) return false;
-  return plan.say("not taking the lock yet: {} has the same WAL, and has replayed {} MB more of it",
-                  peer.node.str(),
-                  (to_int(peer.replayed) - replayed) >> 20);
-}
-
-// True if a synchronous standby can probably take the lock now. It can lead sooner than this node,
-// which must first make commits wait for a standby. A busy checkpointer can delay that by a minute.
-bool leaves_lock_to_standby(Plan& plan) {
-  const auto until = plan.mem.unlocked_since + times::better_candidate;
-  const auto& sync = plan.cluster->sync;
-  if (!plan.synchronous || sync.names(plan.id.node) || !plan.waits_until(until)) return false;
-  return std::ranges::any_of(sync.voters, [&](const NodeName& voter) {
-    const auto known = plan.f.known_members.find(voter);
-    const auto peer = plan.f.peers.find(voter);
-    const bool away = peer != plan.f.peers.end() && !peer->second.reachable &&
-                      peer->second.asked_at >= plan.mem.unlocked_since;
-    return known != plan.f.known_members.end() && !known->second.tags.nofailover && !away &&
-           !plan.cluster->term.released_by(voter);
-  });
-}
-
 // Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
 // That member has all commits of this node. If this node led, that member would be rewound.
 bool continues_our_log(const Situation& s, const Member& peer) {
@@ -413,7 +381,7 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (is_out_of_election(plan, peer)) return false;
   if (waits_for_own_log(plan, peer)) return true;
   return leaves_lock_to_newer_timeline(plan, peer) || leaves_lock_to_longer_log(plan, peer) ||
-         leaves_lock_to_preferred(plan, peer) || leaves_lock_to_faster(plan, peer);
+         leaves_lock_to_preferred(plan, peer);
 }
 
 // The other members get a ttl to start and to report a restored store, also without failsafe mode.
@@ -481,8 +449,6 @@ bool acquire_lock(Plan& plan) {
   if (plan.heeds(writers::judge(Danger::doubtful_list, plan))) return true;
   const auto own = data::prove_complete(plan, probes, of_keyless);
   if (plan.heeds(own) || waits_for_others_to_start(plan, probes)) return true;
-  if (leaves_lock_to_standby(plan))
-    return plan.say("not taking the lock yet: a synchronous standby can lead sooner");
   const auto others = writers::rule_out(plan);
   if (plan.heeds(others)) return true;
   return take_free_lock(

@@ -29,7 +29,6 @@ bool lease_over(Plan& plan) {
   // run. The guard has stored that time, so it is known even if that guard has died since.
   const auto end = plan.deadline.value_or(plan.f.guard_deadline);
   if (!plan.writable || end == TimePoint{} || plan.waits_until(end)) return false;
-  lease::note_lost_lease(plan, plan.memory);
   plan.kill("the lease has expired");
   return plan.say("ending PostgreSQL at once: the lease has expired and was not renewed ({})",
                   why_not_renewed(plan));
@@ -62,7 +61,6 @@ bool lease_expiring(Plan& plan) {
   if (task != nullptr &&
       (task->kind != TaskKind::stop || task->upstream.remote || task->checkpoint_first))
     plan.emit(CancelTask{plan.f.task->id});
-  lease::note_lost_lease(plan, plan.memory);
   plan.start(Task{.kind = TaskKind::stop, .reason = "the lease is running out"});
   return plan.say(
       "demoted self because DCS is not accessible and I was a leader: the lease ends in {:.1f}s "

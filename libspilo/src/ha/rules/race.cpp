@@ -233,7 +233,6 @@ bool take_free_lock(Plan& plan, const Basis& basis, std::string why) {
   const bool current = plan.f.store_answers && plan.lock_view_current();
   if (current) {
     plan.settle_request(plan.request.requested() ? plan.request.version : dcs::Version{});
-    if (plan.request.requested()) lease::pardon_lost_lease(plan.memory);
     plan.memory.had_whole_log = data::has_whole_log(plan);
     request_grant(plan, basis);
   }
