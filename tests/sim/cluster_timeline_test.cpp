@@ -1,4 +1,6 @@
 // Simulates synchronous clusters that lose a leader before the standbys have reached its timeline.
+#include <array>
+
 #include "cluster_bench.hpp"
 
 using namespace spilo;
@@ -43,6 +45,28 @@ void check_heals(SimCluster& cluster) {
 }
 
 }  // namespace
+
+TEST_CASE("cluster: after a power failure of all nodes the timeline grows by one") {
+  for (std::uint64_t seed = 1; seed <= 12; ++seed) {
+    CAPTURE(seed);
+    auto chosen = options(seed);
+    chosen.synchronous_mode = std::array{"", "on", "quorum"}[seed % 3];
+    HealthyCluster cluster(chosen);
+    auto& world = cluster.world();
+    world.run_for(15s);
+    const auto timeline = cluster.server(cluster.leader().value()).data().timeline();
+    power_off_all(cluster);
+    world.run_for(25s);
+    // The machines boot one after the other. In half of the runs the last one misses the election.
+    cluster.start_agent(seed / 4 % 3);
+    world.run_for(2s);
+    cluster.start_agent((seed / 4 + 1) % 3);
+    world.run_for(seed % 2 == 0 ? 2s : 1min);
+    check_heals(cluster);
+    CHECK(to_int(cluster.server(cluster.leader().value()).data().timeline()) ==
+          to_int(timeline) + 1);
+  }
+}
 
 TEST_CASE("cluster: voters elect a leader if none of them has reached the newest timeline") {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {

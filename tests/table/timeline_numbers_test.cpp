@@ -160,27 +160,15 @@ TEST_CASE("decide: a timeline on which a node has led counts although `history` 
   CHECK(timeline(2, 0) == 3);     // the store was restored, and has forgotten the promotion
 }
 
-TEST_CASE("decide: an agent that has just started skips timeline numbers if a member is absent") {
+TEST_CASE("decide: an agent that has just started skips no timeline number for an absent member") {
   auto c = healthy();
   c.nobody_leads();
   c.unreachable("n2");
   c.answered("n3", 900);
   c.node().streaming = false;
-  const auto reserved = [&c] {
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    REQUIRE(effect_of<ha::AcquireLock>(decision) != nullptr);
-    return to_int(effect_of<ha::AcquireLock>(decision)->next.reserved);
-  };
-  CHECK(reserved() >= 2 + 16);
-  c.memory.shared_history = true;  // it was started under the key of a lost leader
-  CHECK(reserved() >= 2 + 16);
-  SUBCASE("that member answers") {
-    c.answered("n2", 900);
-  }
-  SUBCASE("this server has streamed") {
-    c.facts.has_streamed = true;
-  }
-  CHECK(reserved() == 3);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  REQUIRE(effect_of<ha::AcquireLock>(decision) != nullptr);
+  CHECK(effect_of<ha::AcquireLock>(decision)->next.reserved == TimelineId{3});
 }
 
 TEST_CASE("decide: a replica leaves the lock to a last leader that has kept its timeline") {

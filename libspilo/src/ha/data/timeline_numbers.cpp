@@ -26,13 +26,7 @@ bool must_skip_timeline_range(const Situation& s, TimelineId seen) {
   const bool nothing_given =
       s.mem.bootstrapped_here || (s.id.new_to_stores && s.mem.newest_grant == 0);
   if (store::store_is_blank(s) && !nothing_given) return true;
-  if (s.restored || is_forgotten(s, seen)) return true;
-  // A newly started agent can't rule out a restore until each member has reported its timeline.
-  if (s.mem.last_term.has_grant() || s.f.has_streamed || s.node->streaming) return false;
-  return std::ranges::any_of(s.mem.remembered.members, [&](const NodeName& name) {
-    const auto peer = s.f.peers.find(name);
-    return peer == s.f.peers.end() || peer->second.timeline == TimelineId{};
-  });
+  return s.restored || is_forgotten(s, seen);
 }
 
 }  // namespace
