@@ -33,82 +33,6 @@ TEST_CASE("decide: a member that was promoted while its agent did not run says s
   CHECK(promoted(3));
 }
 
-TEST_CASE("decide: a member that was promoted beside a leader in failsafe mode says so") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.cluster().term.reserved = TimelineId{2};
-  c.node().timeline = TimelineId{3};
-  c.node().streaming = false;
-  c.node().upstream.clear();
-  c.node().remembered.newest_grant = c.cluster().term.number;
-  c.memory.had_primary_data = true;
-  c.memory.primary_data_timeline = TimelineId{3};
-  c.memory.shared_history = false;
-  c.memory.optime_heard_in = c.cluster().term.number;
-  const auto marked = [&] { return ha::decide(c.id, c.facts, c.memory).memory.own_history; };
-  CHECK(marked());
-  SUBCASE("no leader has asked for a promise") {
-    c.memory.optime_heard_in = 0;
-  }
-  SUBCASE("a former primary has got this timeline from the archive") {
-    c.memory.primary_data_timeline = TimelineId{1};
-  }
-  SUBCASE("the server has joined the leader") {
-    c.memory.shared_history = true;
-  }
-  CHECK_FALSE(marked());
-}
-
-TEST_CASE("decide: a member that was promoted by hand lets the others go first after a promise") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
-  c.memory.compared_since = c.memory.unlocked_since = t0 - 10min;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
-  c.memory.promises[NodeName("n2")].until = t0 + 1s;
-  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
-  c.memory.promises.clear();
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-excluded");
-}
-
-TEST_CASE("decide: a member that was promoted by hand then still waits for a member that starts") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
-  c.unreachable("n2");
-  c.answered("n3", 900).has_more = true;
-  for (const auto ago : {11s, 21s}) {
-    c.memory.compared_since = c.memory.unlocked_since = t0 - ago;
-    const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-    CHECK_MESSAGE(summary.starts_with("not taking the lock yet: n3") == (ago == 11s), summary);
-  }
-}
-
-TEST_CASE("decide: a member that was promoted by hand waits for a replica with later WAL") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
-  c.memory.compared_since = c.memory.unlocked_since = t0 - 11s;
-  c.node().timeline = TimelineId{3};
-  auto& promotion = c.node().history.emplace_back();
-  promotion.timeline = TimelineId{2};
-  promotion.switch_lsn = Lsn{1000};
-  c.unreachable("n2");
-  c.answered("n3", 2000);
-  const auto waits = [&] {
-    return ha::decide(c.id, c.facts, c.memory).summary.find("n3 has later WAL") !=
-           std::string::npos;
-  };
-  CHECK(waits());
-  SUBCASE("the replica has no WAL from after the promotion") {
-    c.answered("n3", 1000);
-  }
-  SUBCASE("the replica does not take the lock") {
-    c.memory.compared_since = c.memory.unlocked_since = t0 - 10min;
-  }
-  CHECK_FALSE(waits());
-}
-
 TEST_CASE("decide: a replica that has followed a member that was promoted by hand says so") {
   auto c = healthy();
   c.node().remembered.newest_grant = 2;
@@ -313,14 +237,7 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        },
        "race-excluded",
        {}},
-      {"a server that a person has promoted leaves the free lock to other members at first",
-       [](Case& c) {
-         c.nobody_leads();
-         c.memory.own_history = ha::OwnHistory{.what = "promoted"};
-       },
-       "race-excluded",
-       {}},
-      {"a server that a person has promoted leads if no other member does",
+      {"a server that a person has promoted does not lead even if no other member does",
        [](Case& c) {
          c.nobody_leads();
          c.memory.own_history = ha::OwnHistory{.what = "promoted"};
@@ -328,7 +245,17 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
          c.unreachable("n2");
          c.unreachable("n3");
        },
-       "acquire-lock",
+       "race-excluded",
+       {}},
+      {"a server that a person has promoted leads if an operator names it",
+       [](Case& c) {
+         c.nobody_leads();
+         c.memory.own_history = ha::OwnHistory{.what = "promoted"};
+         c.request("", "n1");
+         c.unreachable("n2");
+         c.unreachable("n3");
+       },
+       "race-by-request",
        {"acquire-lock term=3"}},
       {"an operator's candidate with data that the last leader lacked leads whatever timelines the "
        "others have",

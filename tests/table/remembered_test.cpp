@@ -119,7 +119,7 @@ TEST_CASE("decide: the timeline of a second primary in a pause does not count fo
   c.node().timeline = TimelineId{3};
   const auto own = ha::decide(c.id, c.facts, c.memory).memory.own_history;
   CHECK((own && own->promoted_by_hand()));
-  c.cluster().members[1].role = "replica";
+  c.cluster().term.holder = c.id.node;
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.own_history);
 }
 

@@ -280,54 +280,26 @@ TEST_CASE("decide: a server that recovers a backup is not reloaded") {
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.reload_due);
 }
 
-TEST_CASE("decide: a member that a person has promoted during a pause gets the lock") {
+TEST_CASE("decide: an operator chooses the leader if a person has promoted a member in a pause") {
   auto c = healthy();
   c.nobody_leads();
-  SUBCASE("the last leader's server was stopped") {
-    c.cluster().status.paused = c.id.node;
-  }
-  SUBCASE("the last leader's server was made a replica") {
-    c.cluster().term.holder = c.id.node;
-  }
-  bool restarts = false;
-  SUBCASE("the promoted member's key is from its restart") {
-    c.cluster().status.paused = c.id.node;
-    restarts = true;
-  }
   c.answered("n2", 900);
   c.answered("n3", 2000).timeline = TimelineId{3};
   auto& promoted = c.cluster().members[2];
   promoted.own_history = Member::by_hand;
-  promoted.timeline_began = restarts ? Lsn{} : c.node().last_lsn();
-  if (restarts) {
-    promoted.state = "starting";
-    c.unreachable("n3");
-  }
   c.facts.known_members[promoted.name] = promoted;
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK_MESSAGE(decision.summary.starts_with("not taking the lock: a person has promoted n3"),
-                decision.summary);
-}
-
-TEST_CASE("decide: a member that a person has promoted gets the lock although it is starting") {
-  auto c = healthy();
-  c.nobody_leads();
-  SUBCASE("the last leader's server was stopped") {
+  const auto waits = [&] {
+    const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
+    return summary.find("`spiloctl failover --candidate n3`") != std::string::npos;
+  };
+  CHECK_FALSE(waits());
+  SUBCASE("the store has a record of the pause") {
     c.cluster().status.paused = c.id.node;
   }
-  SUBCASE("the last leader's server was made a replica") {
-    c.cluster().term.holder = c.id.node;
+  SUBCASE("only this node remembers the pause") {
+    c.memory.servers_of_pause[promoted.name].answered_at = t0;
   }
-  c.memory.compared_since = c.memory.unlocked_since = t0 - 1h;  // no wait for its WAL position
-  c.answered("n2", 900);
-  c.unreachable("n3");
-  c.facts.peers[NodeName("n3")].starting = true;
-  auto& promoted = c.cluster().members[2];
-  promoted.own_history = Member::by_hand;
-  c.facts.known_members[promoted.name] = promoted;
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK_MESSAGE(decision.summary.starts_with("not taking the lock: a person has promoted n3"),
-                decision.summary);
+  CHECK(waits());
 }
 
 TEST_CASE("decide: a server that recovers a backup is neither promoted nor restarted") {

@@ -190,11 +190,11 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
-      {"in pause a promoted replica does not take the lock if a member has much more WAL",
+      {"in pause a promoted replica does not take the lock beside another primary",
        [&](Case& c) {
          promoted_in_pause(c);
          c.unreachable("n2");
-         c.answered("n3", 64 << 20);
+         c.answered("n3", 1000).in_recovery = false;
        },
        "adopt-primary",
        {}},
@@ -207,15 +207,14 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
-      {"in pause a promoted replica does not rely on status if its agent has not seen the leader",
+      {"in pause a promoted replica takes the lock if it is the only primary",
        [&](Case& c) {
          promoted_in_pause(c);
-         c.memory.last_leader = NodeName();
          c.unreachable("n2");
          c.unreachable("n3");
        },
        "adopt-primary",
-       {}},
+       {"acquire-lock term=3"}},
       {"a former leader waits for promises if failsafe lists its name with another address",
        [&](Case& c) {
          all_answer(c);

@@ -312,15 +312,6 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
        },
        "acquire-lock",
        {}},
-      {"a member on an older timeline gives no vote to a server that a person has promoted",
-       [&](Case& c) {
-         lost(c, "13", 1);
-         c.memory.own_history = ha::OwnHistory{.what = std::string(Member::by_hand)};
-         c.memory.compared_since = c.memory.unlocked_since = t0 - 11s;
-         older(c);
-       },
-       "acquire-lock",
-       {}},
       {"a standby that gets its vote takes the lock and puts the last leader into `sync`",
        [&](Case& c) {
          lost(c, "13", 1);

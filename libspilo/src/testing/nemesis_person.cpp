@@ -122,12 +122,10 @@ void Nemesis::expect_to_lead(std::size_t host) {
   const auto timeline = server.data().history.back();
   const auto leads = [this] { return cluster_.leader().has_value(); };
   if (!world_.run_until(leads, ttl() * 3 + seconds(30))) {
-    // A member that was no synchronous standby, or was absent, leads only if it is named.
+    // A member that has not taken the lock during the pause waits until it is named.
     const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
-    const bool may_wait =
-        (!view.sync.leader.empty() && !view.sync.names(NodeName(server.name()))) ||
-        (view.failsafe && !view.failsafe->contains(NodeName(server.name())));
-    if (!may_wait)
+    const auto* member = view.member(NodeName(server.name()));
+    if (member == nullptr || member->own_history != Member::by_hand)
       return world_.violation(fmt::format("by hand: {} does not take the lock", server.name()));
     say(fmt::format("names {} to lead", server.name()));
     cluster_.request_switchover("", server.name());

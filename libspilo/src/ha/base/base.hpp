@@ -74,6 +74,8 @@ bool has_just_released(const Situation& s);
 bool has_data(const Member& member);
 // Another member that has reported data, or null.
 const Member* member_with_data(const Situation& s);
+// Whether the cluster is paused, or no node has led since a pause.
+bool had_pause(const Situation& s);
 // Whether the agent of `member` has a key that shows no pause.
 bool has_resumed(const ClusterView& cluster, const NodeName& member);
 // Whether the answer shows how new the member's data are. True also for a backup that was not

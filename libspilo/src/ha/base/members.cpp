@@ -127,6 +127,10 @@ const Member* member_with_data(const Situation& s) {
   return nullptr;
 }
 
+bool had_pause(const Situation& s) {
+  return s.paused || !s.cluster->status.paused.empty() || !s.mem.servers_of_pause.empty();
+}
+
 bool has_resumed(const ClusterView& cluster, const NodeName& member) {
   const auto* key = cluster.member(member);
   return key != nullptr && !key->pause;

@@ -23,7 +23,7 @@ bool is_behind(const Situation& s, const PeerStatus& peer) {
   if (!timelines_count(s) || peer.timeline == node.timeline) return peer.lsn <= node.last_lsn();
   const auto& term = s.cluster->term;
   const auto recorded = std::max({s.cluster->timeline(), term.timeline, term.reserved});
-  const bool granted = !s.mem.own_history && node.timeline <= recorded;
+  const bool granted = node.timeline <= recorded;
   const bool older =
       !peer.home.empty() && peer.timeline != TimelineId{} && peer.timeline < node.timeline;
   return is_on_our_line(node, peer) || (granted && older);

@@ -15,14 +15,6 @@ bool has_unused_grant(const Situation& s) {
   return has_timeline && term.lsn != Lsn{} && s.node->last_lsn() >= s.within_lag_of(term.lsn);
 }
 
-// Returns the position at which this primary has left the last leader's timeline. Returns zero if
-// the server has left an older timeline, or if its history is unknown.
-Lsn left_leader_at(const Situation& s) {
-  for (const auto& line : s.node->history)
-    if (line.timeline >= s.cluster->newest_timeline()) return line.switch_lsn;
-  return {};
-}
-
 }  // namespace
 
 const Member* leads_without_us(const Situation& s) {
@@ -124,33 +116,12 @@ bool may_vote(const Situation& s, const PeerStatus& peer) {
          has_its_commits(s, peer.node, peer.home, {peer.timeline, peer.lsn});
 }
 
-bool had_commits_of_leader(const Situation& s, const Probes& probes) {
-  const auto left_at = left_leader_at(s);
-  const auto& sync = s.cluster->sync;
-  auto end = s.cluster->status.optime;
-  // A leader that released the lock has recorded the end of its log. A switchover must lose
-  // nothing, so no lag is allowed.
+bool continues_last_leader(const Situation& s) {
   const auto& term = s.cluster->term;
-  if (term.released && term.end != Lsn{}) return left_at >= std::max(end, term.end);
-  const bool own_vote = sync.names(s.id.node) &&
-                        has_its_commits(s, s.id.node, s.node->home, {s.node->timeline, left_at});
-  int votes = own_vote ? 1 : 0;
-  // If that leader has run beside this primary without the lock, `status` does not show its end. An
-  // agent that has started after the lock became free can't rule this out.
-  const auto beside = s.mem.led_beside_at;
-  bool end_known =
-      !s.mem.last_leader.empty() && (beside == TimePoint{} || beside < s.mem.unlocked_since);
-  for (const auto* peer : probes.answers) {
-    if (!peer->reachable || !peer->in_recovery) continue;
-    const bool on_last = peer->timeline == s.cluster->newest_timeline();
-    if (!on_last && peer->timeline != s.node->timeline) continue;
-    end_known = end_known || on_last;
-    if (on_last && !s.synchronous) end = std::max(end, peer->lsn);
-    if (may_vote(s, *peer) && (!on_last || peer->lsn <= left_at)) ++votes;
-  }
-  if (left_at == Lsn{}) return false;
-  return s.synchronous ? left_at >= end && votes > sync.quorum
-                       : end_known && left_at >= s.within_lag_of(end);
+  const auto end = std::max(s.cluster->status.optime, term.released ? term.end : Lsn{});
+  for (const auto& line : s.node->history)
+    if (line.timeline >= s.cluster->newest_timeline()) return line.switch_lsn >= end;
+  return false;
 }
 
 bool wrote_after_release(const Situation& s) {

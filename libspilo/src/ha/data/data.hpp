@@ -76,9 +76,8 @@ bool has_whole_log(const Situation& s);
 // Whether every acknowledged commit waited for this server, according to `sync`. If so, timelines
 // that this server lacks have no acknowledged commits.
 bool confirmed_every_commit(const Situation& s);
-// Whether this primary had the last leader's commits when it was promoted. That leader continues
-// without its lock during a pause, but then writes no `status`. So only members show its position.
-bool had_commits_of_leader(const Situation& s, const Probes& probes);
+// Whether this server has left the last leader's timeline only after the last recorded position.
+bool continues_last_leader(const Situation& s);
 // Whether the last leader's server has answered as a primary after the release of the lock. A
 // person has then started it again, so the release does not tell where its log ends.
 bool wrote_after_release(const Situation& s);

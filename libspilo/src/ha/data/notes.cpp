@@ -73,22 +73,9 @@ bool has_left_leader(Inquiry& s) {
   return false;
 }
 
-// Whether this agent has found a primary's data here while another node led on failsafe promises.
-// The leader's first request can arrive after this agent has restarted the server as a standby.
-bool found_beside_failsafe_leader(const Situation& s) {
-  const auto heard_in = s.mem.optime_heard_in;
-  if (!s.unlocked || s.paused || heard_in == 0) return false;
-  // A server that follows the leader may have a timeline which the leader could not record.
-  const bool joined = s.mem.shared_history || !s.node->upstream.empty();
-  // A former primary can also get that timeline from the archive.
-  const bool begun_here = s.mem.primary_data_timeline == s.node->timeline;
-  const bool asked = heard_in == s.cluster->term.number;
-  return asked && begun_here && !joined && s.node->remembered.newest_grant != 0;
-}
-
 // Whether a person has begun this server's timeline: by a promotion of this server or of its
 // upstream, or by the recovery of a backup. No grant of the lock has begun that timeline. Such a
-// timeline must not keep other members from leading.
+// timeline leads only if an operator names it, or if it has the only primary in a pause.
 bool has_timeline_by_hand(Inquiry& s) {
   if (s.restored || s.mem.store_went_back || !s.f.node_current() ||
       !is_forgotten(s, s.node->timeline))
@@ -101,20 +88,11 @@ bool has_timeline_by_hand(Inquiry& s) {
   if (has_outside_timeline(s)) return true;
   // An earlier run of this agent has found this out.
   if (s.node->remembered.by_hand == s.node->timeline) return true;
-  if (found_beside_failsafe_leader(s)) return true;
-  // The server of a paused leader continues without the lock.
-  const auto& paused = s.cluster->status.paused;
-  const auto led_at = s.f.last_primary_led_at;
-  const bool other_paused = s.unlocked && !paused.empty() && paused != s.id.node;
-  const bool outlived = other_paused && led_at != TimePoint{} && led_at >= s.mem.unlocked_since &&
-                        s.f.last_primary_refusal.empty();
-  if (!s.leader_other && !outlived) return false;
-  // A data directory without the agent's notes can't show a restore of the store. Its timeline
-  // counts as begun by hand only if it runs as a second primary during a pause.
-  const auto* leader = s.leader_member();
-  const bool other_leads = outlived || (leader != nullptr && leader->role == "primary");
-  const bool second = s.paused && s.node->accepts_writes() && other_leads;
-  return (second || s.node->remembered.newest_grant != 0) && (s.is_primary() || has_left_leader(s));
+  // The mark ends if this server takes the lock during the pause: see note_grant().
+  if (had_pause(s) && s.is_primary() && s.cluster->term.holder != s.id.node) return true;
+  // A data directory without the agent's notes can't rule out a restore of the store.
+  return s.leader_other && s.node->remembered.newest_grant != 0 &&
+         (s.is_primary() || has_left_leader(s));
 }
 
 // Whether these data are from before the store was lost, and end after the positions in `losses`
@@ -241,10 +219,7 @@ bool remember_cluster(Inquiry& s, Memory& memory) {
     if (!s.f.task) memory.own_history.reset();
   }
   if (!s.is_initialized()) return false;
-  if (s.is_primary()) {
-    memory.had_primary_data = true;
-    memory.primary_data_timeline = s.node->timeline;
-  }
+  if (s.is_primary()) memory.had_primary_data = true;
   const auto& kept = s.node->remembered;
   if (!s.mem.own_history && has_timeline_by_hand(s)) note_promotion_by_hand(memory);
   if (!s.mem.own_history && may_exceed_leader_since_loss(s))

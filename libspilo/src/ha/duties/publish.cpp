@@ -121,6 +121,7 @@ Member member_of(const Situation& s) {
     me.tags.sync_priority = 0;
     me.tags.all.set("nosync", true).set("sync_priority", 0);
   }
+  // In an election, the previous release compares its log with the start of a timeline by hand.
   const bool by_hand = s.mem.own_history && s.mem.own_history->what == Member::by_hand;
   if (s.node != nullptr && s.cluster != nullptr && (s.cluster->term.follows_outside || by_hand))
     me.timeline_began = data::timeline_began(s, s.id.node, s.node->timeline);

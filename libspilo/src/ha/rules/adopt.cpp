@@ -98,26 +98,19 @@ bool leaves_lock_to_paused(Plan& plan) {
   }
   if (plan.heeds(writers::judge(Danger::unanswered, plan))) return true;
   if (plan.named_in_failover()) return false;
-  // Only answers from after the end of the last leader's server show all its WAL.
-  const auto count_from = writers::quiet_since(plan, plan.memory);
-  const auto probes = probe(plan, other_members(plan), std::max(round_began(plan), count_from));
+  const auto probes = probe(plan, other_members(plan), round_began(plan));
   if (!probes.waiting_for.empty())
-    return plan.say("asking {} for its WAL position before taking the lock",
-                    probes.waiting_for.str());
-  if (data::had_commits_of_leader(plan, probes)) return false;
-  // Without this mark the members take this server's timeline for one that the store has forgotten,
-  // and leave the lock to this node. A standby that has every acknowledged commit may still lead.
-  const auto& sync = plan.cluster->sync;
-  const bool complete = plan.synchronous && sync.quorum == 0 && sync.names(plan.id.node) &&
-                        data::has_all_commits(plan, plan.id.node);
-  const bool store_is_intact = !plan.restored && !plan.mem.store_went_back;
-  const bool by_hand = store_is_intact && !plan.node->history.empty() &&
-                       data::is_forgotten(plan, plan.node->timeline);
-  if (by_hand && !complete && !plan.mem.own_history) data::note_promotion_by_hand(plan.memory);
+    return plan.say("asking {} before taking the lock", probes.waiting_for.str());
+  // If that leader has run beside this server without the lock, the store lacks its last position.
+  const auto beside = plan.mem.led_beside_at;
+  const bool only_primary =
+      (beside == TimePoint{} || beside < plan.mem.unlocked_since) &&
+      std::ranges::none_of(probes.answers, [](auto* peer) { return runs_as_primary(*peer); });
+  if (only_primary && data::continues_last_leader(plan)) return false;
   return plan.say(
-      "not taking the lock: this primary may lack commits of {}, the last leader. To keep them "
-      "instead of this server's own commits, stop this PostgreSQL. To give them up, run `spiloctl "
-      "failover --candidate {}`",
+      "not taking the lock: this primary may lack commits of {}, the last leader, or of another "
+      "primary. To keep them instead of this server's own commits, stop this PostgreSQL. To give "
+      "them up, run `spiloctl failover --candidate {}`",
       grant.holder.str(),
       plan.id.node.str());
 }

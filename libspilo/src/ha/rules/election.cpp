@@ -121,15 +121,6 @@ bool waits_for_forgotten_data(Plan& plan, const PeerStatus& peer) {
       to_int(plan.node->timeline));
 }
 
-// Until when this node waits for a member that starts. A node that a person has promoted has first
-// left the lock to the others, and that time does not count: see race_excluded().
-TimePoint own_log_wait_ends(const Situation& s) {
-  const auto& own = s.mem.own_history;
-  const auto stood_back =
-      own && own->promoted_by_hand() ? times::candidate(s.t.loop_wait) : Duration{};
-  return s.mem.compared_since + stood_back + times::own_log;
-}
-
 // After its start, a server first replays its own WAL. Until then it has more than its position
 // shows, so wait for it, but only for a limited time. In synchronous mode only the last leader
 // waits. For other nodes the votes show whether they have every acknowledged commit.
@@ -148,7 +139,7 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   if (!waits || data::has_whole_log(plan)) return false;
   // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
   const bool led_in_pause = !term.released && plan.cluster->status.paused == peer.node;
-  const bool late = plan.now >= own_log_wait_ends(plan);
+  const bool late = plan.now >= plan.mem.compared_since + times::own_log;
   if (late && !led_in_pause) return false;
   ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
   if (late)
@@ -174,7 +165,8 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
   const bool has_written = peer.reachable && peer.timeline == term.end_timeline &&
                            peer.lsn > term.end && data::is_ahead(plan, peer);
   // That server may never start. So wait without a limit only if it has answered as a primary.
-  const bool patient = data::wrote_after_release(plan) || plan.now < own_log_wait_ends(plan);
+  const bool patient =
+      data::wrote_after_release(plan) || plan.now < plan.mem.compared_since + times::own_log;
   const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
   if (!has_written && !untold) return false;
   ask_again(plan, peer.node, times::observe_changes);
@@ -185,24 +177,6 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
       has_written ? "has written WAL since it released the lock"
                   : "has not told the end of its WAL yet",
       plan.id.node.str());
-}
-
-// Whether a person may have promoted `peer` during a pause, at or after the end of this node's log.
-// That member has all commits of this node. If this node led, that member would be rewound.
-bool continues_our_log(const Situation& s, const Member& peer) {
-  // `status` no longer shows the pause if a person has made the leader's server a replica. That
-  // leader has then deleted its lock without a release in `term`: see release().
-  const auto& term = s.cluster->term;
-  const auto* last = s.cluster->member(term.holder);
-  const bool demoted = !term.released && last != nullptr && last->role == "replica";
-  if (peer.name == s.id.node || peer.own_history != Member::by_hand) return false;
-  const bool had_pause = !s.cluster->status.paused.empty() || demoted;
-  if (!had_pause || data::is_forgotten(s, s.node->timeline)) return false;
-  if (peer.timeline_began != Lsn{}) return peer.timeline_began >= s.node->last_lsn();
-  // A server that is stopping or starting does not tell where its timeline began.
-  const auto answer = s.f.peers.find(peer.name);
-  const bool starts = answer != s.f.peers.end() && answer->second.starting;
-  return peer.state != "running" || starts;
 }
 
 // Waits if a member knows a newer configuration, or a newer `sync`, than this node.
@@ -227,12 +201,14 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
           "agents use the same store, or stop that server",
           peer->node.str());
     }
-  // A promoted member counts even if its agent does not answer, so go through the member keys.
+  // A member that was promoted during a pause may have acknowledged commits. It counts even if its
+  // agent does not answer, so go through the member keys.
+  if (!had_pause(plan) || plan.id.plant.no_hand_check) return false;
   for (const auto& member : plan.cluster->members)
-    if (continues_our_log(plan, member) && !plan.id.plant.no_hand_check)
+    if (member.name != plan.id.node && member.own_history == Member::by_hand)
       return plan.say(
-          "not taking the lock: a person has promoted {0}, so {0} may have later commits. If {0} "
-          "does not take the lock, choose a leader: `spiloctl failover --candidate NAME`",
+          "not taking the lock: a person has promoted {0}, so {0} may have later commits. To keep "
+          "them: `spiloctl failover --candidate {0}`. To give them up, name another member",
           member.name.str());
   return false;
 }
@@ -252,21 +228,6 @@ bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   return plan.say(
       "not taking the lock: a leader that does not reach the store relies on the failsafe "
       "promise of {}",
-      peer.node.str());
-}
-
-// Waits for a limited time if a person has promoted this server, and `peer` has later WAL of the
-// last leader. If its agent has just started, `peer` can take the lock only after a ttl.
-bool leaves_lock_to_unpromoted(Plan& plan, const PeerStatus& peer) {
-  const auto& own = plan.mem.own_history;
-  const auto until = plan.mem.compared_since + times::absent_rival(plan.t.ttl);
-  if (!own || !own->promoted_by_hand() || plan.synchronous) return false;
-  const bool has_later_wal = peer.timeline >= data::cluster_timeline(plan) &&
-                             is_past_timeline_end(plan.node->history, {peer.timeline, peer.lsn});
-  if (!has_later_wal || !plan.waits_until(until)) return false;
-  return plan.say(
-      "not taking the lock yet: a person has promoted this server, and {} has later WAL of the "
-      "last leader",
       peer.node.str());
 }
 
@@ -377,7 +338,6 @@ bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
 bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (!peer.reachable) return waits_for_own_log(plan, peer) || waits_for_forgotten_data(plan, peer);
   if (peer.nofailover || peer.watchdog_failed) return waits_for_barred_member(plan, peer);
-  if (leaves_lock_to_unpromoted(plan, peer)) return true;
   if (is_out_of_election(plan, peer)) return false;
   if (waits_for_own_log(plan, peer)) return true;
   return leaves_lock_to_newer_timeline(plan, peer) || leaves_lock_to_longer_log(plan, peer) ||

@@ -26,18 +26,6 @@ bool pause_forbids_election(Plan& plan) {
       "takes the lock automatically. To choose a leader: `spiloctl failover --candidate NAME`");
 }
 
-// If this server was promoted too early, the other members may have commits that it lacks. So they
-// can take the lock first.
-bool yields_with_own_history(Plan& plan, const OwnHistory& own, TimePoint began) {
-  const bool waits = plan.waits_until(began + times::candidate(plan.t.loop_wait));
-  if (!waits && own.promoted_by_hand()) return false;
-  return plan.say(
-      "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
-      "--candidate {}`",
-      own.what,
-      plan.id.node.str());
-}
-
 // Whether this node has created the cluster, and its claim on `initialize` is still valid.
 bool has_claim_of_creator(const Situation& s) {
   return s.mem.bootstrapped_here && s.f.session == s.mem.claim_session;
@@ -101,8 +89,13 @@ bool race_excluded(Plan& plan) {
             : "");
   if (plan.heeds(data::judge(Doubt::other_data, plan))) return true;
   const auto& own = plan.mem.own_history;
-  if (own && !own->outside && yields_with_own_history(plan, *own, election_began(plan)))
-    return true;
+  // The rule race-behind excludes a recovered backup, and names that cause.
+  if (own && !own->outside && !data::is_outdated_backup(plan))
+    return plan.say(
+        "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
+        "--candidate {}`",
+        own->what,
+        plan.id.node.str());
   return store_lacks_cluster(plan) || primary_may_lack_agent(plan);
 }
 
