@@ -350,44 +350,6 @@ TEST_CASE("decide: a former leader writes no WAL at its start if its data may be
   CHECK_FALSE(keeps_log_end(1000));
 }
 
-namespace {
-
-// The leader's server was down. It has more WAL than the store and the other members show.
-Case crashed_ahead_of_store() {
-  auto c = healthy();
-  was_down(c);
-  c.node().flushed = Lsn{1000};
-  c.cluster().history->back().new_leader = "n1";
-  c.cluster().status.optime = Lsn{900};
-  c.answered("n2", 900);
-  c.answered("n3", 900);
-  return c;
-}
-
-}  // namespace
-
-TEST_CASE("decide: a grant records the standbys' positions from failsafe mode") {
-  auto c = crashed_ahead_of_store();
-  c.memory.unrecorded = {c.cluster().term.number,
-                         {{c.id.node, Lsn{1000}}, {NodeName("n2"), Lsn{1000}}}};
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  const auto* order = effect_of<ha::AcquireLock>(decision);
-  REQUIRE(order != nullptr);
-  CHECK(codec::parse_status(order->status).replayed == c.memory.unrecorded.replayed);
-  CHECK(codec::parse_status(order->status).optime == Lsn{1000});
-}
-
-TEST_CASE("decide: a leader that went back to a snapshot from failsafe mode releases its lock") {
-  auto c = crashed_ahead_of_store();
-  const auto releases = [&](Lsn told) {
-    c.memory.unrecorded = {c.cluster().term.number, {{c.id.node, told}}};
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    return effect_of<ha::ReleaseLock>(decision) != nullptr;
-  };
-  CHECK_FALSE(releases(Lsn{1000}));
-  CHECK(releases(Lsn{1001}));
-}
-
 TEST_CASE("decide: data that a demoted site has rewound do not count as a backup") {
   auto c = healthy();
   c.i_lead();

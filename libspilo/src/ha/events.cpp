@@ -238,7 +238,6 @@ void add(Update& u, LastPrimaryAnswered& event) {
 void add(Update& u, FailsafeHeard& event) {
   const auto& question = event.question;
   const auto& cluster = u.f.cluster;
-  data::note_unrecorded(u.memory, question.unrecorded);
   if (event.expired) {
     // The position of an earlier grant can be from another history.
     if (cluster && cluster->term.number == question.term && cluster->term.holder == question.leader)
@@ -263,7 +262,6 @@ void add(Update& u, FailsafeAnswered& event) {
 }
 
 void add(Update& u, PeerAnswered& event) {
-  data::note_unrecorded(u.memory, event.status.unrecorded);
   if (event.status.promised) writers::note_reported_promise(u.memory, u.now);
   u.facts.asked.erase(event.status.node);
   u.facts.peers[event.status.node] = std::move(event.status);

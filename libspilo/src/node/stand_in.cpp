@@ -116,8 +116,6 @@ void StandIn::show(NodeView view) {
   status->store_problem = "it has not answered since this agent started";
   status->read_failed = true;  // a leader must not end its server for this node: see makes_room()
   status->failsafe_active = !promised().empty();
-  for (const auto& [leader, promise] : promises_)
-    status->unrecorded.add(promise.question.unrecorded);
   status->rule = "waiting-for-store";
   status->summary = "waiting for the store";
   status->alive_until = facts.now + 2 * identity_.timing.ttl;

@@ -40,7 +40,6 @@ void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (const auto read = reads ? dcs::Version{} : standby_version(status); read != dcs::Version{})
     out.set("standby_era", json::Value(read.era)).set("standby_count", json::Value(read.count));
   if (status.read_failed) out.set("read_failed", true);
-  codec::add_unrecorded(out, status.unrecorded);
   if (!status.node) return;
   const auto& node = *status.node;
   if (node.running() && node.replays_own_log)

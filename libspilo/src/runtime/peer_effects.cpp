@@ -43,7 +43,6 @@ void PeerEffects::perform(const ha::AskFailsafe& e) {
   // The leader can't write its position to `status` now. Patroni's nodes ignore this field, too.
   if (const auto& server = machine.facts().node)
     body.set("optime", json::Value(to_int(server->last_lsn())));
-  codec::add_unrecorded(body, machine.memory().unrecorded);
   const auto text = json::dump(body, json::Style::spaced);
   // The leader may accept writes only until a certain time, and needs the answers before that. So
   // wait until that time, but at least 0.5 s and at most 2 s. A fixed short limit could demote the

@@ -49,7 +49,6 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
                             std::ranges::any_of(memory.promises, [&](const auto& given) {
                               return given.second.until > facts.now;
                             });
-  status->unrecorded = memory.unrecorded;
   status->sync_problem = memory.sync_problem;
   status->disk_problem = ha::disk_problem(identity, facts, memory);
   status->watchdog_failed = !facts.guard_ready && facts.guard_lost_at != TimePoint{};

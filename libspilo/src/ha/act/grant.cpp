@@ -6,20 +6,6 @@
 namespace spilo::ha {
 namespace {
 
-void record_positions(const Situation& s, AcquireLock& order) {
-  auto status = s.cluster->status;
-  // A grant with our name in `paused` would count as the record of a new pause.
-  if (s.restored || status.paused == s.id.node) return;
-  s.mem.unrecorded.raise(status.replayed, s.cluster->term.number);
-  if (status.replayed == s.cluster->status.replayed) return;
-  // older_than_led() compares the data of a stopped leader with `optime`, not with `replayed`.
-  const auto own = status.replayed.find(s.id.node);
-  if (s.cluster->term.holder == s.id.node && own != status.replayed.end())
-    status.optime = std::max(status.optime, std::min(own->second, s.node->last_lsn()));
-  order.status = codec::dump_status(status);
-  order.status_version = s.cluster->status_version;
-}
-
 // Whether the facts fit what the caller names as its basis.
 [[maybe_unused]] bool supports(const Situation& s, const Basis& basis) {
   if (std::holds_alternative<Elected>(basis)) return s.unlocked && s.is_replica();
@@ -192,7 +178,6 @@ void request_grant(Plan& plan, const Basis& basis) {
   // A late grant to a standby leader must fail if a member has repeated a promotion in the
   // meantime. This node would take that grant for the result of an election.
   if (plan.standby != nullptr && !plan.writable) order.config_version = cluster.config_version;
-  record_positions(plan, order);
   record_pause(plan, order);
   plan.emit_once(InFlight::acquire, std::move(order));
 }

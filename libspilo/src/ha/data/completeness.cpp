@@ -46,15 +46,13 @@ bool has_its_commits(const Situation& s,
                      const std::string& home,
                      const LogPosition& end) {
   if (s.id.plant.no_data_check) return true;
-  auto replayed = s.cluster->status.replayed;
-  s.mem.unrecorded.raise(replayed, s.cluster->term.number);
   const auto reaches = [&](const std::map<NodeName, Lsn>& positions) {
     const auto before = entry_of(positions, node);
     // A snapshot from before a rewind can be longer than the log that it replaces.
     return before == positions.end() || shared_part(s, end) >= before->second;
   };
   const auto& sync = s.cluster->sync;
-  return sync.means(node, home) && reaches(replayed) && reaches(sync.replayed);
+  return sync.means(node, home) && reaches(s.cluster->status.replayed) && reaches(sync.replayed);
 }
 
 bool has_all_commits(const Situation& s, const NodeName& node) {

@@ -187,8 +187,6 @@ void note_promotion_by_hand(Memory& memory);
 void note_observation(Update& u, const NodeView& view);
 // Notes what a rejoin, a copy or a promotion has shown about the history of these data.
 void note_task(Update& u, const FinishedTask& done);
-// Adds standbys' positions that a leader without the store has told to the members.
-void note_unrecorded(Memory& memory, const UnrecordedPositions& positions);
 // Notes the position in the last leader's request for a promise. A leader whose server hangs knows
 // only the position of its last checkpoint.
 void note_heard_position(Update& u, const FailsafeQuestion& question);

@@ -21,11 +21,6 @@ LogPosition last_led(const Situation& s) {
                                 ? history->back().new_leader == s.id.node.str() || on_last
                                 : s.node->timeline == TimelineId{1} && first;
   LogPosition stored{std::max(cluster.newest_timeline(), TimelineId{1}), cluster.status.optime};
-  // In failsafe mode this node has told its position only to the members. A stopped primary is
-  // started without an election, so has_its_commits() does not check that position.
-  std::map<NodeName, Lsn> told;
-  s.mem.unrecorded.raise(told, cluster.term.number);
-  if (s.node->down()) stored.lsn = std::max(stored.lsn, told[s.id.node]);
   // After a restore of the store, a new grant can name a timeline that `history` lacks. The
   // position in `status` is then from an earlier timeline, and a failover may have lost that WAL.
   if (stored.timeline > std::max(cluster.timeline(), TimelineId{1})) stored.lsn = Lsn{};

@@ -14,16 +14,6 @@ bool replaces_position(const ClusterView& view, const ClusterView& before, const
          (later_grant && view.status.optime != before.status.optime);
 }
 
-// Whether `status` has caught up with these positions. A standby that has left `sync` needs none.
-bool has_recorded(const ClusterView& view, const UnrecordedPositions& positions) {
-  return std::ranges::all_of(positions.replayed, [&](const auto& told) {
-    const auto& [name, position] = told;
-    const auto stored = view.status.replayed.find(name);
-    if (stored != view.status.replayed.end()) return stored->second >= position;
-    return !view.sync.names(name) && view.sync.leader != name;
-  });
-}
-
 // Whether the position in `status` has gone back because the store was emptied or restored. If the
 // key is unchanged, keep_configuration() has hidden the backup's position until now.
 bool has_lost_position(const ClusterView& view, const ClusterView& before, bool restored) {
@@ -90,10 +80,6 @@ void note_task(Update& u, const FinishedTask& done) {
   }
 }
 
-void note_unrecorded(Memory& memory, const UnrecordedPositions& positions) {
-  memory.unrecorded.add(positions);
-}
-
 void note_heard_position(Update& u, const FailsafeQuestion& question) {
   u.memory.optime_heard = std::max(u.mem.optime_heard, question.optime);
   u.memory.optime_heard_in = question.term;
@@ -102,12 +88,6 @@ void note_heard_position(Update& u, const FailsafeQuestion& question) {
 void note_read(Update& u, const ClusterView& view, bool went_back) {
   const auto& before = u.f.cluster;
   if (before && replaces_position(view, *before, u.mem)) u.memory.optime_heard = Lsn{};
-  // The positions apply to one grant only. A rebuilt cluster can repeat that grant's number.
-  const bool number_repeats = before && view.term.number == before->term.number &&
-                              view.term.election != before->term.election;
-  const auto& told = u.mem.unrecorded;
-  if (view.term.number != told.term || number_repeats || has_recorded(view, told))
-    u.memory.unrecorded = {};
   // A leader whose server hangs takes the lock again, but writes no `status`. So keep the lost
   // position until a leader writes another one, under any grant.
   if (before && has_lost_position(view, *before, went_back)) {
@@ -121,7 +101,6 @@ void note_grant(Update& u) {
   const bool primary = u.f.node && u.f.node->role == NodeView::Role::primary;
   if (primary && u.mem.own_history && u.mem.own_history->promoted_by_hand())
     u.memory.own_history.reset();
-  u.memory.unrecorded = {};  // they are from an earlier grant, even if that had the same number
 }
 
 }  // namespace spilo::ha::data

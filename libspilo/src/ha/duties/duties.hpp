@@ -62,8 +62,6 @@ bool is_transient(const Situation& s);
 // Notes up to which position each standby had complete records under the last leader. The data of a
 // standby might be replaced by older ones before it streams from here.
 void take_over_positions(Update& u, bool restored);
-// The latest position of a complete record that each standby in `sync` has reported.
-std::map<NodeName, Lsn> replayed_by_standbys(const Situation& s);
 void keep_status(Plan& plan);
 bool note_pause(Plan& plan);
 void forget_status(Update& u);

@@ -19,6 +19,26 @@ void write_status(Plan& plan, const ClusterStatus& status, dcs::Version at) {
   plan.emit_once(InFlight::status, std::move(order));
 }
 
+// The latest position of a complete record that each standby in `sync` has reported.
+std::map<NodeName, Lsn> replayed_by_standbys(const Situation& s) {
+  std::map<NodeName, Lsn> out;
+  const auto& sync = s.cluster->sync;
+  if (!s.synchronous || sync.leader != s.id.node) return out;
+  Lsn most{};
+  // Keep the positions of members that do not stream from here yet. This node may have received a
+  // part of a record, which its promotion removed. So no position is beyond the end of its log.
+  // This node's own position stays when its last standby leaves `sync`: that standby still has the
+  // commits, and older data of this node must not replace them.
+  for (const auto& [name, position] : s.mem.status_written.replayed)
+    if (sync.names(name) || name == s.id.node) out[name] = std::min(position, s.node->last_lsn());
+  for (const auto& voter : sync.voters)
+    if (const auto kept = data::reported_position(s, voter); kept != Lsn{})
+      out[voter] = std::max(out[voter], kept);
+  for (const auto& [name, position] : out) most = std::max(most, position);
+  if (most != Lsn{}) out[s.id.node] = most;
+  return out;
+}
+
 }  // namespace
 
 bool is_transient(const Situation& s) {
@@ -34,7 +54,6 @@ void take_over_positions(Update& u, bool restored) {
   replayed = status.replayed;
   // The last leader may be a standby from now on. Its log had reached the position in `status`.
   if (!restored && sync.leader != u.id.node) replayed[sync.leader] = status.optime;
-  u.mem.unrecorded.raise(replayed, u.f.cluster->term.number);
   // The end of the last leader's log, which this node never got, had no acknowledged commits. The
   // standbys drop it, and then their logs end earlier than before.
   if (u.f.node->role != NodeView::Role::replica) return;
@@ -42,27 +61,6 @@ void take_over_positions(Update& u, bool restored) {
     position = std::min(position, u.f.node->last_lsn());
     if (may_end_in_record(position)) position = std::min(position, u.f.node->replayed);
   }
-}
-
-std::map<NodeName, Lsn> replayed_by_standbys(const Situation& s) {
-  std::map<NodeName, Lsn> out;
-  const auto& sync = s.cluster->sync;
-  if (!s.synchronous || sync.leader != s.id.node) return out;
-  Lsn most{};
-  // Keep the positions of members that do not stream from here yet. This node may have received a
-  // part of a record, which its promotion removed. So no position is beyond the end of its log.
-  // This node's own position stays when its last standby leaves `sync`: that standby still has the
-  // commits, and older data of this node must not replace them.
-  auto known = s.mem.status_written.replayed;
-  s.mem.unrecorded.raise(known, s.cluster->term.number);
-  for (const auto& [name, position] : known)
-    if (sync.names(name) || name == s.id.node) out[name] = std::min(position, s.node->last_lsn());
-  for (const auto& voter : sync.voters)
-    if (const auto kept = data::reported_position(s, voter); kept != Lsn{})
-      out[voter] = std::max(out[voter], kept);
-  for (const auto& [name, position] : out) most = std::max(most, position);
-  if (most != Lsn{}) out[s.id.node] = most;
-  return out;
 }
 
 void keep_status(Plan& plan) {
