@@ -8,21 +8,6 @@
 using namespace spilo;
 using namespace spilo::tables;
 
-TEST_CASE("decide: while its reads fail the leader asks a voter whose key says that it streams") {
-  auto c = healthy();
-  leads(c, "on", "2", 0, "n2");
-  streams(c, "n2");
-  c.cluster().members[1].home = "its@boot";
-  c.cluster().members[1].replication_state = "streaming";
-  c.answered("n2", 999);
-  const auto shared = [&c] {
-    return ha::decide(c.id, c.facts, c.memory).memory.shared_names.contains(NodeName("n2"));
-  };
-  CHECK_FALSE(shared());
-  c.facts.read_failed_at = t0 - 1s;
-  CHECK(shared());
-}
-
 TEST_CASE("decide: a name stays shared while another server uses the member's slot") {
   auto c = healthy();
   leads(c, "on", "", 0, "");
@@ -264,59 +249,6 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-lock",
        {warning, no_voters}},
-      {"commits wait for one more confirmation if `sync` can't be emptied although another server "
-       "uses a voter's name [70729]",
-       [&](Case& c) {
-         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
-         warned(c);
-         stranger(c);
-         c.facts.in_flight.insert(ha::InFlight::sync);
-       },
-       "keep-lock",
-       {"set-sync-names 'ANY 2 (n2)'"}},
-      {"commits wait for no further confirmation if `sync` is just being emptied",
-       [&](Case& c) {
-         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
-         warned(c);
-         stranger(c);
-         c.facts.in_flight.insert(ha::InFlight::sync);
-         c.memory.sync_floor_after = t0 - 100ms;
-       },
-       "keep-lock",
-       {}},
-      {"commits wait for the standbys alone once the other server has gone although the store is "
-       "down",
-       [&](Case& c) {
-         leads(c, "quorum", "23", 1, "ANY 3 (n2,n3)");
-         streams(c, "n2");
-         streams(c, "n3");
-         c.facts.store_answers = false;
-       },
-       "keep-lock",
-       {"set-sync-names 'ANY 2 (n2,n3)'"}},
-      {"a leader that relies on promises notices another server under the name of a voter",
-       [&](Case& c) {
-         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
-         stranger(c);
-         c.facts.store_answers = false;
-         c.facts.session_valid_until = t0 - 1s;
-         c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
-       },
-       "keep-without-store",
-       {warning, "set-sync-names 'ANY 2 (n2)'"}},
-      {"a leader whose key has expired notices another server under the name of a voter",
-       [&](Case& c) {
-         leads(c, "quorum", "2", 0, "ANY 1 (n2)");
-         stranger(c);
-         c.cluster().leader.reset();
-         c.memory.unlocked_since = t0;
-         c.facts.store_answers = false;
-         c.facts.session = SessionId();
-         c.facts.session_valid_until = TimePoint{};
-         c.memory.failsafe_until = t0 + c.config().timing.ttl * 2 / 3 + 1ms;
-       },
-       "reclaim-lock",
-       {warning, "set-sync-names 'ANY 2 (n2)'"}},
       {"without slots another server under the name of a voter is found by its address",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");
@@ -328,22 +260,6 @@ TEST_CASE("decide: another server may use the name of a member") {
        "keep-lock",
        {warning, R"(write status={"optime":1000} fenced)", no_voters}},
   });
-}
-
-TEST_CASE("decide: a leader remembers only the standby names that it sends to PostgreSQL") {
-  auto c = healthy();
-  // The other server has gone, so outvote_strangers() would set 'ANY 2 (n2,n3)'.
-  leads(c, "quorum", "23", 1, "ANY 3 (n2,n3)");
-  streams(c, "n2");
-  streams(c, "n3");
-  c.say_failsafe_mode();
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(effect_of<ha::SetSyncNames>(decision) != nullptr);
-  CHECK(decision.memory.sync_asked.count == 1);
-
-  c.memory = decision.memory;
-  c.facts.in_flight.insert(ha::InFlight::sync_names);
-  CHECK(ha::decide(c.id, c.facts, c.memory).memory.sync_asked.count == 1);
 }
 
 TEST_CASE("decide: the leader notices another server under the name of a voter that has no key") {

@@ -53,7 +53,6 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   refuse_unserved(plan);
   call_back(plan);
   keep_books(plan);
-  sync::outvote_strangers(plan);
   publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
   // The log must show advice for an operator, even if the same rule has made the previous decision.

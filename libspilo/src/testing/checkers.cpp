@@ -266,6 +266,17 @@ void LostCommitChecker::check_newest(const SimServer& server,
 
 // ---- SyncCommitChecker --------------------------------------------------------------------------
 
+namespace {
+
+bool can_write_sync(const ha::Machine& machine) {
+  const auto& facts = machine.facts();
+  return facts.store_answers && facts.read_failed_at == TimePoint{} &&
+         ha::holds_lock(machine.identity(), facts) && facts.failed_writes.empty() &&
+         !facts.in_flight.contains(ha::InFlight::sync);
+}
+
+}  // namespace
+
 bool SyncCommitChecker::stranger_is_new(const SimServer& primary) {
   constexpr Duration unnoticed_max = std::chrono::seconds(3);
   const auto* stranger = truth_.stranger;
@@ -299,6 +310,10 @@ void SyncCommitChecker::acknowledged(SimServer& server, std::uint64_t row) {
 }
 
 void SyncCommitChecker::after_step(NodeId node, const ha::Machine& machine) {
+  // A shared name breaks an assumption. So the leader needs a working store to correct `sync`.
+  if (truth_.stranger != nullptr && truth_.stranger->upstream() != nullptr &&
+      truth_.stranger->upstream()->name() == truth_.world.name(node) && !can_write_sync(machine))
+    stranger_since_ = truth_.world.now();
   auto& cold = truth_.cold_restore;
   if (!cold || cold->granted) return;
   const auto& name = truth_.world.name(node);

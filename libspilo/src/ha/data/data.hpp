@@ -204,8 +204,8 @@ TimelineId timeline_to_reserve(const Situation& s);
 // report.
 Lsn reported_position(const Situation& s, const NodeName& standby);
 int count_of(const NodeSet& set);
-// How many of `voters` can lack a commit that has waited for `names`. If `count` is higher than the
-// number of names, one confirmation can be from another server: see outvote_strangers().
+// How many of `voters` can lack a commit that has waited for `names`. A `count` above the number
+// of names does not help, because another server may have confirmed under one of the names.
 int may_lack(const NodeSet& voters, const SyncNames& names);
 bool same_name(const NodeName& a, const std::string& b);
 // The standbys that commits must wait for, so that what `sync` says about `voters` is true.

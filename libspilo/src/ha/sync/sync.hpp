@@ -57,9 +57,6 @@ Duration silence(const Situation& s, const WalSender& sender);
 // Whether the standby is silent for so long that another one should take its place.
 bool is_silent(const Situation& s, const WalSender& sender);
 void watch_standbys(Plan& plan);
-// Called on the leader, also while the store does not answer: keeps commits waiting for the
-// standbys themselves while `sync` names a standby whose name another server uses.
-void outvote_strangers(Plan& plan);
 // Called on the other members. If no standby confirms the leader's commits, this node publishes
 // which members it can reach.
 void tell_reached(Plan& plan);

@@ -110,13 +110,10 @@ bool name_is_shared(Plan& plan, const Member& member) {
   const bool replaced = !sync.means(member.name, member.home) || (may_be_lost && saw_other_data);
   const bool waited_for =
       sync.names(member.name) || plan.node->sync_names.names.contains(member.name);
-  // Without the store, the member key can be outdated for hours. So ask the member itself.
-  const bool key_current = plan.store_speaks();
-  const bool streams =
-      (key_current && member.replication_state == "streaming") || member.home.empty();
+  const bool streams = member.replication_state == "streaming" || member.home.empty();
   // Commits do not wait for a shared name, nor for a new member that does not stream. Check these
   // names, too, so that the leader reports the other server for as long as it streams.
-  const bool matters = waited_for || (key_current && !streams);
+  const bool matters = waited_for || !streams;
   const bool suspect = (matters && !replaced) || shares_name(plan, member.name);
   return suspect && (several || !streams) && lacks(plan, member, confirmed, several);
 }
@@ -325,32 +322,6 @@ void watch_standbys(Plan& plan) {
         plan.node->sync_names_text,
         to_text(plan.mem.sync_asked)));
   report_waiting_commits(plan);
-}
-
-// If another server uses the name of a standby, keep_sync() removes the standby from `sync`. While
-// the store does not answer, this is impossible. If this node failed then, the standby could lead
-// without the commits that only the other server has confirmed. So commits wait for one more
-// confirmation than there are standbys, because one can come from the other server.
-void outvote_strangers(Plan& plan) {
-  if (!has_standbys(plan) || !plan.f.node_current() || plan.f.task) return;
-  auto names = plan.node->sync_names;
-  const auto all = static_cast<int>(names.names.size());
-  const bool outvoted = names.count > all;
-  const bool shared = std::ranges::any_of(
-      names.names, [&](const NodeName& name) { return shares_name(plan, name); });
-  if (all == 0 || shared == outvoted) return;
-  if (shared) {
-    const auto& sync = plan.cluster->sync;
-    const bool names_none =
-        sync.voters.empty() && sync.version == plan.mem.sync_written && !plan.busy(InFlight::sync);
-    if (names_none) return;
-    // keep_sync() has just begun to write `sync`. Usually this takes only milliseconds.
-    if (plan.waits_until(plan.mem.sync_floor_after + 500ms)) return;
-  }
-  // Once the other server has gone, commits wait for all standbys. This is enough for every value
-  // that `sync` can have by now. keep_sync() lowers the number when the store answers.
-  names.count = shared ? all + 1 : all;
-  set_names(plan, std::move(names));
 }
 
 void tell_reached(Plan& plan) {
