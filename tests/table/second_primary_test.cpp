@@ -119,50 +119,6 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "race-paused",
        {}},
-      {"a clone's primary does not take the lock of a paused leader from which a member streams",
-       [&](Case& c) {
-         replaced(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.cluster().status.paused = c.id.node;
-         c.facts.node->role = NodeView::Role::primary;
-         c.facts.node->never_led = true;
-         c.memory.started_at = t0;
-         c.answered("n3", 1000).streaming = true;
-       },
-       "adopt-primary",
-       {}},
-      {"in pause a copy of the leader's files at another address does not take the lock",
-       [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
-         c.node().remembered.led_server.clear();
-       },
-       "adopt-primary",
-       {}},
-      {"in pause a clone's primary at another address does not take the lock",
-       [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.cluster().term.conn_url = "postgres://10.0.0.9:5432/postgres";
-         c.node().never_led = true;
-       },
-       "adopt-primary",
-       {}},
-      {"in pause a primary that still recovers does not take the lock",
-       [&](Case& c) {
-         c.i_lead();
-         c.nobody_leads();
-         c.config().pause = true;
-         c.memory.was_primary = false;
-         c.node().process = NodeView::Process::starting;
-       },
-       "adopt-primary",
-       {}},
       {"in pause a copy of the leader with another name does not take the lock",
        [&](Case& c) {
          c.i_lead();
@@ -171,6 +127,8 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
          c.memory.was_primary = false;
          c.cluster().term.holder = NodeName("n2");
          c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
+         c.unreachable("n2");
+         c.unreachable("n3");
        },
        "adopt-primary",
        {}},

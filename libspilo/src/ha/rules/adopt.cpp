@@ -44,46 +44,6 @@ bool is_new_server(const Situation& s) {
   return s.node->never_led || (s.node->remembered.led_server.empty() && !has_granted_address(s));
 }
 
-// Returns true if this primary must not take the lock of a paused leader, because it may be a copy
-// of that leader. A service starts such a server when a clone of the leader's machine boots.
-bool may_be_clone(Plan& plan) {
-  const auto& grant = plan.cluster->term;
-  if (plan.paused && plan.node->process == NodeView::Process::starting)
-    return plan.say("not taking the lock before PostgreSQL has started: it may be a clone");
-  // A server that hangs or refuses the agent's login does not tell whether it has led.
-  const bool unproven = is_new_server(plan) || !plan.server_answers() || !plan.is_primary();
-  const bool by_name = grant.holder == plan.id.node && !grant.released &&
-                       (plan.paused ? unproven : is_new_server(plan));
-  const bool here = has_granted_address(plan);
-  const bool named = plan.named_in_failover();
-  if (by_name && plan.paused && !here && !named)
-    return plan.say(
-        "not taking the lock: {0} has led at another address. If this machine is a clone, stop its "
-        "PostgreSQL. Otherwise run `spiloctl failover --candidate {0}`",
-        plan.id.node.str());
-  // A promotion by hand begins a new timeline. A primary on the last leader's timeline is a copy,
-  // unless that leader was only renamed.
-  const bool other_led = !grant.holder.empty() && grant.holder != plan.id.node && !grant.released;
-  const bool copy =
-      other_led && (unproven || !here) && plan.node->timeline == plan.cluster->newest_timeline();
-  if (copy && plan.paused && !named)
-    return plan.say(
-        "not taking the lock: this server may be a copy of {}, the last leader. If so, stop its "
-        "PostgreSQL. Otherwise run `spiloctl failover --candidate {}`",
-        grant.holder.str(),
-        plan.id.node.str());
-  const bool may_wait = plan.paused || (plan.cluster->status.paused == plan.id.node &&
-                                        plan.now < plan.mem.started_at + plan.t.retry_timeout);
-  if (!by_name || !may_wait || plan.busy(InFlight::acquire) ||
-      !writers::others_stream_elsewhere(plan))
-    return false;
-  ask_again(plan, NodeName(), times::observe_changes);
-  return plan.say(
-      "not taking the lock: a member may stream from another server with the name {}. If this "
-      "machine is a clone, stop its PostgreSQL",
-      plan.id.node.str());
-}
-
 // Returns true if this primary must leave the free lock to another node that has led in this pause.
 // A person may have promoted this server beside that leader, or restored it from a backup. The
 // leader's server can still run after its lock has expired.
@@ -186,7 +146,6 @@ bool adopt_primary(Plan& plan) {
   if (foreign_claim) return plan.say("waiting: another node is creating the cluster");
   if (!plan.cluster->initialize && is_valid(plan.node->system_id))
     return write_system_id(plan, "the primary that runs here already");
-  if (may_be_clone(plan)) return true;
   if (plan.paused) {
     // While the cluster is paused, a primary on an old timeline keeps running. But it must not take
     // the lock, because the cluster has continued on a newer timeline.
