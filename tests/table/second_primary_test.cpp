@@ -362,15 +362,3 @@ TEST_CASE("decide: a grant in an emptied store records the pause and the last po
   CHECK(grant->status.find(R"("paused":"n1")") != std::string::npos);
   CHECK(grant->status.find(R"("optime":1000)") != std::string::npos);
 }
-
-TEST_CASE("decide: a primary that is started during a copy is ended even without a leader key") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.task(ha::TaskKind::rejoin);
-  c.facts.task->leader = NodeName("n2");
-  CHECK(effect_of<ha::KillServer>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-  c.node().role = NodeView::Role::primary;
-  CHECK(effect_of<ha::KillServer>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-  c.config().pause = true;
-  CHECK(effect_of<ha::KillServer>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-}

@@ -75,20 +75,6 @@ bool leaves_lock_to_paused(Plan& plan) {
       plan.id.node.str());
 }
 
-// Ends a primary that a person or a service has started while this node joins another leader. A
-// copy can take hours, and that leader may continue in failsafe mode without a key.
-bool ends_primary_beside_task(Plan& plan) {
-  const auto& running = *plan.f.task;
-  const bool joins = plan.task_running(TaskKind::rejoin) || plan.task_running(TaskKind::clone);
-  const bool other_leads = !running.leader.empty() && running.leader != plan.id.node;
-  if (!joins || !other_leads || plan.paused || store::was_paused(plan)) return false;
-  // pg_rewind and restore programs also run in the data directory.
-  if (plan.node->postmaster_pid == 0 && !plan.node->running()) return false;
-  plan.kill("it runs as a primary without the lock");
-  return plan.say("ending PostgreSQL at once: it runs as a primary, although {} may still lead",
-                  running.leader.str());
-}
-
 // Decides for a primary in a store that has no grant. If this returns false, the caller decides.
 bool adopt_without_grant(Plan& plan) {
   const auto probes = probe(plan, other_members(plan), plan.mem.started_at);
@@ -134,8 +120,7 @@ bool has_data_of_own_grant(const Situation& s) {
 // Takes the lock for a primary that the agent finds without one at its start, or stops that server.
 // Either its lease has expired, or the store does not know the cluster yet.
 bool adopt_primary(Plan& plan) {
-  if (!plan.unlocked || !plan.writable || plan.mem.was_primary) return false;
-  if (plan.f.task) return ends_primary_beside_task(plan);
+  if (!plan.unlocked || !plan.writable || plan.mem.was_primary || plan.f.task) return false;
   if (server::role_is_assumed(plan)) return false;
   if (plan.mem.bootstrapped_here) {
     request_grant(plan, Adopted::created);
