@@ -671,21 +671,6 @@ TEST_CASE(
   }
 }
 
-TEST_CASE("decide: a replica waits without a limit for the recovery of a leader that was paused") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  auto& leader = c.facts.peers[NodeName("n2")];
-  leader.answered = leader.named = leader.starting = true;
-  c.cluster().members[1].pause = false;
-  c.answered("n3", 900);
-  c.memory.compared_since = c.memory.unlocked_since = t0 - 1min - 50ms;
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-  c.cluster().status.paused = NodeName("n2");
-  const auto summary = ha::decide(c.id, c.facts, c.memory).summary;
-  CHECK_MESSAGE(summary.starts_with("not taking the lock: n2 has led during the pause"), summary);
-}
-
 TEST_CASE("decide: a replica logs that it waits for a session before it races") {
   auto c = healthy();
   c.nobody_leads();

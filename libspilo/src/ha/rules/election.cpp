@@ -136,19 +136,9 @@ bool waits_for_own_log(Plan& plan, const PeerStatus& peer) {
   const bool counts = !plan.synchronous || plan.cluster->sync.names(peer.node);
   const bool checks_own = term.holder == plan.id.node && (peer.starting || peer.has_more) && counts;
   const bool waits = checks_own || ((peer.has_more || starts_with_more) && !plan.synchronous);
-  if (!waits || data::has_whole_log(plan)) return false;
-  // A paused leader goes on without heartbeats, so maximum_lag_on_failover does not limit the loss.
-  const bool led_in_pause = !term.released && plan.cluster->status.paused == peer.node;
-  const bool late = plan.now >= plan.mem.compared_since + times::own_log;
-  if (late && !led_in_pause) return false;
-  ask_again(plan, peer.node, late ? plan.t.loop_wait : times::observe_changes);
-  if (late)
-    return plan.say(
-        "not taking the lock: {} has led during the pause, and may have more commits: {}. To go on "
-        "without these commits: `spiloctl failover --candidate {}`",
-        peer.node.str(),
-        peer.has_more ? "it still replays its own WAL" : peer.problem,
-        plan.id.node.str());
+  if (!waits || data::has_whole_log(plan) || plan.now >= plan.mem.compared_since + times::own_log)
+    return false;
+  ask_again(plan, peer.node, times::observe_changes);
   return plan.say("not taking the lock yet: {} {}, and may have more than this node",
                   peer.node.str(),
                   peer.has_more ? "still replays its own WAL"
