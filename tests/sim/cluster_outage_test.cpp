@@ -362,43 +362,37 @@ TEST_CASE("cluster: after a loss of the store newer data are not replaced withou
 // The standby fails after the backup, and the leader replaces it by another one. Then all machines
 // fail, and the store comes back from the backup, which names the first standby.
 TEST_CASE("cluster: a standby that failed first does not lead in a restored store") {
-  for (const bool alone : {false, true}) {
-    CAPTURE(alone);
-    auto chosen = options(21);
-    chosen.synchronous_mode = "on";
-    SimCluster cluster(chosen);
-    auto& world = cluster.world();
-    cluster.restart_after = 0s;
-    cluster.start_all();
-    REQUIRE(cluster.run_until_healthy(60s));
-    REQUIRE(world.run_until([&] { return !cluster.sync_standbys().empty(); }, 60s));
-    const auto leader = *cluster.leader();
-    const auto standby = cluster.host_of(cluster.sync_standbys().front().str());
-    const auto other = 3 - leader - standby;
-    const auto backup = cluster.dcs().back_up();
-    // Without another member, the standby needs its own notes, which it writes every ten minutes.
-    if (alone) world.run_for(11min);
-    cluster.kill_host(standby);
-    const auto replaced = [&] {
-      const auto now = cluster.sync_standbys();
-      return now.size() == 1 && now.front().str() == cluster.name(other);
-    };
-    REQUIRE(world.run_until(replaced, 60s));
-    world.run_for(30s);
-    cluster.kill_host(leader);
-    cluster.kill_host(other);
-    cluster.dcs().restore(*backup);
-    cluster.truth().store_was_set_back = true;
-    cluster.truth().old_lock = cluster.dcs().peek(cluster.scope(), keys::leader)->version;
-    cluster.start_agent(standby);
-    if (!alone) cluster.start_agent(other);
-    world.run_for(2min);
-    CHECK_FALSE(cluster.leader());
-    cluster.start_agent(leader);
-    if (alone) cluster.start_agent(other);
-    CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
-    check_clean(cluster);
-  }
+  auto chosen = options(21);
+  chosen.synchronous_mode = "on";
+  SimCluster cluster(chosen);
+  auto& world = cluster.world();
+  cluster.restart_after = 0s;
+  cluster.start_all();
+  REQUIRE(cluster.run_until_healthy(60s));
+  REQUIRE(world.run_until([&] { return !cluster.sync_standbys().empty(); }, 60s));
+  const auto leader = *cluster.leader();
+  const auto standby = cluster.host_of(cluster.sync_standbys().front().str());
+  const auto other = 3 - leader - standby;
+  const auto backup = cluster.dcs().back_up();
+  cluster.kill_host(standby);
+  const auto replaced = [&] {
+    const auto now = cluster.sync_standbys();
+    return now.size() == 1 && now.front().str() == cluster.name(other);
+  };
+  REQUIRE(world.run_until(replaced, 60s));
+  world.run_for(30s);
+  cluster.kill_host(leader);
+  cluster.kill_host(other);
+  cluster.dcs().restore(*backup);
+  cluster.truth().store_was_set_back = true;
+  cluster.truth().old_lock = cluster.dcs().peek(cluster.scope(), keys::leader)->version;
+  cluster.start_agent(standby);
+  cluster.start_agent(other);
+  world.run_for(2min);
+  CHECK_FALSE(cluster.leader());
+  cluster.start_agent(leader);
+  CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
+  check_clean(cluster);
 }
 
 // Another node has led since the backup. Then all machines fail, and the store comes back from the
@@ -465,7 +459,7 @@ TEST_CASE(
   const auto other = 3 - leader - standby;
   const auto backup = cluster.dcs().back_up();
   cluster.kill_host(standby);
-  world.run_for(11min);  // the other standby notes every ten minutes how new the store is
+  world.run_for(1min);
   const auto row = cluster.rows();
   world.run_for(5s);
   REQUIRE(cluster.server(other).data().has_row(row));

@@ -608,24 +608,6 @@ TEST_CASE(
   CHECK(machine.memory().store_went_back == keeps);
 }
 
-TEST_CASE("machine: a node keeps the leader's position until an emptied store has another one") {
-  auto c = healthy();
-  c.cluster().status.optime = Lsn{50'000'000};
-  c.cluster().status_version = {7, 50};
-  ha::Machine machine(c.id);
-  look(machine, c, t0);
-  c.cluster().status = ClusterStatus{};
-  c.cluster().status_version = dcs::Version{};
-  ++c.cluster().term.number;
-  look(machine, c, t0 + 1s);
-  look(machine, c, t0 + 2s);
-  CHECK(machine.memory().optime_heard == Lsn{50'000'000});
-  c.cluster().status.optime = Lsn{1000};
-  c.cluster().status_version = {60, 60};
-  look(machine, c, t0 + 3s);
-  CHECK(machine.memory().optime_heard == Lsn{});
-}
-
 TEST_CASE("machine: a restore does not erase a last leader that the agent knows only from `term`") {
   auto c = healthy();
   c.nobody_leads();

@@ -195,16 +195,6 @@ TEST_CASE("decide: data that the leader lacks, after a loss of the store") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"a restarted agent does not take the lock with data from before a loss of the store",
-       [](Case& c) {
-         c.nobody_leads();
-         c.cluster().losses = {{TimelineId{1}, Lsn{900}}};
-         c.cluster().status.optime = Lsn{950};
-         c.cluster().term.origin = "new";
-         c.node().remembered.origin = c.memory.remembered.origin = "old";
-       },
-       "race-excluded",
-       {}},
       {"a replica of an adopted cluster races although it was down while the store was emptied",
        [](Case& c) {
          c.nobody_leads();

@@ -40,7 +40,7 @@ TEST_CASE("decide: what a node remembers of its cluster") {
   CHECK(memory.remembered.members == std::set<NodeName>{NodeName("n2")});
 }
 
-TEST_CASE("decide: a synchronous standby notes every ten minutes how new the store is") {
+TEST_CASE("decide: a node notes how new the store is only if it writes its notes anyway") {
   auto c = healthy();
   c.config().synchronous_mode = true;
   c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
@@ -51,15 +51,11 @@ TEST_CASE("decide: a synchronous standby notes every ten minutes how new the sto
     return c.memory.remembered.status.count;
   };
   CHECK(noted(0s, 50) == 50);
-  CHECK(noted(9min, 60) == 50);
-  CHECK(noted(10min, 70) == 70);
+  CHECK(noted(10min, 70) == 50);
   // The file is written for another reason.
   c.cluster().sync.version = {9, 75};
   CHECK(noted(11min, 80) == 80);
-  // Other members need no such note, because a restored store does not let them lead.
-  c.cluster().sync.voters = {NodeName("n3")};
-  CHECK(noted(30min, 90) == 80);
-  // But a leader that has released the lock may be named by an old backup.
+  // A leader that has released the lock may be named by an old backup.
   c.cluster().leader.reset();
   c.cluster().term.holder = c.id.node;
   c.cluster().term.released = true;

@@ -308,15 +308,6 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "acquire-lock",
        {}},
-      {"an answer shows the forgotten timeline of a member whose server is down",
-       [](Case& c) {
-         forgets_promotion(c);
-         auto& down = c.answered("n3", 0);
-         down.reachable = false;
-         down.timeline = TimelineId{3};
-       },
-       "acquire-lock",
-       {}},
       {"a switchover from the backup of the store does not name a leader",
        [](Case& c) {
          c.nobody_leads();

@@ -110,7 +110,7 @@ void add(Update& u, ClusterRead& event) {
     lease::stand_down(u);
   }
   writers::note_leader(u, view);
-  data::note_read(u, view, found.went_back);
+  data::note_read(u, view);
 
   store::complete_read(u, view, found.went_back);
   writers::note_lease(u, view);

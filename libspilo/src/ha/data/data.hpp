@@ -190,8 +190,8 @@ void note_task(Update& u, const FinishedTask& done);
 // Notes the position in the last leader's request for a promise. A leader whose server hangs knows
 // only the position of its last checkpoint.
 void note_heard_position(Update& u, const FailsafeQuestion& question);
-// Keeps the positions that are newer than those in `status`, and drops the others.
-void note_read(Update& u, const ClusterView& view, bool went_back);
+// Drops the position from that request once `status` has a newer one.
+void note_read(Update& u, const ClusterView& view);
 void note_grant(Update& u);
 
 // ---- timeline_numbers.cpp

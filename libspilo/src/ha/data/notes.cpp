@@ -8,23 +8,17 @@ namespace {
 // A member is forgotten if its key has been missing for this long. A member that has only lost its
 // session writes its key again within one or two heartbeats.
 constexpr Duration forgotten_after = 1min;
-// A synchronous standby stores the version of the key `status` this often, see note_status(). Each
-// time the disk writes a small file.
-constexpr Duration status_noted_every = 10min;
 
-// Notes how new the store is, for the next run of this agent. When this standby fails, `term` and
-// `sync` may still be the same as in a much older backup of the store. But the leader has written
-// `status` since, at each heartbeat after a commit.
+// Notes how new the store is, for the next run of this agent. The leader writes `status` at each
+// heartbeat after a commit, so its version is noted only if the file is written anyway.
 void note_status(const Situation& s, Memory& memory, const ClusterMemory& last, bool forgotten) {
   auto& next = memory.remembered;
   // Without synchronous mode, only `status` shows that a backup is older than a new member.
   const bool written_anyway = next.newest_grant != last.newest_grant || next.sync != last.sync ||
                               (!forgotten && next.members != last.members);
-  const bool voter_due = s.is_voter() && s.now >= s.mem.status_noted_at + status_noted_every;
   // A leader has written `status` together with the release of its lock.
-  const bool due = voter_due || s.cluster->term.released_by(s.id.node);
-  next.status = written_anyway || due ? s.cluster->status_version : last.status;
-  if (written_anyway || due) memory.status_noted_at = s.now;
+  const bool due = written_anyway || s.cluster->term.released_by(s.id.node);
+  next.status = due ? s.cluster->status_version : last.status;
 }
 
 // Whether this server has the same history as the cluster, because it leads or streams from the
@@ -93,20 +87,6 @@ bool has_timeline_by_hand(Inquiry& s) {
   // A data directory without the agent's notes can't rule out a restore of the store.
   return s.leader_other && s.node->remembered.newest_grant != 0 &&
          (s.is_primary() || has_left_leader(s));
-}
-
-// Whether these data are from before the store was lost, and end after the positions in `losses`
-// and `status`. The last leader may lack them, and a restarted agent has forgotten the comparison.
-bool may_exceed_leader_since_loss(const Situation& s) {
-  const auto& cluster = *s.cluster;
-  if (!s.unlocked || s.standby != nullptr || cluster.losses.empty()) return false;
-  const auto& origin = cluster.term.origin;
-  const auto& kept = s.node->remembered.origin;
-  const bool from_before =
-      !origin.empty() && !kept.empty() && kept != origin && s.mem.remembered.origin != origin;
-  const LogPosition end{s.node->timeline, s.node->last_lsn()};
-  return from_before && cluster.term.holder != s.id.node && end.lsn > cluster.status.optime &&
-         is_older(cluster.losses.back(), end, false);
 }
 
 void note_members_with_data(const Situation& s, Memory& memory) {
@@ -222,9 +202,6 @@ bool remember_cluster(Inquiry& s, Memory& memory) {
   if (s.is_primary()) memory.had_primary_data = true;
   const auto& kept = s.node->remembered;
   if (!s.mem.own_history && has_timeline_by_hand(s)) note_promotion_by_hand(memory);
-  if (!s.mem.own_history && may_exceed_leader_since_loss(s))
-    memory.own_history =
-        OwnHistory{.what = "its data are from before the loss of the store, and were not compared"};
   note_members_with_data(s, memory);
   auto losses = s.cluster->losses;
   // A backup from before a loss lacks the position that protects the data of absent members.

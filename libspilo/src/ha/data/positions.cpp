@@ -14,14 +14,6 @@ bool replaces_position(const ClusterView& view, const ClusterView& before, const
          (later_grant && view.status.optime != before.status.optime);
 }
 
-// Whether the position in `status` has gone back because the store was emptied or restored. If the
-// key is unchanged, keep_configuration() has hidden the backup's position until now.
-bool has_lost_position(const ClusterView& view, const ClusterView& before, bool restored) {
-  return view.status.optime < before.status.optime &&
-         (restored || view.status_version == dcs::Version{} ||
-          view.status_version == before.status_version);
-}
-
 // True if this replica has become a primary, although neither this agent nor an earlier run of it
 // has promoted the server. During a pause a person may choose the next leader in this way.
 bool promoted_by_hand(const Update& u, const NodeView& view) {
@@ -85,15 +77,9 @@ void note_heard_position(Update& u, const FailsafeQuestion& question) {
   u.memory.optime_heard_in = question.term;
 }
 
-void note_read(Update& u, const ClusterView& view, bool went_back) {
+void note_read(Update& u, const ClusterView& view) {
   const auto& before = u.f.cluster;
   if (before && replaces_position(view, *before, u.mem)) u.memory.optime_heard = Lsn{};
-  // A leader whose server hangs takes the lock again, but writes no `status`. So keep the lost
-  // position until a leader writes another one, under any grant.
-  if (before && has_lost_position(view, *before, went_back)) {
-    u.memory.optime_heard = std::max(u.mem.optime_heard, before->status.optime);
-    u.memory.optime_heard_in = 0;
-  }
 }
 
 void note_grant(Update& u) {

@@ -104,23 +104,6 @@ std::string_view own_history_in_key(const Situation& s, const PeerStatus& peer) 
   return known == s.f.known_members.end() ? std::string_view() : known->second.own_history;
 }
 
-// Waits if a member whose server is down has a newer timeline than ours, which the store has
-// forgotten. Its agent may not reach the store yet, so its member key does not show this: see
-// cluster_timeline().
-bool waits_for_forgotten_data(Plan& plan, const PeerStatus& peer) {
-  if (!plan.synchronous && !plan.config.check_timeline) return false;
-  if (own_history_in_key(plan, peer) == Member::by_hand) return false;
-  if (peer.timeline <= plan.node->timeline || !data::is_forgotten(plan, peer.timeline))
-    return false;
-  return plan.say(
-      "not taking the lock: the store was restored from a backup, and {}, whose PostgreSQL is "
-      "down, has newer data (timeline {}, we are on {}). Start that server. If its data are of "
-      "no use, stop its agent",
-      peer.node.str(),
-      to_int(peer.timeline),
-      to_int(plan.node->timeline));
-}
-
 // After its start, a server first replays its own WAL. Until then it has more than its position
 // shows, so wait for it, but only for a limited time. In synchronous mode only the last leader
 // waits. For other nodes the votes show whether they have every acknowledged commit.
@@ -326,7 +309,7 @@ bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
 
 // Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
 bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
-  if (!peer.reachable) return waits_for_own_log(plan, peer) || waits_for_forgotten_data(plan, peer);
+  if (!peer.reachable) return waits_for_own_log(plan, peer);
   if (peer.nofailover || peer.watchdog_failed) return waits_for_barred_member(plan, peer);
   if (is_out_of_election(plan, peer)) return false;
   if (waits_for_own_log(plan, peer)) return true;
