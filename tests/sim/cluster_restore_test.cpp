@@ -10,8 +10,8 @@ using namespace spilo::test;
 
 namespace {
 
-// The synchronous standby fails right after the backup, and starts first after the restore. Its
-// successor starts within a ttl. The last leader starts much later.
+// The synchronous standby fails right after the backup. After the restore it starts shortly after
+// its successor. The last leader starts much later.
 std::vector<std::string> violations_after_restore(ha::Identity::Plant plant) {
   auto chosen = options(23);
   chosen.synchronous_mode = "on";
@@ -30,9 +30,9 @@ std::vector<std::string> violations_after_restore(ha::Identity::Plant plant) {
   for (std::size_t host = 0; host < cluster.size(); ++host) cluster.kill_host(host);
   cluster.dcs().restore(*backup);
   world.run_for(30s);
-  cluster.start_agent(outdated);
-  world.run_for(6s);
   cluster.start_agent(successor);
+  world.run_for(6s);
+  cluster.start_agent(outdated);
   world.run_for(1min);
   cluster.start_all();
   if (world.violations().empty())
@@ -74,7 +74,7 @@ void check_loses_commits(ha::Identity::Plant plant) {
 
 }  // namespace
 
-TEST_CASE("cluster: an outdated standby that starts first after a restore does not lead") {
+TEST_CASE("cluster: an outdated standby does not lead once a member has noticed the restore") {
   for (const auto& text : violations_after_restore({})) FAIL_CHECK(text);
 }
 
@@ -134,13 +134,9 @@ TEST_CASE("plant no-notes-check: no member notices a restore, and an outdated st
   check_loses_commits({.no_notes_check = true});
 }
 
-TEST_CASE("plant no-start-wait: an outdated standby leads before another member has started") {
-  check_loses_commits({.no_start_wait = true});
-}
-
-TEST_CASE("plant no-list-check: a replica that only the backup lists leads beside the leader") {
+TEST_CASE("plant no-loss-check: a replica that only the backup lists leads beside the leader") {
   for (const auto& text : violations_with_old_list({})) FAIL_CHECK(text);
-  const auto found = violations_with_old_list({.no_list_check = true});
+  const auto found = violations_with_old_list({.no_loss_check = true});
   CHECK(std::ranges::any_of(
       found, [](const std::string& text) { return text.starts_with("split brain: "); }));
 }

@@ -49,35 +49,6 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "race-deleted",
        {}},
-      {"a replica does not trust the role in the restored member key of a silent leader",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 - 50ms;
-         c.memory.restored_at = t0 - 100s;
-         c.cluster().members[1].role = "replica";
-       },
-       "race-deleted",
-       {}},
-      {"a replica does not wait in a restored store for an empty node with the leader's name",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 - 50ms;
-         c.memory.restored_at = t0 - 100s;
-         c.cluster().members[1].role = "uninitialized";
-         c.facts.last_primary_instead = "its address refuses the connection";
-       },
-       "acquire-lock",
-       {"acquire-lock term=3"}},
-      {"a replica waits for a silent leader that was being copied at the time of the backup",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 - 50ms;
-         c.memory.restored_at = t0 - 100s;
-         c.cluster().members[1].role = "uninitialized";
-         c.memory.last_leader_session = c.cluster().members[1].session;
-       },
-       "race-deleted",
-       {}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);

@@ -98,16 +98,6 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        },
        "race-elsewhere",
        {}},
-      {"in a restored store a member that has promised not to take the lock is soon asked again",
-       [](Case& c) {
-         c.nobody_leads();
-         c.memory.restored_at = t0 - c.config().timing.ttl;
-         c.memory.unlocked_since = t0 - 1s;
-         c.unreachable("n2");
-         c.answered("n3", 900, t0 - 500ms).promised = true;
-       },
-       "acquire-lock",
-       {"probe n3"}},
       {"a node that `failsafe` does not list does not take the lock while a member is silent",
        [](Case& c) {
          c.nobody_leads();
@@ -234,7 +224,7 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
          c.nobody_leads();
          c.memory.restored_at = c.memory.unlocked_since = t0 - 21s;
          c.cluster().failsafe->erase(NodeName("n3"));
-         c.unreachable("n2");
+         c.answered("n2", 900);
          c.answered("n3", 2000);
        },
        "acquire-lock",
@@ -278,18 +268,6 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        "acquire-lock",
        {"acquire-lock term=3"}},
   });
-}
-
-TEST_CASE("decide: a replica waits for a silent leader if `failsafe` was deleted") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.answered("n3", 900);
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-  c.cluster().failsafe.reset();
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-  c.facts.last_primary_instead = "its address refuses the connection";
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }
 
 TEST_CASE("decide: an unlisted candidate still waits after a member has forgotten its promise") {

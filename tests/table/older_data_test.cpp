@@ -100,6 +100,7 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
          c.cluster().status.optime = Lsn{900};
          c.cluster().term.reserved = c.node().timeline;
          c.memory.restored_at = t0 - 30min;
+         c.answered("n2", 900);
          c.answered("n3", 8192);
        },
        "acquire-lock",

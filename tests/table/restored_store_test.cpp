@@ -220,19 +220,6 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "leader-of-before",
        {}},
-      {"a backup from a time as a standby cluster is no reason to leave the last leader's server "
-       "out",
-       [](Case& c) {
-         c.nobody_leads();
-         c.memory.restored_at = t0 - c.config().timing.ttl;
-         c.cluster().term.holder = NodeName("n2");
-         c.cluster().term.follows_outside = true;
-         c.facts.last_primary_asked_at = TimePoint{};
-         c.unreachable("n2");
-         c.answered("n3", 900);
-       },
-       "acquire-lock",
-       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
       {"the replica with the most WAL takes the lock of a restored store after one ttl",
        [](Case& c) {
          c.nobody_leads();
@@ -243,29 +230,6 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"in a restored store a replica does not take the lock while a member promises a leader "
-       "not to do so",
-       [](Case& c) {
-         c.nobody_leads();
-         c.unreachable("n2");
-         c.answered("n3", 900).promised = true;
-         store_restored(c);
-         c.memory.restored_at = t0 - c.config().timing.ttl;
-       },
-       "acquire-lock",
-       {}},
-      {"in a restored store the promise of a member counts even if its PostgreSQL is down",
-       [](Case& c) {
-         c.nobody_leads();
-         c.unreachable("n2");
-         c.unreachable("n3");
-         c.facts.peers[NodeName("n3")].answered = true;
-         c.facts.peers[NodeName("n3")].promised = true;
-         store_restored(c);
-         c.memory.restored_at = t0 - c.config().timing.ttl;
-       },
-       "acquire-lock",
-       {}},
       {"in a restored store a synchronous standby waits for the position of each member",
        [](Case& c) {
          c.nobody_leads();
@@ -277,7 +241,7 @@ TEST_CASE("decide: a store that was restored from a backup") {
          store_restored(c);
          c.memory.restored_at = t0 - c.config().timing.ttl;
        },
-       "acquire-lock",
+       "race-missing",
        {R"(write sync={"leader":"n2","quorum":0,"sync_standby":null,"restored":true})"}},
       {"in a restored store a synchronous standby waits for a member whose key has expired",
        [](Case& c) {
@@ -290,7 +254,7 @@ TEST_CASE("decide: a store that was restored from a backup") {
          store_restored(c);
          c.memory.restored_at = t0 - c.config().timing.ttl;
        },
-       "acquire-lock",
+       "race-missing",
        {R"(write sync={"leader":null,"quorum":0,"sync_standby":null,"restored":true})"}},
       {"a synchronous standby that slept through a restore leaves the lock to a member on a "
        "timeline that the store has forgotten (1116)",
@@ -512,26 +476,18 @@ TEST_CASE("decide: a primary that starts under a restored lock reserves no timel
   CHECK(order->next.reserved == c.node().timeline);
 }
 
-TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has stopped") {
+TEST_CASE("decide: in a restored store an asynchronous replica hears every member, or is named") {
   auto c = healthy();
   c.nobody_leads();
   c.unreachable("n2");
+  c.facts.last_primary_instead = "its address refuses the connection";
   c.answered("n3", 900);
   c.memory.restored_at = t0 - 1min;
   const auto waiting = ha::decide(c.id, c.facts, c.memory);
-  CHECK(effect_of<ha::AcquireLock>(waiting) == nullptr);
-  CHECK(waiting.summary.find("may still lead in failsafe mode") != std::string::npos);
-  SUBCASE("its agent answers") {
+  CHECK(waiting.rule == "race-missing");
+  CHECK(waiting.summary.ends_with("`spiloctl failover --candidate n1`"));
+  SUBCASE("the member reports") {
     c.answered("n2", 900);
-  }
-  SUBCASE("no server listens") {
-    c.facts.last_primary_instead = "its address refuses the connection";
-  }
-  SUBCASE("only the latest answer of its server counts") {
-    c.memory.unlocked_since = c.facts.last_primary_denied_at = t0 - 2s;
-    c.facts.last_primary_undenied_at = t0 - 1s;
-    CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-    c.facts.last_primary_denied_at = t0;
   }
   SUBCASE("an operator names this node after the restore") {
     c.request("", "n1");
@@ -539,21 +495,6 @@ TEST_CASE("decide: a restored `failsafe` does not show that a silent leader has 
     CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
     c.memory.request_seen_at = t0;
   }
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-}
-
-TEST_CASE("decide: a new agent waits for all members if the store has forgotten the last grant") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.memory.last_leader = NodeName();
-  c.memory.restored_at = t0 - 1min;
-  c.memory.newest_grant = c.cluster().term.number + 1;
-  c.memory.remembered.members = {NodeName("n2"), NodeName("n3")};
-  c.answered("n2", 900);  // the backup's leader
-  c.unreachable("n3");
-  const auto waiting = ha::decide(c.id, c.facts, c.memory).summary;
-  CHECK_MESSAGE(waiting.find("n3 has not reported") != std::string::npos, waiting);
-  c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 

@@ -36,7 +36,7 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
     term.end_timeline = TimelineId{2};
   };
   check({
-      {"a synchronous standby that starts alone gives the other members a ttl",
+      {"a synchronous standby that starts alone does not wait for the other members",
        [&](Case& c) {
          lost(c, "1", 0);
          c.config().failsafe_mode = false;
@@ -45,34 +45,8 @@ TEST_CASE("decide: the next leader after a synchronous leader") {
          c.memory.started_at = t0 - 1s;
        },
        "acquire-lock",
-       {}},
-      {"a standby that starts alone waits although the store shows a release of the lock",
-       [&](Case& c) {
-         lost(c, "1", 0);
-         ended(c, 1000);
-         c.config().failsafe_mode = false;
-         c.cluster().failsafe.reset();
-         c.unreachable("n3");
-         c.memory.started_at = t0 - 1s;
-         c.memory.last_leader = NodeName();
-         c.memory.last_term = Term{};
-       },
-       "acquire-lock",
-       {}},
-      {"the last leader also waits if it starts alone and the store shows its own release",
-       [&](Case& c) {
-         lost(c, "3", 0);
-         ended(c, 1000);
-         c.cluster().term.holder = c.cluster().sync.leader = c.id.node;
-         c.config().failsafe_mode = false;
-         c.cluster().failsafe.reset();
-         c.unreachable("n3");
-         c.memory.started_at = t0 - 1s;
-         c.memory.last_leader = NodeName();
-         c.memory.last_term = Term{};
-       },
-       "acquire-lock",
-       {}},
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":0,"sync_standby":null,)"
+        R"("replayed":{"n1":1000}})"}},
       {"a last leader without synchronous standbys does not wait if it starts alone",
        [&](Case& c) {
          lost(c, "3", 0);
@@ -544,26 +518,6 @@ TEST_CASE("decide: a standby without enough votes tells why the others give none
   CHECK(decision.summary.find(reason) != std::string::npos);
 }
 
-TEST_CASE("decide: a standby that leads without an answer says that the store may be an old one") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.config().synchronous_mode = true;
-  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
-  c.unreachable("n2");
-  c.unreachable("n3");
-  const auto warns = [&] {
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    CAPTURE(decision.summary);
-    CHECK(effect_of<ha::AcquireLock>(decision) != nullptr);
-    return decision.summary.find("restored from a backup") != std::string::npos;
-  };
-  CHECK_FALSE(warns());  // it has run for an hour, so it has seen the last changes
-  c.memory.started_at = t0 - c.config().timing.ttl;
-  CHECK(warns());
-  c.answered("n3", 900);
-  CHECK_FALSE(warns());
-}
-
 TEST_CASE(
     "decide: a standby does not trust `sync` if a member with more WAL has read a newer one") {
   auto c = healthy();
@@ -624,7 +578,7 @@ TEST_CASE("decide: a replica does not race if a member has read a later order to
 
   // This node has written its old configuration into a restored store.
   c.memory.restored_at = t0 - 1min;
-  c.facts.last_primary_instead = "its address refuses the connection";
+  c.answered("n2", 900);
   c.cluster().config_version = {9, 20};
   CHECK(races_after("8"));
   CHECK_FALSE(races_after("12"));

@@ -318,7 +318,6 @@ void SyncCommitChecker::after_step(NodeId node, const ha::Machine& machine) {
   if (!cold || cold->granted) return;
   const auto& name = truth_.world.name(node);
   const auto now = truth_.world.now();
-  cold->started.try_emplace(name, now);
   const auto& facts = machine.facts();
   const auto key = truth_.dcs.peek(truth_.scope, keys::member(machine.identity().node));
   if (!cold->witnessed && cold->witnesses.contains(name) && facts.cluster && key &&
@@ -326,22 +325,16 @@ void SyncCommitChecker::after_step(NodeId node, const ha::Machine& machine) {
     cold->witnessed = now;
   if (truth_.holder() != name || truth_.lock_is_old()) return;
   cold->granted = now;
-  cold->ttl = ha::timing(machine.identity(), facts).ttl;
 }
 
 // True if the store was restored while no agent ran, and this server may lead without the commits
 // since the backup. Its notes are not newer than the backup, and no witness has reached the store
-// before the grant. Its agent has waited for a ttl, or a second outdated member has started.
+// before the grant.
 bool SyncCommitChecker::cannot_know_of_restore(const SimServer& server) const {
   constexpr Duration report_takes = std::chrono::seconds(1);
   const auto& cold = truth_.cold_restore;
   if (!cold || !cold->granted || cold->witnesses.contains(server.name())) return false;
-  if (cold->witnessed && *cold->witnessed + report_takes < *cold->granted) return false;
-  return std::ranges::any_of(cold->started, [&](const auto& agent) {
-    return agent.first == server.name()
-               ? agent.second + cold->ttl * 99 / 100 <= *cold->granted
-               : cold->second_is_enough && !cold->witnesses.contains(agent.first);
-  });
+  return !cold->witnessed || *cold->witnessed + report_takes >= *cold->granted;
 }
 
 void SyncCommitChecker::became_writable(SimServer& server) {

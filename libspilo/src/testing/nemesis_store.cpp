@@ -146,7 +146,6 @@ void Nemesis::restore_cold() {
   put_back(*backup);
   auto& cold = cluster_.truth().cold_restore.emplace(Truth::ColdRestore{});
   const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
-  cold.second_is_enough = view.term.released || !view.config || !view.config->failsafe_mode;
   const auto is_newer = [](const dcs::Version& noted, const dcs::Version& stored) {
     return stored != dcs::Version{} && noted.count > stored.count;
   };

@@ -86,11 +86,6 @@ const PlantRow plants[] = {
      &ha::Identity::Plant::no_notes_check,
      {"coldstore"},
      true},
-    {Plant::no_start_wait,
-     "no-start-wait",
-     &ha::Identity::Plant::no_start_wait,
-     {"coldstore"},
-     true},
     {Plant::no_mount_check,
      "no-mount-check",
      &ha::Identity::Plant::no_mount_check,
@@ -200,8 +195,10 @@ bool may_have(const SimCluster::Options& cluster, std::string_view fault) {
   return true;
 }
 
+// A plant without a row names a check that no longer exists. It switches nothing off.
 const PlantRow& row_of(Plant plant) noexcept {
-  return *std::ranges::find(plants, plant, &PlantRow::plant);
+  const auto* row = std::ranges::find(plants, plant, &PlantRow::plant);
+  return row == std::end(plants) ? plants[0] : *row;
 }
 
 }  // namespace

@@ -14,7 +14,7 @@ enum class Doubt {
   lacks_commits,    // `sync` does not show that these data are complete
   other_data,       // they are from another branch, or older than they were
   backup,           // they may be from a backup, and a member has not reported
-  unheard_members,  // the store was emptied, and a member has not reported
+  unheard_members,  // the store was emptied or restored, and a member has not reported
   behind,           // they lack too much of the last leader's log
 };
 

@@ -192,23 +192,26 @@ bool may_lead_with_backup(Inquiry& s) {
   return false;
 }
 
-// After a power loss an old primary might come back first. If it led, the cluster would continue
-// without the newest data. So it first asks every member that might have newer data.
+// After a reset of the store, any member may have the newest data, or may still lead in failsafe
+// mode. So this node first hears them all.
 bool misses_members(Inquiry& s) {
-  if (!s.unlocked || !store::store_is_blank(s) || s.mem.bootstrapped_here ||
-      s.id.plant.no_loss_check)
-    return false;
+  if (!s.unlocked || !store::must_hear_all(s) || s.mem.bootstrapped_here) return false;
+  if (s.id.plant.no_loss_check) return false;
   // A standby cluster may have been promoted while this node was away, but only if it had a leader
   // under this `scope`. Otherwise the remembered members belong to the source of the data.
   if (s.standby != nullptr && s.mem.remembered.newest_grant == 0) return false;
-  const auto missing = members_to_hear(s, round_began(s));
+  // A position from the time when an old lease could still last does not count.
+  const auto quiet = s.mem.positions_count_from;
+  const auto since = quiet > s.now ? round_began(s) : std::max(round_began(s), quiet);
+  const auto missing = members_to_hear(s, since);
   if (missing.empty()) return false;
   s.wake_at(round_began(s) + round_of(s));
   return s.say(
-      "not taking the lock: the store has lost everything, or `scope` has changed here. {} may "
-      "have newer data than this node, but did not report a WAL position. Check that each member "
-      "runs, is reachable, and has the same `scope`, `namespace` and store. If a member is gone "
-      "for good, let this node lead: `spiloctl failover --candidate {}`",
+      "not taking the lock: {}. {} has not reported its WAL position, and may lead or have newer "
+      "data. Check that each member runs, is reachable, and has the same `scope`, `namespace` and "
+      "store. If a member is gone for good, let this node lead: `spiloctl failover --candidate {}`",
+      s.restored ? "the store was restored from a backup"
+                 : "the store has lost everything, or `scope` has changed here",
       missing,
       s.id.node.str());
 }

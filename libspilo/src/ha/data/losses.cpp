@@ -35,7 +35,7 @@ std::string members_to_hear(Inquiry& s, TimePoint since) {
     const PeerStatus* peer = answer == probes.answers.end() ? nullptr : *answer;
     if (peer == nullptr || !(peer->no_data || told_its_data(*peer))) {
       add_name(member->name);
-    } else if (peer->no_data && store::must_hear_all(s)) {
+    } else if (peer->no_data && s.restored) {
       // A volume that is not mounted yet may have the only copy of acknowledged commits.
       add_name(member->name);
       missing += " (its data directory is empty: check that its volume is mounted)";

@@ -85,20 +85,6 @@ bool needs_no_answer(const Situation& s) {
          });
 }
 
-// Whether only the store says that this standby has every commit: its agent has just started, and
-// no other member answers. This is normal if only one machine survives a power failure. But the
-// store and this standby look the same if the store was restored to the time when the standby
-// failed. So the node waits only a ttl for the other members, and says what it relies on.
-bool relies_on_store_alone(const Situation& s, const Probes& probes) {
-  if (!s.synchronous || s.mem.remembered.members.empty()) return false;
-  // A backup of the store can contain an old release of the lock. So the release alone does not
-  // count. A leader without synchronous standbys restarts at once: a successor is unlikely.
-  const bool only_one = s.cluster->term.released_by(s.id.node) && s.cluster->sync.voters.empty();
-  const bool complete = (saw_leader(s) || only_one) && data::has_whole_log(s);
-  return !complete && s.now < s.mem.started_at + 3 * s.longest_lease() &&
-         std::ranges::none_of(probes.answers, &PeerStatus::reachable);
-}
-
 std::string_view own_history_in_key(const Situation& s, const PeerStatus& peer) {
   const auto known = s.f.known_members.find(peer.node);
   return known == s.f.known_members.end() ? std::string_view() : known->second.own_history;
@@ -192,16 +178,7 @@ bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
     plan.memory.compared_since = plan.now;
     return plan.say("not taking the lock: Primary ({}) is still alive", peer.node.str());
   }
-  if (may_have_written_since(plan, peer)) return true;
-  // A restored store does not tell which promises the last leader relies on. An agent also gives
-  // its promise while its PostgreSQL is down.
-  if (!plan.restored || !peer.promised) return false;
-  // The promise often ends soon, long before the next round of questions.
-  ask_again(plan, peer.node, times::observe_changes);
-  return plan.say(
-      "not taking the lock: a leader that does not reach the store relies on the failsafe "
-      "promise of {}",
-      peer.node.str());
+  return may_have_written_since(plan, peer);
 }
 
 // Whether `peer` keeps data that the last leader lacked. Its position is then of another history.
@@ -222,10 +199,9 @@ bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
   if (!keeps_other_history(plan, peer) && data::has_our_log(plan, peer) &&
       waits_for_own_log(plan, peer))
     return true;
-  // An emptied store does not show how much WAL this node lacks. Only the positions of all members
-  // do, even of those that must not lead.
-  const bool all_data_count =
-      store::must_hear_all(plan) || (store::store_is_blank(plan) && plan.standby == nullptr);
+  // After a reset, the store does not show how much WAL this node lacks. Only the positions of all
+  // members do, even of those that must not lead.
+  const bool all_data_count = store::must_hear_all(plan) && plan.standby == nullptr;
   if (!has_more_of_our_log(plan, peer) && (!data::has_newer_log(plan, peer) || !all_data_count))
     return false;
   return plan.say(
@@ -317,20 +293,6 @@ bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
          leaves_lock_to_preferred(plan, peer);
 }
 
-// The other members get a ttl to start and to report a restored store, also without failsafe mode.
-bool waits_for_others_to_start(Plan& plan, const Probes& probes) {
-  const auto others_start = plan.mem.started_at + plan.longest_lease();
-  // A standby that has received WAL since the agent's start knows the last leader.
-  const bool got_wal = plan.f.wal_came_after != TimePoint{};
-  if (!relies_on_store_alone(plan, probes) || got_wal || plan.id.plant.no_start_wait ||
-      !plan.waits_until(others_start))
-    return false;
-  return plan.say(
-      "not taking the lock yet: this agent has just started, and no other member's PostgreSQL "
-      "answers. Members with newer data may report within {:.1f}s",
-      in_seconds(others_start - plan.now));
-}
-
 }  // namespace
 
 std::vector<Member> keyless_members(const Situation& s) {
@@ -370,30 +332,15 @@ bool acquire_lock(Plan& plan) {
     return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
   if (!of_keyless.waiting_for.empty())
     return plan.ask("no node leads; asking {} for its WAL position", of_keyless.waiting_for.str());
-  const auto missing =
-      store::must_hear_all(plan) ? data::members_to_hear(plan, since) : std::string();
-  if (!missing.empty())
-    return plan.say(
-        "not taking the lock: the store was restored from a backup and does not know which "
-        "standbys have every commit, and {} has not reported its WAL position. If the data of that "
-        "member are gone for good, let this node lead: `spiloctl failover --candidate {}`",
-        missing,
-        plan.id.node.str());
-  if (plan.heeds(writers::judge(Danger::doubtful_list, plan))) return true;
   const auto own = data::prove_complete(plan, probes, of_keyless);
-  if (plan.heeds(own) || waits_for_others_to_start(plan, probes)) return true;
+  if (plan.heeds(own)) return true;
   const auto others = writers::rule_out(plan);
   if (plan.heeds(others)) return true;
-  return take_free_lock(
-      plan,
-      Elected{*others.proof, *own.proof},
-      fmt::format("no better candidate than this node, at {} on timeline {}{}",
-                  spilo::to_text(plan.node->last_lsn()),
-                  to_int(plan.node->timeline),
-                  relies_on_store_alone(plan, probes)
-                      ? ". No other member answers. If the store was restored from a "
-                        "backup, they may have newer commits"
-                      : ""));
+  return take_free_lock(plan,
+                        Elected{*others.proof, *own.proof},
+                        fmt::format("no better candidate than this node, at {} on timeline {}",
+                                    spilo::to_text(plan.node->last_lsn()),
+                                    to_int(plan.node->timeline)));
 }
 
 }  // namespace spilo::ha

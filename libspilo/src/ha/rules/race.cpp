@@ -203,8 +203,8 @@ constexpr std::array race_table = {
               "for newer data.",
               waits_for_doubt<Doubt::backup>},
     RuleEntry{"race-missing",
-              "If the store has lost everything, a node first asks every member that may have "
-              "newer data.",
+              "If the store was emptied or restored, a node first hears every member that it "
+              "remembers.",
               waits_for_doubt<Doubt::unheard_members>},
     RuleEntry{"race-behind",
               "A replica that lags by more than maximum_lag_on_failover does not take the lock.",

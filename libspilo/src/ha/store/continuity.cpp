@@ -134,7 +134,7 @@ bool may_differ_after_restore(const Situation& s) {
 }
 
 bool must_hear_all(const Situation& s) {
-  return s.restored && s.config.synchronous_mode && s.standby == nullptr;
+  return store_is_blank(s) || (s.restored && s.standby == nullptr);
 }
 
 bool store_is_blank(const Situation& s) {

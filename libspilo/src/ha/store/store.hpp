@@ -77,9 +77,8 @@ bool note_late_data(Update& u, const NodeView& view);
 bool needs_leader_to_compare(const Situation& s);
 // Whether a restored store has forgotten this node's history, and the leader may have another one.
 bool may_differ_after_restore(const Situation& s);
-// A restored store has forgotten which standbys had every commit. Only the member with the
-// longest log certainly has them all. To find that member, every member must answer, even one
-// whose key has expired.
+// A store that was emptied or restored does not tell which node led last, or which members have
+// every commit. So each remembered member must answer, even one whose key has expired.
 bool must_hear_all(const Situation& s);
 // True if no leader has written anything to the store yet: the cluster is new to the store, or
 // the store was emptied.

@@ -28,8 +28,6 @@ bool waits_for(Danger danger, Inquiry& s) {
       return last_primary_may_answer(s);
     case Danger::promise_of_others:
       return others_have_promised(s);
-    case Danger::doubtful_list:
-      return doubts_failsafe_list(s);
     case Danger::creator:
       return creator_may_write(s);
   }

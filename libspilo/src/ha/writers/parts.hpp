@@ -59,9 +59,6 @@ bool may_have_forgotten_lease(Inquiry& s);
 bool may_have_lost_lease(Inquiry& s);
 
 // ---- promised.cpp
-// Returns true if this node must wait for a silent leader, because `failsafe` is missing or
-// restored.
-bool doubts_failsafe_list(Inquiry& s);
 // Returns true if this node must wait because a leader relies on the promises of other members. If
 // this node is a clone, that leader asks the first machine with this name, and never this node.
 bool others_have_promised(Inquiry& s);

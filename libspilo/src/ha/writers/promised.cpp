@@ -10,23 +10,6 @@ bool failsafe_counts(const Situation& s) {
   return failsafe_is_kept(s) && !s.cluster->term.released;
 }
 
-// Waits for all members if a restored store has forgotten a grant, and this agent has seen no
-// leader since its start. The backup then names the wrong leader, or lacks the right one's address.
-bool any_member_may_lead(Inquiry& s) {
-  const bool knows_leader = !s.mem.last_leader_session.empty() || s.mem.last_term.has_grant();
-  if (!s.restored || knows_leader || s.standby != nullptr ||
-      s.cluster->term.number >= s.mem.newest_grant)
-    return false;
-  const auto silent = data::members_to_hear(s, round_began(s));
-  return !silent.empty() &&
-         s.say(
-             "not taking the lock: the restored store does not know the last leader, and {} has "
-             "not reported its WAL position. That member may still lead in failsafe mode. If its "
-             "server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
-             silent,
-             s.id.node.str());
-}
-
 // Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
 bool is_named_without_list(const Situation& s) {
   // A backup from a time without failsafe mode has an empty list.
@@ -105,34 +88,6 @@ NodeName successor(const Situation& s, const FailsafeQuestion& question) {
 }
 
 }  // namespace
-
-// If `failsafe` is missing or restored, the leader's own list may lack this node. That leader needs
-// no promise of this node, so its silence does not show that it has stopped.
-bool doubts_failsafe_list(Inquiry& s) {
-  if (s.id.plant.no_list_check) return false;
-  const bool missing = !s.cluster->failsafe && !store::store_is_blank(s);
-  if (!(s.restored || missing) || !s.failsafe_is_stored() || store::must_hear_all(s)) return false;
-  if (any_member_may_lead(s)) return true;
-  const auto& last = last_leader(s);
-  if (last.empty() || last == s.id.node || s.cluster->term.released_by(last) ||
-      s.standby != nullptr)
-    return false;
-  // A restored store may lack the address of a leader that joined after the backup.
-  if (!s.restored && !last_primary(s)) return false;
-  // A refused connection is weak evidence: the leader may be restarting its server. It counts in
-  // two cases: a restored list is usually still right, and a Patroni leader may keep no list.
-  const bool refused =
-      !s.f.last_primary_instead.empty() && (s.restored || s.cluster->term.holder != last);
-  if (refused || last_primary_denies(s) || agents_denial(s) != nullptr) return false;
-  s.wake_at(answer_expires(s));
-  s.interim = awaits_next_denial(s);
-  return s.say(
-      "not taking the lock: {}, and {} does not answer. That node may still lead in failsafe mode. "
-      "If its server is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
-      s.restored ? "the store was restored from a backup" : "the key `failsafe` is missing",
-      last.str(),
-      s.id.node.str());
-}
 
 bool overrides_failsafe(const Situation& s) {
   const auto& request = s.request;

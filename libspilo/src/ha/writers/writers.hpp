@@ -22,8 +22,6 @@ enum class Danger {
   restored_store,       // a leader that the store has forgotten may still have a lease
   unanswered,           // the question to the last leader's server is still open
   promise_of_others,    // a leader relies on the promise of another member
-  // This one does not hold up a candidate that an operator has named.
-  doubtful_list,  // `failsafe` is missing or restored, and the last leader is silent
   // This one concerns the creation of a cluster.
   creator,  // the server of an unfinished creation may have outlived its agent
 };
