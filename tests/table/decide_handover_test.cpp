@@ -410,6 +410,7 @@ TEST_CASE("decide: switchover") {
        [](Case& c) {
          c.nobody_leads();
          c.stopped();
+         c.memory.last_term = c.cluster().term;
          c.memory.released_at = t0 - 100ms;
        },
        "wait-for-heir",

@@ -18,25 +18,6 @@ TEST_CASE("decide: a lock that this agent was not granted") {
        [](Case& c) { c.lead("n2", "s1"); },
        "lock-renamed",
        {"release-lock "}},
-      {"a replica that was not granted its lock releases it to a member that has more WAL",
-       [](Case& c) {
-         named_without_grant(c, "s1");
-         c.memory.started_at = t0 - 100ms;
-         c.answered("n2", 1000);
-         c.answered("n3", 1100);
-       },
-       "lock-of-before",
-       {"release-lock "}},
-      {"a replica that was not granted its lock first replays its own WAL",
-       [](Case& c) {
-         named_without_grant(c, "s1");
-         c.memory.started_at = t0 - 100ms;
-         c.node().replays_own_log = true;
-         c.answered("n2", 1000);
-         c.answered("n3", 1100);
-       },
-       "lock-of-before",
-       {}},
       {"a replica that was not granted its lock waits for the end of the earlier session",
        [](Case& c) { named_without_grant(c, "s0"); },
        "lock-of-before",
@@ -48,158 +29,34 @@ TEST_CASE("decide: a lock that this agent was not granted") {
        },
        "lock-of-before",
        {"reply 200 Accepted"}},
-      {"a primary that went down with its agent is started again if no other node has led since",
+      {"a primary that went down with its agent gives its lock back without asking the members",
+       was_down,
+       "lock-of-before",
+       {"release-lock "}},
+      {"the lock of an earlier run is kept until a guard can end the server of that run",
        [](Case& c) {
          was_down(c);
-         c.answered("n2", 1000);
-         c.answered("n3", 1000);
-       },
-       "rebind-lock",
-       {"acquire-lock rebind term=3"}},
-      {"a primary that went down with its agent waits for the position of a member that starts",
-       [](Case& c) {
-         was_down(c);
-         c.memory.started_at = t0 - 100ms;
-         c.answered("n2", 1000);
-         c.answered("n3", 0).reachable = false;
-         c.facts.peers[NodeName("n3")].starting = true;
+         c.facts.guard_ready = false;
+         c.facts.guard_tried_at = t0;
        },
        "lock-of-before",
        {}},
-      {"a primary that went down with its agent is not started beside another primary",
+      {"a replica gives the lock of a restored store back although it has another session",
        [](Case& c) {
-         was_down(c);
-         c.answered("n2", 0).in_recovery = false;
-         c.answered("n3", 1000);
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent is not started while a member has a newer timeline",
-       [](Case& c) {
-         was_down(c);
-         c.answered("n2", 1000);
-         c.answered("n3", 1000).timeline = TimelineId{3};
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent is not started while the server of a member with a "
-       "newer timeline is starting",
-       [](Case& c) {
-         was_down(c);
-         c.answered("n2", 1000);
-         c.answered("n3", 0).reachable = false;
-         c.facts.known_members[NodeName("n3")].timeline = TimelineId{3};
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent is not started if a member whose server is down "
-       "has a newer timeline than its old key says",
-       [](Case& c) {
-         was_down(c);
-         c.answered("n2", 1000);
-         c.answered("n3", 0).reachable = false;
-         c.facts.peers[NodeName("n3")].timeline = TimelineId{3};
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent is not started while a member is silent",
-       [](Case& c) {
-         was_down(c);
-         c.unreachable("n2");
-         c.answered("n3", 1000);
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent asks a silent member again each second",
-       [](Case& c) {
-         was_down(c);
-         c.memory.started_at = t0 - 3s;
-         c.unreachable("n2");
-         c.facts.peers[NodeName("n2")].asked_at = t0 - 2s;
-         c.answered("n3", 1000);
-       },
-       "lock-of-before",
-       {"probe n2"}},
-      {"a primary that went down with its agent is not started while a question to a member has no "
-       "result",
-       [](Case& c) {
-         was_down(c);
-         c.memory.started_at = t0 - 2s;
-         c.facts.asked[NodeName("n2")] = t0 - 2s;
-         c.answered("n3", 1000);
-       },
-       "lock-of-before",
-       {}},
-      {"a primary that went down with its agent is started after one ttl although a member is "
-       "silent",
-       [](Case& c) {
-         was_down(c);
-         c.memory.started_at = t0 - c.config().timing.ttl;
-         c.unreachable("n2");
-         c.answered("n3", 1000);
-       },
-       "rebind-lock",
-       {"acquire-lock rebind term=3"}},
-      {"a primary that went down with its agent releases the lock of a restored store after one "
-       "ttl",
-       [](Case& c) {
-         was_down(c);
-         c.memory.started_at = c.memory.restored_at = t0 - c.config().timing.ttl;
-         c.unreachable("n2");
-         c.answered("n3", 1000);
+         named_without_grant(c, "s0");
+         c.memory.restored_at = t0 - 1s;
        },
        "lock-of-before",
        {"release-lock "}},
-  });
-}
-
-TEST_CASE("decide: a lock whose lease had expired") {
-  // The agent of n1 was frozen until 100 ms ago. The lock is bound to its session, but the store may
-  // come from a backup.
-  const auto overslept = [](Case& c) {
-    named_without_grant(c, "s1");
-    c.memory.started_at = t0 - 100ms;
-    c.answered("n2", 1000);
-    c.answered("n3", 1000);
-  };
-  check({
-      {"a former primary asks the other members before it uses a lock whose lease had expired",
-       [&](Case& c) {
-         overslept(c);
-         c.facts.peers.clear();
-       },
-       "lock-of-before",
-       {"probe n2", "probe n3"}},
-      {"a former primary uses its lock again if no other node has led since",
-       overslept,
-       "rebind-lock",
-       {"acquire-lock rebind term=3"}},
-      {"a former primary does not use its lock if a member has a newer timeline",
-       [&](Case& c) {
-         overslept(c);
-         c.answered("n3", 1000).timeline = TimelineId{3};
-       },
-       "lock-of-before",
-       {}},
-      {"a former primary does not use its lock while a member is silent",
-       [&](Case& c) {
-         overslept(c);
-         c.facts.peers.clear();
-         c.unreachable("n2");
-         c.answered("n3", 1000);
-       },
-       "lock-of-before",
-       {}},
-      {"a former primary keeps its promise to a leader that the store has forgotten",
+      {"a node that has given such a lock back starts its server at once for the election",
        [](Case& c) {
          was_down(c);
-         c.memory.started_at = t0 - c.config().timing.ttl;
-         c.memory.promises[NodeName("n2")] = {.given = t0 - 1s, .until = t0 + 5s, .term = 4};
-         c.unreachable("n2");
-         c.answered("n3", 1000);
+         c.nobody_leads();
+         c.node().upstream.clear();
+         c.memory.released_at = t0 - 100ms;
        },
-       "lock-of-before",
-       {}},
+       "start-server",
+       {"start-task start"}},
   });
 }
 

@@ -141,10 +141,6 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
        },
        "lock-of-before",
        {}},
-      {"a restarted leader keeps its lock if its data lack nothing",
-       [&](Case& c) { restarted(c, 1000); },
-       "rebind-lock",
-       {"acquire-lock rebind term=3"}},
       {"a restarted leader releases its lock if a replica has received more",
        [&](Case& c) {
          restarted(c, 1000);
@@ -377,9 +373,8 @@ TEST_CASE("decide: a grant records that a primary stays below the reserved timel
   for (const std::uint32_t reserved : {2U, 32U}) {
     auto c = healthy();
     was_down(c);
+    c.facts.lock_granted = c.cluster().leader->version;
     c.node().flushed = Lsn{1000};
-    c.answered("n2", 1000);
-    c.answered("n3", 1000);
     c.cluster().term.reserved = TimelineId{reserved};
     const auto decision = ha::decide(c.id, c.facts, c.memory);
     const auto* order = effect_of<ha::AcquireLock>(decision);

@@ -72,7 +72,7 @@ TEST_CASE(
   CHECK(machine.memory().was_cut_off);
 }
 
-TEST_CASE("machine: a leader whose lease has expired reads the store before it takes its lock") {
+TEST_CASE("machine: a leader whose lease has expired reads the store, and gives its lock back") {
   auto c = healthy();
   std::erase_if(c.cluster().members, [&](const Member& one) { return one.name != c.id.node; });
   was_down(c);
@@ -90,7 +90,8 @@ TEST_CASE("machine: a leader whose lease has expired reads the store before it t
   CHECK_FALSE(takes_lock(machine.step(t0 + 40s, {}, ha::LeaseRenewed{SessionId("s2"), t0 + 50s})));
   auto view = c.cluster();
   view.read_started = t0 + 41s;
-  CHECK(takes_lock(machine.step(t0 + 41s, {}, ha::ClusterRead{view})));
+  CHECK_FALSE(takes_lock(machine.step(t0 + 41s, {}, ha::ClusterRead{view})));
+  CHECK(machine.facts().in_flight.contains(ha::InFlight::release));
 }
 
 TEST_CASE("decide: the next leader does not carry out a switchover from the backup of the store") {
@@ -285,16 +286,6 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "acquire-lock",
        {}},
-      {"a primary that a restored store names waits for a member whose server is down",
-       [](Case& c) {
-         was_down(c);
-         c.node().flushed = Lsn{1000};
-         store_restored(c);
-         c.answered("n2", 0).reachable = false;
-         c.answered("n3", 900);
-       },
-       "lock-of-before",
-       {}},
       {"a replica that a restored store names needs an election although it has the most WAL",
        [](Case& c) {
          named_without_grant(c, "s1");
@@ -303,7 +294,7 @@ TEST_CASE("decide: a store that was restored from a backup") {
          c.answered("n3", 900);
        },
        "lock-of-before",
-       {}},
+       {"release-lock "}},
       {"a replica in pause does not follow the leader of a restored store",
        [](Case& c) {
          c.lead("n3", "s3");
@@ -402,22 +393,6 @@ TEST_CASE("decide: in a restored store only a request that has appeared since th
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
-TEST_CASE("decide: the leader of a backup remembers that a member has read a newer store") {
-  auto c = healthy();
-  was_down(c);
-  c.config().synchronous_mode = true;
-  c.cluster().sync = {.leader = c.id.node, .voters = {NodeName("n2")}, .version = {9, 9}};
-  auto& newer = c.answered("n2", 2000);
-  newer.timeline = TimelineId{3};
-  newer.sync_read = {9, 20};
-  c.memory = ha::decide(c.id, c.facts, c.memory).memory;
-  c.unreachable("n2");
-  c.cluster().read_started = c.facts.now += 1ms;
-  const auto memory = ha::decide(c.id, c.facts, c.memory).memory;
-  CHECK(memory.restored_at == c.facts.now);
-  CHECK(memory.restored_leader == c.cluster().leader->version);
-}
-
 TEST_CASE("decide: a named standby that has just started asks whether the store was restored") {
   auto c = healthy();
   c.config().synchronous_mode = true;
@@ -439,18 +414,6 @@ TEST_CASE("decide: a named standby that has just started asks whether the store 
   CHECK_FALSE(takes_lock());
 }
 
-TEST_CASE("decide: the leader in a backup waits for a member that the backup lacks") {
-  auto c = healthy();
-  was_down(c);
-  c.node().flushed = Lsn{1000};
-  store_restored(c);
-  c.answered("n2", 900);
-  c.answered("n3", 900);
-  c.node().remembered.members = {NodeName("n4")};
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(decision.summary == "the restored store names this node, but n4 may have newer data");
-}
-
 TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks") {
   auto c = healthy();
   c.nobody_leads();
@@ -461,19 +424,6 @@ TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks
   c.answered("n4", 1100).in_recovery = false;
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.starts_with("not taking the lock: n4 runs as a primary"));
-}
-
-TEST_CASE("decide: a primary that starts under a restored lock reserves no timeline") {
-  auto c = healthy();
-  was_down(c);
-  store_restored(c);
-  c.node().flushed = Lsn{1000};
-  c.answered("n2", 1000);
-  c.answered("n3", 1000);
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  const auto* order = effect_of<ha::AcquireLock>(decision);
-  REQUIRE_MESSAGE(order != nullptr, decision.summary);
-  CHECK(order->next.reserved == c.node().timeline);
 }
 
 TEST_CASE("decide: in a restored store an asynchronous replica hears every member, or is named") {

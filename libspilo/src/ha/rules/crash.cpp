@@ -120,6 +120,8 @@ bool promotion_failed(Plan& plan) {
 // A server that starts just after the release of its lock would only compete with the candidate.
 bool wait_for_candidate(Plan& plan) {
   if (!plan.node->down() || !plan.unlocked || plan.mem.released_at == TimePoint{}) return false;
+  // After lock_of_before() there is no candidate, and this server may have the newest data.
+  if (!plan.mem.last_term.has_grant() || plan.mem.was_cut_off) return false;
   if (!plan.waits_until(plan.mem.released_at + times::successor(plan.t.loop_wait))) return false;
   return plan.say("the lock was given away, waiting for a new leader");
 }

@@ -389,8 +389,8 @@ constexpr std::array lock_table = {
               system_id_mismatch},
     RuleEntry{
         "lock-of-before",
-        "A replica does not use a lock that its agent was not granted: the store may have been "
-        "restored from a backup.",
+        "Only a running primary keeps a lock from before its agent's lease. Any other node needs "
+        "an election.",
         lock_of_before},
     RuleEntry{"lock-renamed",
               "A lock that names another node, but is bound to this agent's session, is deleted.",

@@ -8,7 +8,7 @@ namespace {
 // Whether these rules ask the server of `member`. The rule race-outlived asks the last leader.
 bool is_checked(const Situation& s, const NodeName& member) {
   if (s.paused || s.standby != nullptr || member == s.id.node) return false;
-  return (s.unlocked || s.lock_is_old()) && member != last_leader(*s.cluster, s.mem);
+  return s.unlocked && member != last_leader(*s.cluster, s.mem);
 }
 
 // Asks once a second, because no event reports the start or the end of a server without an agent.
