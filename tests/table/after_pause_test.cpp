@@ -35,41 +35,18 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
   };
   REQUIRE(look(machine, c, now).rule == "race-after-pause");
   const ha::LastPrimaryAnswered down{.leads = false, .instead = "refused"};
-  SUBCASE("a machine counts as lost after three questions") {
-    CHECK(rule_after(3s, {}) == "race-after-pause");
-    CHECK(rule_after(4s, {}) == "acquire-lock");
+  SUBCASE("a silent machine counts as lost") {
+    CHECK(rule_after(2s, {}) == "acquire-lock");
   }
   SUBCASE("a stopped server does not delay the election but is asked again") {
     CHECK(rule_after(2s, down) == "acquire-lock");
     CHECK(rule_after(3s, {.leads = true}) == waits);
-  }
-  SUBCASE("an old answer does not count") {
-    CHECK(rule_after(2s, down) == "acquire-lock");
-    CHECK(look(machine, c, now + 6s).rule == "race-after-pause");
-  }
-  const auto rule_after_delay = [&](Duration delay) {
-    now += 1s;
-    look(machine, c, now);
-    now += delay - 1s;
-    return rule_after(now + 1s - t0, down);
-  };
-  SUBCASE("only the fourth late answer in a row counts") {
-    for (int i = 0; i < 3; ++i) CHECK(rule_after_delay(2s) == "race-after-pause");
-    CHECK(rule_after_delay(2s) == "acquire-lock");
-  }
-  SUBCASE("an answer never counts after a long freeze") {
-    for (int i = 0; i < 5; ++i) CHECK(rule_after_delay(5s) == "race-after-pause");
-    CHECK(rule_after(now + 1s - t0, down) == "acquire-lock");
   }
   SUBCASE("a server is also asked while another rule delays the election") {
     now += 10s;  // this agent has not read the store for a lease
     CHECK(rule_after(14s, down) == "race-elsewhere");
     CHECK(rule_after(15s, {.leads = true}) == "race-elsewhere");
     CHECK(rule_after(60s, down) == waits);
-  }
-  SUBCASE("a late answer of a primary counts at once") {
-    now += 1s;
-    CHECK(rule_after(3s, {.leads = true}) == waits);
   }
   SUBCASE("a server that refuses the question counts until a candidate is named") {
     CHECK(rule_after(5min, {.refusal = "too many clients"}) == waits);
@@ -108,15 +85,6 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
   SUBCASE("a stopped primary also counts after a restart of this agent") {
     CHECK(rule_after(2s, {.leads = true}) == waits);
     CHECK(after_restart().led_at == now);
-  }
-  SUBCASE("a refusal also counts after a restart of this agent") {
-    CHECK(rule_after(2s, {.refusal = "no pg_hba.conf entry"}) == waits);
-    CHECK(after_restart().refused_at == now);
-  }
-  SUBCASE("a server that has refused the question counts for a minute after its end") {
-    CHECK(rule_after(2s, {.refusal = "no pg_hba.conf entry"}) == waits);
-    CHECK(rule_after(60s, down) == waits);
-    CHECK(rule_after(64s, down) != waits);
   }
   SUBCASE("a named candidate waits only while the primary runs") {
     c.cluster().failover.candidate = c.id.node;

@@ -177,7 +177,6 @@ void note_possible_leaders(const Situation& s, Memory& memory, const ClusterMemo
   for (const auto& [name, one] : s.mem.servers_of_pause) {
     next.servers_of_pause[name] = one.conn_url;
     if (one.led_at != TimePoint{}) next.promoted_in_pause = name;
-    if (one.refused_at != TimePoint{}) next.refused_after_pause.insert(name);
   }
 }
 

@@ -137,7 +137,7 @@ bool waits_with_backup(Plan& plan) {
         "have newer data. To continue with this backup: `spiloctl failover --candidate {}`",
         plan.id.node.str());
   // The store may have lost everything. Then the other members report their data within this time.
-  const auto until = plan.mem.unlocked_since + plan.longest_lease();
+  const auto until = writers::lost_leases_end(plan);
   if (!plan.waits_until(until)) return false;
   return plan.say(
       "not recovering the backup yet: the store has no record of a leader, and members with newer "

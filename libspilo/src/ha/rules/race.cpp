@@ -121,6 +121,11 @@ bool waits_for_doubt(Plan& plan) {
   return plan.heeds(data::judge(doubt, plan));
 }
 
+// The rule race-restored has the same wait for a restored store.
+bool race_unknown(Plan& plan) {
+  return !plan.restored && while_it_may_write<Danger::lost_lease>(plan);
+}
+
 bool race_promised(Plan& plan) {
   if (!while_it_may_write<Danger::promised>(plan)) return false;
   plan.memory.compared_since = TimePoint{};  // the election begins after the promise
@@ -168,7 +173,7 @@ constexpr std::array race_table = {
     RuleEntry{"race-unknown",
               "If the store has no record of a leader, wait one ttl: an old lease may still be "
               "valid, and other members may have more data.",
-              while_it_may_write<Danger::empty_store>},
+              race_unknown},
     RuleEntry{"race-deleted",
               "A lock that was deleted by hand is free once its leader's lease has expired.",
               while_it_may_write<Danger::deleted_key>},
@@ -189,7 +194,7 @@ constexpr std::array race_table = {
     RuleEntry{"race-restored",
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",
-              while_it_may_write<Danger::restored_store>},
+              while_it_may_write<Danger::lost_lease>},
     RuleEntry{"race-demoted",
               "If `standby_cluster` is set and only the key `term` is lost, no node is promoted.",
               race_demoted,

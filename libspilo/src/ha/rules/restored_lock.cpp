@@ -59,8 +59,7 @@ bool lock_renamed(Plan& plan) {
 
 bool lock_imported(Plan& plan) {
   if (!plan.leader_other || !plan.restored || plan.writable) return false;
-  return plan.cluster->leader->session.empty() &&
-         plan.now >= plan.mem.restored_at + plan.longest_lease() &&
+  return plan.cluster->leader->session.empty() && plan.now >= writers::lost_leases_end(plan) &&
          plan.say(
              "the lock of {0} was imported from a backup, and never expires. Start {0}. If it is "
              "gone for good, delete the key `leader` in the store",
@@ -73,7 +72,7 @@ bool leader_of_before(Plan& plan) {
   if (!plan.leader_other || !plan.restored || plan.writable) return false;
   // If the store does not answer at that time, the last read does not tell whether the old leader
   // has renewed its lease.
-  const auto until = plan.mem.restored_at + plan.longest_lease();
+  const auto until = writers::lost_leases_end(plan);
   if (plan.cluster->read_started >= until || !plan.is_initialized()) return false;
   if (!plan.waits_until(until) && plan.f.read_failed_at == TimePoint{}) plan.read_store();
   if (plan.node->down() && !plan.paused && !plan.backing_off())

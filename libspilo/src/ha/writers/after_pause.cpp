@@ -27,25 +27,13 @@ bool needs_answer(const Situation& s, const NodeName& member) {
   return !has_resumed(*s.cluster, member) && !s.node->accepts_writes();
 }
 
-// Whether the election must wait for the result of another question. One lost packet must not hide
-// a primary, and an answer counts only for 5 s after its arrival.
-bool is_unsettled(const Situation& s, const NodeName& member, const ServerOfPause& server) {
-  constexpr int silences_of_lost_machine = 3;
-  if (server.answered_at == TimePoint{}) return true;
-  if (!needs_answer(s, member)) return false;
-  return s.now >= server.answered_at + 5s ||
-         (server.silences > 0 && server.silences < silences_of_lost_machine);
-}
-
 // Whether a former primary may be restarting. Its agent restarts it as a standby, and only then
 // reports its WAL position for the election.
 bool may_be_restarting(const Situation& s, const NodeName& member, const ServerOfPause& server) {
   const auto* key = s.cluster->member(member);
   const bool back =
       has_resumed(*s.cluster, member) && key->role == "replica" && key->state == "running";
-  const auto seen_at =
-      s.node->accepts_writes() ? server.led_at : std::max(server.led_at, server.refused_at);
-  return seen_at != TimePoint{} && s.now < seen_at + times::silent_primary && !back;
+  return server.led_at != TimePoint{} && s.now < server.led_at + times::silent_primary && !back;
 }
 
 }  // namespace
@@ -75,7 +63,7 @@ void ask_servers_of_pause(Inquiry& s, Memory& memory) {
 
 bool awaits_roles_after_pause(Inquiry& s) {
   for (const auto& [member, server] : s.mem.servers_of_pause)
-    if (is_checked(s, member) && is_unsettled(s, member, server))
+    if (is_checked(s, member) && server.answered_at == TimePoint{})
       return s.ask("no node leads; asking the PostgreSQL of {} whether it accepts writes",
                    member.str());
   return false;
@@ -116,32 +104,7 @@ void recall_servers_of_pause(Update& u, const ClusterMemory& notes) {
     if (server.conn_url.empty()) server.conn_url = conn_url;
     if (server.answered_at != TimePoint{}) continue;
     if (name == notes.promoted_in_pause) server.led_at = u.mem.started_at;
-    if (notes.refused_after_pause.contains(name)) server.refused_at = u.mem.started_at;
   }
-}
-
-void note_role_after_pause(Update& u, const LastPrimaryAnswered& event) {
-  const auto found = u.memory.servers_of_pause.find(event.after_pause);
-  // Ignore the answer if another pause has begun since the question.
-  if (found == u.mem.servers_of_pause.end() || found->second.asked_at == TimePoint{}) return;
-  auto& server = found->second;
-  const bool was_late = std::exchange(server.late, is_late(server.asked_at, u.now));
-  // The timeouts of a question add up to less than 5 s, so only a frozen agent takes longer.
-  const bool frozen = u.now >= server.asked_at + std::chrono::seconds(5);
-  server.asked_at = TimePoint{};
-  const bool may_lead = event.leads == true || !event.refusal.empty();
-  const bool may_be_outdated = server.late && !may_lead;
-  if (may_be_outdated && (!was_late || frozen)) return;
-  server.answered_at = u.now;
-  const bool silent = !event.leads && event.refusal.empty() && event.instead.empty();
-  server.silences = silent || may_be_outdated ? server.silences + 1 : 0;
-  server.refusal = event.refusal;
-  if (!event.refusal.empty() && !(u.f.cluster && has_resumed(*u.f.cluster, event.after_pause)))
-    server.refused_at = u.now;
-  if (event.leads == true || (!event.refusal.empty() && server.led_at != TimePoint{}))
-    server.led_at = u.now;
-  if (event.leads == false && event.instead.empty())
-    server.led_at = server.refused_at = TimePoint{};
 }
 
 }  // namespace spilo::ha::writers

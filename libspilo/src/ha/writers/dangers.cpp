@@ -12,7 +12,7 @@ bool waits_for(Danger danger, Inquiry& s) {
       return may_lead_elsewhere(s);
     case Danger::outlived:
       return server_has_outlived(s);
-    case Danger::empty_store:
+    case Danger::lost_lease:
       return may_have_lost_lease(s);
     case Danger::deleted_key:
       return key_was_deleted(s);
@@ -22,8 +22,6 @@ bool waits_for(Danger danger, Inquiry& s) {
       return awaits_roles_after_pause(s);
     case Danger::promoted_by_hand:
       return member_was_promoted(s);
-    case Danger::restored_store:
-      return may_have_forgotten_lease(s);
     case Danger::unanswered:
       return last_primary_may_answer(s);
     case Danger::promise_of_others:

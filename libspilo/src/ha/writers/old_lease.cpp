@@ -121,26 +121,20 @@ bool key_was_deleted(Inquiry& s) {
       s.id.node.str());
 }
 
-bool may_have_forgotten_lease(Inquiry& s) {
-  if (!s.unlocked || !s.restored || s.standby != nullptr) return false;
-  const auto until = s.mem.restored_at + s.longest_lease();
-  if (!s.waits_until(until)) return false;
-  return s.say(
-      "not taking the lock yet: the store was restored from a backup, and a leader that it has "
-      "forgotten may have a lease for another {:.1f}s",
-      in_seconds(until - s.now));
+TimePoint lost_leases_end(const Situation& s) {
+  const auto emptied_at = store::store_is_blank(s) ? s.mem.unlocked_since : TimePoint{};
+  const auto reset_at = std::max(emptied_at, s.mem.restored_at);
+  return reset_at == TimePoint{} ? reset_at : reset_at + s.longest_lease();
 }
 
 bool may_have_lost_lease(Inquiry& s) {
   // The leader of a standby cluster accepts no writes, so it can take the lock immediately.
-  if (s.standby != nullptr) return false;
-  if (!s.unlocked || !store::store_is_blank(s) || s.mem.bootstrapped_here) return false;
-  const auto until = s.mem.unlocked_since + s.longest_lease();
+  if (!s.unlocked || s.standby != nullptr || s.mem.bootstrapped_here) return false;
+  const auto until = lost_leases_end(s);
   if (!s.waits_until(until)) return false;
-  return s.say(
-      "not taking the lock yet: the store has no record of a leader, and members with more data "
-      "than this node may report within {:.1f}s",
-      in_seconds(until - s.now));
+  return s.say("not taking the lock yet: the store {}. An old lease may last for another {:.1f}s",
+               s.restored ? "was restored from a backup" : "has no record of a leader",
+               in_seconds(until - s.now));
 }
 
 void note_new_session(Update& u) {

@@ -52,10 +52,7 @@ bool creator_may_write(Inquiry& s);
 // the server runs as a standby. A server that is down is not enough: until its agent has read that
 // the key is gone, it may start this server as the primary again.
 bool key_was_deleted(Inquiry& s);
-// Waits for one ttl: a restored store may have forgotten a leader whose lease is still valid.
-bool may_have_forgotten_lease(Inquiry& s);
-// Waits for one ttl, so that members with newer data can write their member keys. A store that was
-// emptied has lost these keys, and an agent that has started since does not know the members.
+// Waits until lost_leases_end(). Meanwhile the members write their keys again.
 bool may_have_lost_lease(Inquiry& s);
 
 // ---- promised.cpp
@@ -64,11 +61,5 @@ bool may_have_lost_lease(Inquiry& s);
 bool others_have_promised(Inquiry& s);
 bool may_lead_elsewhere(Inquiry& s);
 bool keeps_promise(Inquiry& s);
-
-// ---- witness.cpp
-// A late result of a question for a server's role may be outdated, because this agent may have been
-// frozen. So it counts only if the result before it was late, too: each question is late while the
-// name service is silent.
-bool is_late(TimePoint asked_at, TimePoint now);
 
 }  // namespace spilo::ha::writers

@@ -1,4 +1,4 @@
-// Notes what the answers of the last leader's server show.
+// Notes what the answers of servers show: those of the last leader, and of the members of a pause.
 #include "writers/parts.hpp"
 
 namespace spilo::ha::writers {
@@ -11,6 +11,21 @@ bool streams_from_last_primary(const Update& u) {
   return u.f.node->upstream.empty() || u.f.node->upstream != u.mem.outside.endpoint();
 }
 
+// What the result of one question says about a server.
+enum class Sign {
+  may_write,  // it answers as a primary, or refuses to tell its role
+  standby,    // it answers as a standby
+  frozen,     // its kernel accepts the connection, and nothing follows
+  down,       // its address refuses the connection, or another server answers there
+  silent,
+};
+
+Sign sign_of(const LastPrimaryAnswered& event) {
+  if (event.leads == false) return event.instead.empty() ? Sign::standby : Sign::down;
+  if (event.refusal == LastPrimaryAnswered::frozen) return Sign::frozen;
+  return event.leads || !event.refusal.empty() ? Sign::may_write : Sign::silent;
+}
+
 // Notes whether the last leader's server may accept writes, and since when.
 void note_role(Update& u, LastPrimaryAnswered event) {
   auto& led_at = u.facts.last_primary_led_at;
@@ -18,9 +33,9 @@ void note_role(Update& u, LastPrimaryAnswered event) {
   // If its address refuses the connection, the server is down. But it has run without its agent
   // until now, and the person who stopped it might only be restarting it.
   constexpr Duration restart = 5s;
-  const bool refused = event.leads == false && !event.instead.empty();
-  const bool frozen = event.refusal == LastPrimaryAnswered::frozen;
-  const bool heard = !refused && !frozen && (event.leads || !event.refusal.empty());
+  const auto sign = sign_of(event);
+  const bool refused = sign == Sign::down;
+  const bool heard = sign == Sign::may_write || sign == Sign::standby;
   const bool sends = !refused && streams_from_last_primary(u);
   const bool lately = u.now < led_at + (refused ? restart : times::silent_primary);
   // The queue can be full before our first question. A lost machine has sent nothing for two thirds
@@ -31,12 +46,12 @@ void note_role(Update& u, LastPrimaryAnswered event) {
                          : u.mem.unlocked_since;
   const bool writes = sends && event.instead.empty() && u.f.wal_came_after > since;
   const bool leads =
-      heard ? event.leads.value_or(true) : writes || (led_at != TimePoint{} && (lately || sends));
+      heard ? sign == Sign::may_write : writes || (led_at != TimePoint{} && (lately || sends));
   const bool found_before = led_at != TimePoint{} && led_at >= u.mem.unlocked_since;
   if (heard || writes) {
     led_at = leads ? u.f.last_primary_asked_at : TimePoint{};
     refusal = heard ? std::move(event.refusal) : std::string();
-  } else if (frozen && !(leads && found_before)) {
+  } else if (sign == Sign::frozen && !(leads && found_before)) {
     // `led_at` keeps the start of the silence. A question lasts 2 s, unless this agent was frozen.
     if (!found_before) led_at = std::max(u.f.last_primary_asked_at, u.now - 2s);
     refusal = std::move(event.refusal);
@@ -48,10 +63,6 @@ void note_role(Update& u, LastPrimaryAnswered event) {
 
 }  // namespace
 
-bool is_late(TimePoint asked_at, TimePoint now) {
-  return now >= asked_at + std::chrono::milliseconds(1500);
-}
-
 void note_observation(Update& u, const NodeView& view) {
   if (!view.streaming) return;
   u.facts.has_streamed = true;
@@ -61,15 +72,31 @@ void note_observation(Update& u, const NodeView& view) {
 
 void note_answer(Update& u, LastPrimaryAnswered event) {
   const auto asked_at = u.f.last_primary_asked_at;
+  // A late result may be outdated, because this agent may have been frozen. So it counts only after
+  // another late one: each question is late while the name service is silent.
   const bool was_late =
       u.f.last_primary_late_at != TimePoint{} && u.f.last_primary_late_at >= u.mem.unlocked_since;
   if (!event.refusal.empty() || was_late) u.facts.last_primary_answered_at = u.now;
-  u.facts.last_primary_late_at = is_late(asked_at, u.now) ? asked_at : TimePoint{};
-  const bool denied = event.leads == false && event.instead.empty();
+  u.facts.last_primary_late_at = u.now >= asked_at + 1500ms ? asked_at : TimePoint{};
+  const bool denied = sign_of(event) == Sign::standby;
   (denied ? u.facts.last_primary_denied_at : u.facts.last_primary_undenied_at) = asked_at;
   if (event.leads == true && event.refusal.empty()) u.facts.last_primary_affirmed_at = asked_at;
   u.facts.last_primary_instead = event.instead;
   note_role(u, std::move(event));
+}
+
+void note_role_after_pause(Update& u, const LastPrimaryAnswered& event) {
+  const auto found = u.memory.servers_of_pause.find(event.after_pause);
+  // Ignore the answer if another pause has begun since the question.
+  if (found == u.mem.servers_of_pause.end() || found->second.asked_at == TimePoint{}) return;
+  auto& server = found->second;
+  server.asked_at = TimePoint{};
+  server.answered_at = u.now;
+  server.refusal = event.refusal;
+  // A refusal does not show a promotion, but a known primary stays one.
+  const bool leads = event.refusal.empty() || server.led_at != TimePoint{};
+  if (sign_of(event) == Sign::may_write && leads) server.led_at = u.now;
+  if (sign_of(event) == Sign::standby) server.led_at = TimePoint{};
 }
 
 }  // namespace spilo::ha::writers

@@ -14,12 +14,11 @@ enum class Danger {
   promised,             // this node has promised a leader not to take the lock
   unknown_promise,      // it may have forgotten a promise, or was never asked for one
   outlived,             // the last leader's server runs without its agent
-  empty_store,          // a leader that the store has lost may still have a lease
+  lost_lease,           // a leader that a reset store has lost may still have a lease
   deleted_key,          // the leader key was deleted before its lease expired
   paused_leader,        // the last leader was paused, so nothing ends its server
   unasked_after_pause,  // a member's server has not told its role since the pause
   promoted_by_hand,     // a member's server may have been promoted during the pause
-  restored_store,       // a leader that the store has forgotten may still have a lease
   unanswered,           // the question to the last leader's server is still open
   promise_of_others,    // a leader relies on the promise of another member
   // This one concerns the creation of a cluster.
@@ -39,7 +38,6 @@ void note_servers_of_pause(Update& u, bool paused);
 // rule delays the election, because a server that stops in that time may have accepted writes.
 void ask_servers_of_pause(Inquiry& s, Memory& memory);
 void recall_servers_of_pause(Update& u, const ClusterMemory& notes);
-void note_role_after_pause(Update& u, const LastPrimaryAnswered& event);
 
 // ---- dangers.cpp
 // Finds out whether this node must wait because of one danger.
@@ -60,6 +58,9 @@ TimePoint quiet_since(const Situation& s, Memory& memory);
 bool others_stream_elsewhere(Inquiry& s);
 
 // ---- old_lease.cpp
+// No lease that an emptied or restored store has lost lasts beyond this time. Zero: there is no
+// sign of a reset.
+TimePoint lost_leases_end(const Situation& s);
 // The store has ended our session before its lease expired, so it may have ended the leader's
 // session, too. An old leader of etcd does this after its disk has hung (etcd #15247). The leader
 // may rely on its lease for up to a ttl.
@@ -101,5 +102,6 @@ std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuest
 // Notes when our replica has received WAL, which shows that its upstream runs.
 void note_observation(Update& u, const NodeView& view);
 void note_answer(Update& u, LastPrimaryAnswered event);
+void note_role_after_pause(Update& u, const LastPrimaryAnswered& event);
 
 }  // namespace spilo::ha::writers
