@@ -42,12 +42,6 @@ TEST_CASE("machine: no replica is promoted beside a primary whose agent has left
     CHECK(rule_after(2s, down) == "acquire-lock");
     CHECK(rule_after(3s, {.leads = true}) == waits);
   }
-  SUBCASE("a server is also asked while another rule delays the election") {
-    now += 10s;  // this agent has not read the store for a lease
-    CHECK(rule_after(14s, down) == "race-elsewhere");
-    CHECK(rule_after(15s, {.leads = true}) == "race-elsewhere");
-    CHECK(rule_after(60s, down) == waits);
-  }
   SUBCASE("a server that refuses the question counts until a candidate is named") {
     CHECK(rule_after(5min, {.refusal = "too many clients"}) == waits);
     c.cluster().failover.candidate = c.id.node;

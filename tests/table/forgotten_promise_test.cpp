@@ -26,16 +26,6 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        },
        "race-elsewhere",
        {}},
-      {"a named candidate also waits in that ttl if the key failsafe is missing",
-       [](Case& c) {
-         nobody_leads_and(c, t0 - 1s);
-         c.cluster().failsafe.reset();
-         c.request("", "n1");
-         c.unreachable("n2");
-         c.answered("n3", 900);
-       },
-       "race-elsewhere",
-       {}},
       {"a node that is not named asks all members in the first ttl of its agent",
        [](Case& c) {
          nobody_leads_and(c, t0 - 1s);
@@ -78,26 +68,6 @@ TEST_CASE("decide: a node that may have forgotten a promise, or gave none") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"an agent that was cut off asks all members even if the store shows a release",
-       [](Case& c) {
-         nobody_leads_and(c, t0 - 1s);
-         c.memory.was_cut_off = true;
-         c.cluster().term.released = true;
-         c.unreachable("n2");
-         c.answered("n3", 900);
-       },
-       "race-elsewhere",
-       {}},
-      {"an agent that was cut off also asks all members without failsafe mode",
-       [](Case& c) {
-         nobody_leads_and(c, t0 - 1s);
-         c.memory.was_cut_off = true;
-         c.cluster().failsafe.reset();
-         c.unreachable("n2");
-         c.answered("n3", 900);
-       },
-       "race-elsewhere",
-       {}},
       {"a node that `failsafe` does not list does not take the lock while a member is silent",
        [](Case& c) {
          c.nobody_leads();
@@ -282,44 +252,4 @@ TEST_CASE("decide: an unlisted candidate still waits after a member has forgotte
   c.answered("n3", 900).promised = false;
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, heard)) == nullptr);
-}
-
-TEST_CASE("decide: a named node waits for a reported promise if `failsafe` is empty") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.request("", "n1");
-  c.cluster().failsafe->clear();
-  SUBCASE("another node has led last") {}
-  SUBCASE("a restored store names this node as the last leader") {
-    c.memory.restored_at = t0 - 1min;
-    c.memory.last_leader = NodeName();
-    c.cluster().term.holder = c.id.node;
-  }
-  c.unreachable("n2");
-  auto& member = c.answered("n3", 900);
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-  member.promised = true;
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-}
-
-TEST_CASE("decide: a named node waits for a reported promise, whatever a backup may show") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.request("", "n1");
-  c.memory.last_leader = NodeName();
-  c.cluster().term.holder = c.id.node;
-  c.memory.last_term = c.cluster().term;
-  SUBCASE("the lock has expired") {}
-  SUBCASE("failsafe mode was off") {
-    c.config().failsafe_mode = false;
-    c.cluster().failsafe.reset();
-  }
-  SUBCASE("the lock was released") {
-    c.cluster().term.released = true;
-  }
-  c.unreachable("n2");
-  c.unreachable("n3");
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-  c.memory.promise_reported_at = t0;
-  CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
 }

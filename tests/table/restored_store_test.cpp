@@ -448,24 +448,6 @@ TEST_CASE("decide: in a restored store an asynchronous replica hears every membe
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
-TEST_CASE("decide: a named former leader asks about promises if `failsafe` is in doubt") {
-  auto c = healthy();
-  c.nobody_leads();
-  SUBCASE("restored") {
-    c.memory.restored_at = t0 - 1min;
-  }
-  SUBCASE("missing") {
-    c.cluster().failsafe.reset();
-  }
-  c.memory.last_term.number = 1;
-  c.request("", "n1");
-  c.unreachable("n2");
-  for (const bool promised : {true, false}) {
-    c.answered("n3", 900).promised = promised;
-    CHECK((effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) == nullptr) == promised);
-  }
-}
-
 TEST_CASE("machine: a node notes a reported promise before an operator names it") {
   auto c = healthy();
   ha::Machine machine(c.id);

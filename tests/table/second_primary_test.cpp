@@ -51,35 +51,6 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "acquire-lock",
        {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
-      {"a clone of the leader waits while a member has promised the first machine",
-       [&](Case& c) {
-         all_answer(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.id.node;
-         c.answered("n3", 1000).promised = true;
-       },
-       "acquire-lock",
-       {}},
-      {"a clone that an operator names also waits while a member has promised the first machine",
-       [&](Case& c) {
-         all_answer(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.id.node;
-         c.cluster().failover.candidate = c.id.node;
-         c.answered("n3", 1000).promised = true;
-       },
-       "race-by-request",
-       {}},
-      {"a named former leader waits for a member's promise: the store may be a backup",
-       [&](Case& c) {
-         all_answer(c);
-         c.memory.last_leader = c.cluster().term.holder = c.id.node;
-         c.memory.last_term = c.cluster().term;
-         c.cluster().failover.candidate = c.id.node;
-         c.answered("n3", 1000).promised = true;
-       },
-       "race-by-request",
-       {}},
       {"a clone of the leader asks at the address of the grant even if that is its own address",
        [&](Case& c) {
          replaced(c);
@@ -173,33 +144,6 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {"acquire-lock term=3"}},
-      {"a former leader waits for promises if failsafe lists its name with another address",
-       [&](Case& c) {
-         all_answer(c);
-         c.memory.last_term.number = 1;
-         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
-         c.answered("n3", 1000).promised = true;
-         c.unreachable("n1");
-       },
-       "acquire-lock",
-       {}},
-      {"a replaced machine waits while the new machine with its name has promised",
-       [&](Case& c) {
-         all_answer(c);
-         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
-         c.answered("n1", 1000).promised = true;
-       },
-       "acquire-lock",
-       {}},
-      {"a replaced machine waits for a reported promise even if that agent has restarted since",
-       [&](Case& c) {
-         all_answer(c);
-         (*c.cluster().failsafe)[c.id.node] = "http://10.0.0.9:8008/patroni";
-         c.memory.promise_reported_at = c.facts.now;
-         c.unreachable("n1");
-       },
-       "acquire-lock",
-       {}},
       {"a node with a new address takes the lock if nothing answers at its old one",
        [&](Case& c) {
          all_answer(c);

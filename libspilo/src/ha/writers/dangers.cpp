@@ -24,8 +24,6 @@ bool waits_for(Danger danger, Inquiry& s) {
       return member_was_promoted(s);
     case Danger::unanswered:
       return last_primary_may_answer(s);
-    case Danger::promise_of_others:
-      return others_have_promised(s);
     case Danger::creator:
       return creator_may_write(s);
   }
@@ -41,7 +39,7 @@ Finding judge(Danger danger, const Situation& situation) {
 
 Verdict<NoOtherWriter> rule_out(const Situation& situation) {
   Inquiry s(situation);
-  for (int one = 0; one <= static_cast<int>(Danger::promise_of_others); ++one)
+  for (int one = 0; one <= static_cast<int>(Danger::unanswered); ++one)
     if (waits_for(Danger{one}, s)) return {s.conclude(true), std::nullopt};
   return {s.conclude(false), NoOtherWriter()};
 }

@@ -56,9 +56,6 @@ bool key_was_deleted(Inquiry& s);
 bool may_have_lost_lease(Inquiry& s);
 
 // ---- promised.cpp
-// Returns true if this node must wait because a leader relies on the promises of other members. If
-// this node is a clone, that leader asks the first machine with this name, and never this node.
-bool others_have_promised(Inquiry& s);
 bool may_lead_elsewhere(Inquiry& s);
 bool keeps_promise(Inquiry& s);
 

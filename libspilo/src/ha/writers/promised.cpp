@@ -10,62 +10,6 @@ bool failsafe_counts(const Situation& s) {
   return failsafe_is_kept(s) && !s.cluster->term.released;
 }
 
-// Without the key `failsafe`, other rules keep all nodes but a named one from taking the lock.
-bool is_named_without_list(const Situation& s) {
-  // A backup from a time without failsafe mode has an empty list.
-  const auto& list = s.cluster->failsafe;
-  const bool unlisted = !list || list->empty();
-  return unlisted && s.config.failsafe_mode && s.named_in_failover() && !s.cluster->term.released;
-}
-
-// The leader's own list may still have this node, so the previous agent's promise may count.
-bool keeps_forgotten_promise(Inquiry& s) {
-  const auto until = s.forgotten_promises_end();
-  if (!is_named_without_list(s) || last_leader(s) == s.id.node ||
-      s.mem.remembered.newest_grant == 0 || !s.waits_until(until))
-    return false;
-  return s.say(
-      "not taking the lock yet: this agent has just started, and the last leader may rely on this "
-      "node's failsafe promise for another {:.1f}s",
-      in_seconds(until - s.now));
-}
-
-// Returns true if this node must wait because another member might still lead.
-//
-// In failsafe mode, a leader that does not reach the store relies on the promises of the members
-// listed in `failsafe`. A node that is not listed was never asked for a promise, and an agent that
-// has just started may have forgotten its own. Such a node waits until every listed member has
-// answered that it does not lead.
-//
-// An agent whose lease has expired may have missed the latest grant of the lock, if the store was
-// restored from a backup since. So even without failsafe mode, or if the store shows that the last
-// leader has released the lock, this agent asks the other members, but waits for one ttl at most.
-bool may_live_elsewhere(Inquiry& s) {
-  const bool kept = failsafe_is_kept(s);
-  const bool listed = !kept || s.cluster->failsafe->contains(s.id.node);
-  if (!failsafe_counts(s) && !(listed && s.mem.was_cut_off)) return false;
-  if (overrides_failsafe(s) && s.request.candidate == s.id.node) return false;
-  const auto remembers = s.forgotten_promises_end();
-  if (listed && s.now >= remembers) return false;
-  auto others = kept ? listed_in_failsafe(s) : std::vector<Member>();
-  if (!kept)
-    for (const auto* member : other_members(s)) others.push_back(*member);
-  const auto* silent = silent_one(others, probe_now(s, others));
-  if (silent == nullptr) return false;
-  if (listed) s.wake_at(remembers);
-  return s.say(
-      "not taking the lock: {} has not confirmed that it no longer leads. {}",
-      silent->name.str(),
-      listed
-          ? std::string("This agent has just started or was cut off from the store, and does not "
-                        "know yet whether that member leads")
-          : fmt::format(
-                "This node is not listed in failsafe, so the leader does not need its promise. If "
-                "{} is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
-                silent->name.str(),
-                s.id.node.str()));
-}
-
 // Returns the node that has led after `question.leader`. Empty: this node knows of none.
 NodeName successor(const Situation& s, const FailsafeQuestion& question) {
   if (s.cluster == nullptr || s.restored) return {};
@@ -77,10 +21,6 @@ NodeName successor(const Situation& s, const FailsafeQuestion& question) {
   // because its machine was suspended.
   if (question.term != 0 && question.term < term.number && term.holder != question.leader)
     return term.holder.empty() ? s.mem.last_leader : term.holder;
-  // Another machine with the sender's name was granted the lock after the sender.
-  if (question.term != 0 && question.term < term.number && !term.conn_url.empty() &&
-      !question.conn_url.empty() && term.conn_url != question.conn_url)
-    return term.holder;
   // Patroni's leaders do not write the key `term`, so consider the last leader that this node has
   // seen, too.
   const auto& last = s.leader_other ? s.cluster->leader->holder : s.mem.last_leader;
@@ -97,59 +37,32 @@ bool overrides_failsafe(const Situation& s) {
          !s.cluster->failsafe->contains(request.candidate);
 }
 
-bool others_have_promised(Inquiry& s) {
-  // An agent that has led is no clone. A replica that streams asks the leader's server itself.
-  const bool has_followed = !s.mem.last_leader.empty() && s.node->streaming;
-  // If `failsafe` is missing or restored, the leader's own list may lack this node, and have other
-  // members. An agent that has missed an election can't recognise a restore. A member's newer
-  // timeline then keeps this node from leading, but not always if an operator names this node.
-  const bool unknown_list = s.restored || (s.named_in_failover() && !has_just_released(s));
-  // The backup may be from a time without failsafe mode.
-  const bool possible = failsafe_counts(s) || unknown_list;
-  if (!possible || s.standby != nullptr || s.busy(InFlight::acquire)) return false;
-  // The leader asks a new machine that has our name, so even an agent that led or streams must ask.
-  const auto& list = s.cluster->failsafe;
-  const auto listed_at = list && list->contains(s.id.node) ? list->at(s.id.node) : s.id.api_url;
-  const bool replaced = listed_at != s.id.api_url;
-  const bool unasked = replaced || unknown_list;
-  if (!unasked && (s.mem.last_term.has_grant() || has_followed)) return false;
-  auto others = list ? listed_in_failsafe(s) : std::vector<Member>();
-  if (unknown_list)
-    for (const auto* member : other_members(s))
-      if (!list || !list->contains(member->name)) others.push_back(*member);
-  // Ask the new machine, too. In a cluster of two nodes it is the only one that gives a promise.
-  if (replaced) others.push_back({.name = s.id.node, .api_url = listed_at});
-  const auto probes = probe_now(s, others);
-  const auto promised = std::ranges::find_if(probes.answers, &PeerStatus::promised);
-  if (promised != probes.answers.end()) {
-    ask_again(s, (*promised)->node, times::observe_changes);  // the promise may end soon
-    if ((*promised)->node == s.id.node)
-      return s.say(
-          "not taking the lock: a leader that does not reach the store relies on the failsafe "
-          "promise of the machine at {}, which has this node's name",
-          listed_at);
-    return s.say(
-        "not taking the lock: a leader that does not reach the store relies on the failsafe "
-        "promise of {}",
-        (*promised)->node.str());
-  }
-  // An agent forgets its promise when it restarts, and may not answer for a moment. The leader
-  // relies on that promise all the same, and soon gets a new one.
-  const auto reported_at = s.mem.promise_reported_at;
-  const auto over = reported_at + s.longest_lease();
-  if (unasked && reported_at != TimePoint{} && reported_at >= s.mem.unlocked_since &&
-      s.waits_until(over))
-    return s.say(
-        "not taking the lock: a member has reported a failsafe promise, on which the last leader "
-        "may rely for another {:.1f}s",
-        in_seconds(over - s.now));
-  return !probes.waiting_for.empty() &&
-         s.ask("no node leads; asking {} whether it has promised", probes.waiting_for.str());
-}
-
+// In failsafe mode, a leader that does not reach the store relies on the promises of the members
+// listed in `failsafe`. A node that is not listed was never asked for a promise, and an agent that
+// has just started may have forgotten its own. Such a node waits until every listed member has
+// answered that it does not lead.
 bool may_lead_elsewhere(Inquiry& s) {
   if (!s.unlocked || s.standby != nullptr || !s.is_replica()) return false;
-  return !s.id.tags.nofailover && (may_live_elsewhere(s) || keeps_forgotten_promise(s));
+  if (s.id.tags.nofailover || !failsafe_counts(s)) return false;
+  const bool listed = s.cluster->failsafe->contains(s.id.node);
+  if (overrides_failsafe(s) && s.request.candidate == s.id.node) return false;
+  const auto remembers = s.forgotten_promises_end();
+  if (listed && s.now >= remembers) return false;
+  const auto others = listed_in_failsafe(s);
+  const auto* silent = silent_one(others, probe_now(s, others));
+  if (silent == nullptr) return false;
+  if (listed) s.wake_at(remembers);
+  return s.say(
+      "not taking the lock: {} has not confirmed that it no longer leads. {}",
+      silent->name.str(),
+      listed
+          ? std::string("This agent has just started or was cut off from the store, and does not "
+                        "know yet whether that member leads")
+          : fmt::format(
+                "This node is not listed in failsafe, so the leader does not need its promise. If "
+                "{} is certainly stopped, let this node lead: `spiloctl failover --candidate {}`",
+                silent->name.str(),
+                s.id.node.str()));
 }
 
 TimePoint last_promise_over(const Situation& s) {

@@ -20,7 +20,6 @@ enum class Danger {
   unasked_after_pause,  // a member's server has not told its role since the pause
   promoted_by_hand,     // a member's server may have been promoted during the pause
   unanswered,           // the question to the last leader's server is still open
-  promise_of_others,    // a leader relies on the promise of another member
   // This one concerns the creation of a cluster.
   creator,  // the server of an unfinished creation may have outlived its agent
 };
