@@ -487,35 +487,6 @@ TEST_CASE(
   check_clean(cluster);
 }
 
-TEST_CASE("cluster: an agent that has just started heeds the lease of a deleted leader key") {
-  auto chosen = options(31);
-  chosen.failsafe = false;
-  HealthyCluster cluster(chosen);
-  const auto first = *cluster.leader();
-  cluster.dcs().link(cluster.node(first)).cut = true;
-  isolate(cluster, first);
-  cluster.restart_after = 100ms;
-  cluster.dcs().erase(cluster.scope(), "leader");
-  for (std::size_t host = 0; host < cluster.size(); ++host)
-    if (host != first) cluster.crash_agent(host);
-  CHECK(new_leader(cluster, first, 60s));
-  check_clean(cluster);
-}
-
-TEST_CASE("cluster: a deleted leader key is not free while its holder renews and can't read") {
-  HealthyCluster cluster(options(33));
-  const auto first = *cluster.leader();
-  cluster.dcs().link(cluster.node(first)).loses_reads = true;
-  cluster.world().run_for(15s);
-  isolate(cluster, first);
-  cluster.dcs().erase(cluster.scope(), "leader");
-  cluster.world().run_for(60s);
-  CHECK(cluster.truth().holder().empty());
-  cluster.heal();
-  CHECK_MESSAGE(cluster.run_until_healthy(60s), cluster.unhealthy());
-  check_clean(cluster);
-}
-
 TEST_CASE("cluster: a deleted leader key is not free while its holder is being promoted") {
   auto chosen = options(32);
   chosen.failsafe = false;

@@ -1,29 +1,10 @@
 // Simulates whole clusters whose leader renews its lease, but can't read the store.
-#include <string>
-#include <vector>
-
 #include "cluster_bench.hpp"
-#include "spilo/model/keys.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
 
 namespace {
-
-// The leader does not notice that its key is deleted, and the replicas can't ask its server.
-std::vector<std::string> violations_after_deletion(bool planted) {
-  auto chosen = options(21);
-  chosen.failsafe = false;
-  chosen.plant.no_renewal_check = planted;
-  HealthyCluster cluster(chosen);
-  const auto first = *cluster.leader();
-  cluster.dcs().link(cluster.node(first)).loses_reads = true;
-  isolate(cluster, first);
-  cluster.world().run_for(5s);
-  cluster.dcs().erase(cluster.scope(), keys::leader);
-  cluster.world().run_for(1min);
-  return cluster.world().violations();
-}
 
 // The leader's release of the lock gets lost. Without a read it can't repeat the release, so the lock
 // must expire.
@@ -44,13 +25,6 @@ bool replaces_lost_primary(bool planted) {
 }
 
 }  // namespace
-
-TEST_CASE("plant no-renewal-check: a replica is promoted beside a leader that cannot read") {
-  for (const auto& text : violations_after_deletion(false)) FAIL_CHECK(text);
-  const auto found = violations_after_deletion(true);
-  REQUIRE(!found.empty());
-  CHECK_MESSAGE(found.front().starts_with("past its lease: "), found.front());
-}
 
 TEST_CASE("plant no-read-check: a leader that cannot read keeps its lock without a primary") {
   CHECK(replaces_lost_primary(false));

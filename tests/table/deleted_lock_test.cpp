@@ -23,32 +23,6 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"a replica leaves a lock that was deleted by hand to a silent leader whose session lives",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 - 50ms;
-       },
-       "race-deleted",
-       {}},
-      {"a replica leaves a deleted lock to a leader that is down and can't read the store",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0 - 50ms;
-         c.unreachable("n2");
-         auto& leader = c.facts.peers[NodeName("n2")];
-         leader.answered = leader.read_failed = true;
-       },
-       "race-deleted",
-       {}},
-      {"a replica does not trust an answer of a stopped leader from before the end of its lease",
-       [](Case& c) {
-         all_answer(c);
-         c.memory.lease_may_last = t0;
-         c.unreachable("n2", t0 - 1ms);
-         c.facts.peers[NodeName("n2")].answered = true;
-       },
-       "race-deleted",
-       {}},
       {"a replica takes a deleted lock after a ttl if the last leader's agent does not lead",
        [](Case& c) {
          all_answer(c);
@@ -109,46 +83,6 @@ TEST_CASE("decide: a leader key that was deleted by hand") {
        "race-deleted",
        {}},
   });
-}
-
-TEST_CASE("machine: deleting the lock after its member key does not end the lease") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  remove(view, "n2");
-  reader.read(view);
-  view.leader.reset();
-  reader.read(view);
-  CHECK(reader.machine.memory().lease_may_last > reader.at);
-}
-
-TEST_CASE("machine: a leader key without a session does not end the lease of the last leader") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  view.leader->holder = NodeName("n3");
-  view.leader->session = SessionId{};
-  ++view.leader->version.count;
-  reader.read(view);
-  view.leader.reset();
-  reader.read(view);
-  CHECK(reader.machine.memory().last_leader == NodeName("n2"));
-  CHECK(reader.machine.memory().lease_may_last != TimePoint{});
-}
-
-TEST_CASE("machine: a restored leader key does not end the lease of the last leader") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  --view.term.number;
-  view.term.holder = view.leader->holder = NodeName("n1");
-  view.leader->session = SessionId("mn1");
-  ++view.leader->version.count;
-  reader.read(view);
-  view.leader.reset();
-  reader.read(view);
-  CHECK(reader.machine.memory().last_leader == NodeName("n2"));
-  CHECK(reader.machine.memory().lease_may_last != TimePoint{});
 }
 
 TEST_CASE("machine: a new agent takes a leader key without a session for no grant") {
@@ -243,60 +177,10 @@ TEST_CASE("machine: a replica whose session ended early waits for the lease of t
   CHECK(reader.machine.memory().lease_may_last == reader.at + view.config->timing.ttl);
 }
 
-TEST_CASE("machine: an agent that never read a leader key recognises that it was deleted") {
-  auto gone = healthy().cluster();
-  gone.leader.reset();
-  gone.term.reserved = TimelineId{2};
-  auto& leader = gone.members[1];
-  const auto ttl = gone.config->timing.ttl;
-  bool waits = false;
-  SUBCASE("the leader's session lives") {
-    waits = true;
-  }
-  SUBCASE("the leader is still being promoted") {
-    leader.role = "promoted";
-    waits = true;
-  }
-  SUBCASE("the leader released its key") {
-    gone.term.released = true;
-  }
-  SUBCASE("the leader knows that it has lost its lease") {
-    leader.role = "demoted";
-  }
-  SUBCASE("the leader's session has expired, too") {
-    remove(gone, "n2");
-  }
-  Reader reader;
-  const auto& until = reader.machine.memory().lease_may_last;
-  reader.read(gone);
-  CHECK(until == (waits ? reader.at + ttl : TimePoint{}));
-  const auto before = until;
-  reader.read(gone);
-  CHECK(until == before);
-  remove(gone, "n2");
-  reader.read(gone);
-  CHECK(until == before);
-}
-
-TEST_CASE("machine: a node that missed a leader recognises that the leader's key was deleted") {
-  Reader reader;
-  auto view = healthy().cluster();
-  reader.read(view);
-  view.leader.reset();
-  view.term.number += 1;
-  view.term.version.count += 1;
-  view.term.holder = NodeName("n3");
-  view.term.reserved = TimelineId{2};
-  view.members[1].role = "replica";
-  view.members[2].role = "primary";
-  reader.read(view);
-  CHECK(reader.machine.memory().lease_may_last == reader.at + view.config->timing.ttl);
-}
-
 TEST_CASE("decide: the log omits the wait for the next answer of a leader whose key was deleted") {
   auto c = healthy();
   all_answer(c);
-  c.memory.lease_may_last = t0 - 50ms;
+  c.memory.lease_may_last = t0 + 5s;
   CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).interim);
   c.memory.unlocked_since = t0 - 60s;
   c.answered("n2", 900, t0 - 30s);

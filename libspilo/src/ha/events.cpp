@@ -82,10 +82,6 @@ void begin_tenure(Update& u) {
   writers::note_grant(u);
 }
 
-void compare_with_notes(Update& u) {
-  if (store::compare_with_last_run(u)) writers::forget_leader_session(u);
-}
-
 void add(Update& u, ClusterRead& event) {
   u.facts.in_flight.erase(InFlight::read_cluster);
   auto& view = event.view;
@@ -118,7 +114,7 @@ void add(Update& u, ClusterRead& event) {
 
   const bool was_paused = store::is_paused(u.f);
   if (store::keep_read(u, std::move(view))) forget_applied_config(u);
-  compare_with_notes(u);
+  store::compare_with_last_run(u);
   if (was_paused && !store::is_paused(u.f)) lease::forget_expired_lease(u);
   writers::note_servers_of_pause(u, store::is_paused(u.f));
 }
@@ -200,7 +196,7 @@ void add(Update& u, PostgresObserved& event) {
     request_reload(u.memory, false);
   if (store::note_late_data(u, view)) note_late_config(u);
   u.facts.node = std::move(event.view);
-  compare_with_notes(u);
+  store::compare_with_last_run(u);
   if (u.mem.remembered.newest_grant == 0)  // this run has made no notes yet
     writers::recall_servers_of_pause(u, u.f.node->remembered);
 }

@@ -4,20 +4,6 @@
 namespace spilo::ha::writers {
 namespace {
 
-// Whether the last leader's session lives, and its agent has not reported the loss of the lock. An
-// agent that can't read the store misses a deleted leader key, and still renews its lease.
-bool may_renew_lease(const Situation& s) {
-  const auto* key = s.cluster->member(last_leader(s));
-  if (key == nullptr || key->imported() || s.cluster->term.released_by(key->name)) return false;
-  if (key->role == "primary" || key->role == "promoted") return true;
-  // A restored member key has the role from the backup. An idle leader does not write it again.
-  if (!s.restored || key->name == s.id.node) return false;
-  // A replacement without data, or at another address, could never deny that it leads. Such a
-  // replacement has another session than the leader.
-  return key->session == s.mem.last_leader_session ||
-         (key->role != "uninitialized" && key_of_last_leader(s) != nullptr);
-}
-
 // Notes what the holder of the lock reports about its lease.
 void note_reported_lease(Update& u, const ClusterView& view, const LeaderKey* before) {
   const auto& holder = view.leader->holder;
@@ -28,31 +14,13 @@ void note_reported_lease(Update& u, const ClusterView& view, const LeaderKey* be
   // old one is unknown.
   if (told != nullptr && earlier != nullptr && *told != *earlier && told->lease_left > Duration{})
     u.memory.lease_told = u.now + told->lease_left;
-  if (told != nullptr) u.memory.leader_keyless_since = TimePoint{};
-  if (told == nullptr && earlier != nullptr) u.memory.leader_keyless_since = u.now;
-  // A restore, or a person's key without a session, may have replaced the leader's key. The leader
-  // can still renew its lease, so key_was_deleted() must check its member key once this key is
-  // gone.
-  const bool overwritten =
-      (view.leader->session.empty() || u.restored()) && last_leader(view, u.mem) != u.id.node;
-  u.memory.lease_may_last = overwritten ? u.now : TimePoint{};
+  u.memory.lease_may_last = TimePoint{};
 }
 
 // Estimates how long the previous leader can still rely on its lease. A leader key that was not
 // released ends with its session, and so with the lease. But if an operator deletes the key or ends
 // the session, the leader might not notice that before its lease expires.
 void note_lost_key(Update& u, const ClusterView& view, const LeaderKey* before) {
-  // This node has never read the leader key of the last grant, for example because its agent has
-  // just started. If the leader's member key still calls it a primary, its session lives.
-  const auto& term = view.term;
-  const bool seen = u.f.cluster && term.number <= u.f.cluster->term.number;
-  const auto* unseen = seen || term.holder == u.id.node ? nullptr : view.member(term.holder);
-  if (unseen != nullptr && !term.released &&
-      (unseen->role == "primary" || unseen->role == "promoted")) {
-    const auto ttl = view.config ? view.config->timing.ttl : timing(u.id, u.f).ttl;
-    u.memory.lease_may_last = u.now + std::max(ttl, term.ttl);
-    return;
-  }
   constexpr Duration slack = 500ms;
   const bool early = u.now + slack < u.mem.lease_told;
   if (before == nullptr) {
@@ -67,9 +35,8 @@ void note_lost_key(Update& u, const ClusterView& view, const LeaderKey* before) 
   const auto* owner = view.member(before->holder);
   const bool session_lives =
       owner != nullptr && !before->session.empty() && owner->session == before->session;
-  const auto keyless = std::exchange(u.memory.leader_keyless_since, TimePoint{});
-  const bool apart = keyless != TimePoint{} && u.now >= keyless + slack;
-  const bool expired = !session_lives && !early && !apart;
+  const bool expired = !session_lives && !early;
+  const auto& term = view.term;
   if (before->holder == u.id.node || term.released_by(before->holder) || expired) return;
   u.memory.lease_may_last =
       u.now + std::max({timing(u.id, u.f).ttl, term.ttl, u.mem.lease_told - u.now});
@@ -80,21 +47,8 @@ void note_lost_key(Update& u, const ClusterView& view, const LeaderKey* before) 
 bool key_was_deleted(Inquiry& s) {
   const auto until = s.mem.lease_may_last;
   if (s.id.plant.no_expiry_wait) return false;
-  if (!s.unlocked || until == TimePoint{} || s.standby != nullptr) return false;
+  if (!s.unlocked || s.now >= until || s.standby != nullptr) return false;
   const auto* denial = agents_denial(s);
-  if (s.now >= until) {
-    // An agent reports failed reads only after a ttl, so an earlier answer does not show them.
-    const bool gave_up = denial != nullptr &&
-                         (denial->reachable || (!denial->read_failed && denial->asked_at >= until));
-    if (!may_renew_lease(s) || gave_up || s.id.plant.no_renewal_check) return false;
-    s.wake_at(round_began(s) + round_of(s));
-    s.interim = awaits_next_denial(s);
-    return s.say(
-        "not taking the lock: the lock of {} was deleted, but its session still lives, and that "
-        "node may still be a primary. If this lasts, that node may be unable to read the store. "
-        "Then stop its agent",
-        last_leader(s).str());
-  }
   const bool standby = (denial != nullptr && denial->reachable) ||
                        s.f.last_primary_denied_at >= s.mem.unlocked_since;
   // A server that is being promoted still answers that it is a standby.
@@ -163,18 +117,12 @@ void note_forgotten_leader(Update& u, const NodeName& leader) {
   if (u.mem.last_leader.empty() && leader != u.id.node) u.memory.last_leader = leader;
 }
 
-void forget_leader_session(Update& u) {
-  u.memory.last_leader_session = SessionId{};
-}
-
 void note_leader(Update& u, const ClusterView& view) {
   // After a restore from a backup, the leader key may name an old leader. Then keep the later
   // leader that this node remembers.
   const bool other = view.leader && view.leader->holder != u.id.node;
-  if (other && !u.restored() && !store::names_no_leader(u, view)) {
+  if (other && !u.restored() && !store::names_no_leader(u, view))
     u.memory.last_leader = view.leader->holder;
-    u.memory.last_leader_session = view.leader->session;
-  }
   std::erase_if(u.memory.promises, [&](const auto& given) {
     const auto& [leader, promise] = given;
     const bool replaced = view.term.number > promise.term && view.term.holder != leader;

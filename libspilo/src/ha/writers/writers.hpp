@@ -69,8 +69,6 @@ void note_lease(Update& u, const ClusterView& view);
 // An agent that started while the lock was free knows the last leader only from the `term` that a
 // restore has just replaced.
 void note_forgotten_leader(Update& u, const NodeName& leader);
-// The first read of this agent has shown the leader of a backup, not the last one.
-void forget_leader_session(Update& u);
 // Notes which node leads, and drops our promises that no longer apply.
 void note_leader(Update& u, const ClusterView& view);
 // This node is the last leader now. Its promises were given to earlier leaders.
