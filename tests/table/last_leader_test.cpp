@@ -536,22 +536,6 @@ TEST_CASE("decide: a leader without data does not record the end of a pause") {
   CHECK_FALSE(written);
 }
 
-TEST_CASE("decide: a leader that was renamed in a pause is recognised by its data") {
-  auto c = healthy();
-  all_answer(c);
-  auto& before = c.facts.known_members[NodeName("n2")];
-  before.pause = true;
-  before.home = "data@boot-8.1";
-  auto& renamed = c.cluster().members.emplace_back(before);
-  renamed.name = NodeName("n4");
-  renamed.role = "replica";
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-paused");
-  renamed.pause = false;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "acquire-lock");
-  renamed.home = "data@clone-8.1";
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-paused");
-}
-
 TEST_CASE("decide: an old release does not show that the last leader's server is still stopped") {
   auto c = healthy();
   c.nobody_leads();

@@ -35,55 +35,9 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
     key.role = "uninitialized";
   };
   check({
-      {"a replica asks the last leader's server at its old address if a new machine has the name",
-       [&](Case& c) {
-         replaced(c);
-         c.facts.last_primary_asked_at = TimePoint{};
-       },
-       "acquire-lock",
-       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
-      {"a node asks the last leader's server if the grant has its name but another address",
-       [&](Case& c) {
-         replaced(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.id.node;
-         c.facts.last_primary_asked_at = TimePoint{};
-       },
-       "acquire-lock",
-       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
-      {"a clone of the leader asks at the address of the grant even if that is its own address",
-       [&](Case& c) {
-         replaced(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.id.node;
-         c.id.conn_url = c.cluster().term.conn_url;
-         c.facts.last_primary_asked_at = TimePoint{};
-       },
-       "acquire-lock",
-       {"ask-last-primary postgres://10.0.0.2:5432/postgres"}},
-      {"a refusal at a clone's own address is not from its server if a member streams elsewhere",
-       [&](Case& c) {
-         replaced(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.id.node;
-         c.id.conn_url = c.cluster().term.conn_url;
-         c.facts.last_primary_led_at = c.facts.last_primary_asked_at = t0 - 50ms;
-         c.facts.last_primary_refusal = "no pg_hba.conf entry";
-         c.answered("n3", 1000).streaming = true;
-       },
-       "race-outlived",
-       {}},
-      {"a new machine with the name of a leader that was lost in pause waits for an operator",
-       [&](Case& c) {
-         replaced(c);
-         c.memory.last_leader = NodeName();
-         c.cluster().term.holder = c.cluster().status.paused = c.id.node;
-       },
-       "race-paused",
-       {}},
       {"an old answer as a standby does not free the lock of a leader that was lost in pause",
        [&](Case& c) {
-         replaced(c);
+         all_answer(c);
          c.cluster().status.paused = NodeName("n2");
          c.facts.last_primary_denied_at = c.memory.unlocked_since;
          c.facts.last_primary_undenied_at = t0;
@@ -152,21 +106,6 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "acquire-lock",
        {"acquire-lock term=3"}},
-      {"the agent of a new machine does not answer for the server of the last leader",
-       [&](Case& c) {
-         replaced(c);
-         c.facts.last_primary_led_at = c.facts.last_primary_asked_at;
-         c.facts.last_primary_refusal = "too many connections";
-       },
-       "race-outlived",
-       {}},
-      {"a new machine with its name does not free the lock of a leader that was lost in pause",
-       [&](Case& c) {
-         replaced(c);
-         c.cluster().status.paused = NodeName("n2");
-       },
-       "race-paused",
-       {}},
       {"a leader whose address has changed takes a new grant with this address",
        [](Case& c) {
          c.i_lead();

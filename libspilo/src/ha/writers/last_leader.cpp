@@ -12,13 +12,6 @@ bool follows_another(const Situation& s) {
          (!holder || upstream != fmt::format("{}:{}", holder->host, holder->port));
 }
 
-// Whether `term` has a grant to the last leader with an address, and this agent did not get it.
-bool is_grant_of_other_run(const Situation& s) {
-  const auto& term = s.cluster->term;
-  return term.holder == last_leader(s) && !term.conn_url.empty() &&
-         term.version != s.mem.last_term.version;
-}
-
 // Whether the last leader's server accepts connections, but has neither answered nor sent WAL.
 bool seems_frozen(const Situation& s) {
   return s.f.last_primary_refusal == LastPrimaryAnswered::frozen &&
@@ -69,27 +62,11 @@ bool lost_in_pause(const Situation& s) {
   return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
 }
 
-// Whether the last leader's data now belong to a replica with another name, whose agent has read
-// that the pause is over. `home` names the data, the device and the boot of the machine.
-bool is_renamed_replica(const Situation& s) {
-  const auto* key = key_of_last_leader(s);
-  if (key == nullptr || key->home.empty() || key->home.find("@-") != std::string::npos)
-    return false;
-  return std::ranges::any_of(s.cluster->members, [&](const Member& member) {
-    const bool same_server = member.home == key->home && member.conn_url == key->conn_url;
-    return same_server && member.name != key->name && member.role == "replica" && !member.pause;
-  });
-}
-
 }  // namespace
 
 const Member* key_of_last_leader(const Situation& s) {
-  const auto& term = s.cluster->term;
   const auto known = s.f.known_members.find(last_leader(s));
-  if (known == s.f.known_members.end()) return nullptr;
-  const bool moved = term.holder == known->first && !term.conn_url.empty() &&
-                     known->second.conn_url != term.conn_url;
-  return moved ? nullptr : &known->second;
+  return known == s.f.known_members.end() ? nullptr : &known->second;
 }
 
 std::optional<AskLastPrimary> last_primary(const Situation& s) {
@@ -110,10 +87,6 @@ std::optional<AskLastPrimary> last_primary(const Situation& s) {
       s.mem.last_leader.empty() || (s.node->streaming && !released && !term.conn_url.empty());
   const bool followed =
       upstream_counts && may_be_newer && s.id.tags.replicatefrom.empty() && follows_another(s);
-  // The grant has our name, but this agent did not get it. So another machine may have led under
-  // this name, even with our address: a clone has the same configuration.
-  if (!released && last == s.id.node && is_grant_of_other_run(s))
-    return AskLastPrimary{.conn_url = term.conn_url, .member = last, .followed = followed};
   if (has_just_released(s) || last == s.id.node)
     return followed ? std::optional(AskLastPrimary{}) : std::nullopt;
   AskLastPrimary question{.member = last};
@@ -197,10 +170,7 @@ bool server_has_outlived(Inquiry& s) {
     // The refusal may be from the server that ours follows. The agent of the last recorded leader
     // knows nothing about that server.
     const bool denied = !question->followed && agents_denial(s) != nullptr;
-    // At our own address, the refusal is probably from our own server.
-    const bool ours = !question->followed && question->member == s.id.node &&
-                      question->conn_url == conn_url(s.id, s.f) && !others_stream_elsewhere(s);
-    if (s.id.plant.no_refusal_check || denied || ours) return false;
+    if (s.id.plant.no_refusal_check || denied) return false;
     if (seems_frozen(s))
       return s.say(
           "not taking the lock yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This "
@@ -235,11 +205,7 @@ bool server_has_outlived(Inquiry& s) {
 bool leader_was_paused(Inquiry& s) {
   const auto& last = last_leader(s);
   if (!s.unlocked || s.paused || s.standby != nullptr || s.id.plant.no_pause_wait) return false;
-  // Our name does not show that this machine has led: the grant may have another address.
-  const auto& term = s.cluster->term;
-  const bool elsewhere = is_grant_of_other_run(s) && term.conn_url != conn_url(s.id, s.f);
-  if (last == s.id.node && !elsewhere) return false;
-  if (!lost_in_pause(s) || term.released_by(last) || is_renamed_replica(s)) return false;
+  if (last == s.id.node || !lost_in_pause(s) || s.cluster->term.released_by(last)) return false;
   // A request from the time when this leader held the lock does not say that its server is stopped.
   const bool by_hand = s.named_in_failover() && s.request.led_by != last;
   const auto* denial = agents_denial(s);

@@ -10,9 +10,7 @@ bool awaits_roles_after_pause(Inquiry& s);
 bool member_was_promoted(Inquiry& s);
 
 // ---- last_leader.cpp
-// Returns the last leader's member key. Null: there is none, or it has another address than the
-// leader had when it was granted the lock. Then a new machine may have taken the name, while the
-// old server still runs.
+// Returns the last leader's member key, even if it has expired. Null: this node has seen none.
 const Member* key_of_last_leader(const Situation& s);
 // Returns the question whether the last leader's PostgreSQL is still a primary. That server might
 // have outlived its agent and its guard, and still accept writes. An empty address means the server
