@@ -196,27 +196,6 @@ TEST_CASE("decide: keeping and losing the lock") {
        },
        "rebind-lock",
        {"acquire-lock rebind term=3"}},
-      {"a primary that a service has started does not use the lock of an earlier run",
-       [](Case& c) {
-         c.i_lead();
-         c.lead("n1", "s0");
-         c.facts.lock_granted = {};
-         c.memory.was_primary = false;
-         c.facts.node->never_led = true;
-       },
-       "rebind-lock",
-       {"kill-server: it was started without this agent"}},
-      {"the lock of an earlier run is not taken while such a primary stops",
-       [](Case& c) {
-         c.i_lead();
-         c.lead("n1", "s0");
-         c.facts.lock_granted = {};
-         c.memory.was_primary = false;
-         c.node().process = NodeView::Process::stopping;
-         c.task(ha::TaskKind::stop);
-       },
-       "task-running",
-       {}},
       {"a primary that a service has started does not take a free lock",
        [](Case& c) {
          c.i_lead();

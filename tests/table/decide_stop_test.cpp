@@ -187,19 +187,6 @@ TEST_CASE("decide: an agent is told to stop, and knows no lease of its primary")
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "lease-unknown");
 }
 
-TEST_CASE("decide: in pause a new agent tries to take its expired lock before it exits") {
-  auto c = healthy();
-  c.i_lead();
-  c.config().pause = true;
-  c.cluster().leader.reset();
-  c.memory.was_primary = false;
-  c.memory.started_at = c.memory.unlocked_since = t0;
-  c.facts.stop_requested = true;
-  CHECK(effect_of<ha::Exit>(ha::decide(c.id, c.facts, c.memory)) == nullptr);
-  c.memory.started_at = t0 - 1min;
-  CHECK(effect_of<ha::Exit>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-}
-
 TEST_CASE("decide: a replica that hangs") {
   // The server has hung for an hour, and no node has led for `time`.
   const auto hangs = [](Case& c, Duration time) {

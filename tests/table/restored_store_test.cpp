@@ -303,16 +303,6 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "leader-of-before",
        {}},
-      {"a replica that a restored store names takes no new grant in pause (70133)",
-       [](Case& c) {
-         c.lead("n1", "s0");
-         c.facts.lock_granted = dcs::Version{};
-         c.memory.restored_at = t0 - 1s;
-         c.config().synchronous_mode = true;
-         c.config().pause = true;
-       },
-       "give-back",
-       {"release-lock "}},
       {"a synchronous standby leads although a person has promoted another member",
        [](Case& c) {
          forgets_promotion(c);
@@ -393,27 +383,6 @@ TEST_CASE("decide: in a restored store only a request that has appeared since th
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
 
-TEST_CASE("decide: a named standby that has just started asks whether the store was restored") {
-  auto c = healthy();
-  c.config().synchronous_mode = true;
-  c.cluster().sync.leader = NodeName("n2");
-  c.cluster().sync.voters = {NodeName("n1"), NodeName("n3")};
-  c.cluster().sync.version = {20, 20};
-  c.nobody_leads();
-  c.node().streaming = false;
-  c.unreachable("n2");
-  c.request("", "n1");
-  c.cluster().failover.led_by = NodeName("n2");
-  const auto takes_lock = [&c] {
-    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
-  };
-  CHECK_FALSE(takes_lock());
-  c.answered("n3", 5000).sync_read = {20, 20};
-  CHECK(takes_lock());
-  c.answered("n3", 5000).sync_read = {20, 30};
-  CHECK_FALSE(takes_lock());
-}
-
 TEST_CASE("decide: no replica is promoted beside a primary that the backup lacks") {
   auto c = healthy();
   c.nobody_leads();
@@ -461,26 +430,7 @@ TEST_CASE("decide: a named candidate gives way to a newer timeline that the stor
   auto c = healthy();
   c.nobody_leads();
   c.request("", "n1");
-  SUBCASE("it has not recognised a restore") {
-    c.memory.was_cut_off = true;
-  }
-  SUBCASE("it has recognised a restore") {
-    c.memory.restored_at = t0 - 1min;
-  }
-  SUBCASE("it has streamed, and the request was made under the backup's lock") {
-    c.cluster().failover.led_by = NodeName("n2");
-    c.facts.has_streamed = true;
-  }
-  SUBCASE("it has just started, and only `failsafe` lists the member") {
-    const NodeName name("n3");
-    c.facts.has_streamed = false;
-    c.memory.last_leader = {};
-    c.say_failsafe_mode();
-    c.cluster().failsafe.emplace();
-    for (const auto& one : c.cluster().members) (*c.cluster().failsafe)[one.name] = one.api_url;
-    c.facts.known_members.erase(name);
-    std::erase_if(c.cluster().members, [&](const Member& one) { return one.name == name; });
-  }
+  c.memory.restored_at = t0 - 1min;
   c.answered("n2", 900);
   auto& member = c.answered("n3", 900);
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);

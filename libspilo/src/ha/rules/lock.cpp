@@ -121,19 +121,6 @@ bool system_id_mismatch(Plan& plan) {
   return plan.say("{}", why);
 }
 
-// The lock may have expired before the pause was recorded. The replicas would then not wait for
-// this primary after the pause. So an agent that has just started tries to take the lock before it
-// exits.
-bool adopts_before_exit(Plan& plan) {
-  if (!plan.unlocked || !plan.writable) return false;
-  const auto& term = plan.cluster->term;
-  const bool unrecorded =
-      term.holder == plan.id.node && !term.released && plan.cluster->status.paused != plan.id.node;
-  if (!unrecorded || !plan.waits_until(plan.mem.started_at + plan.t.retry_timeout)) return false;
-  if (plan.f.node_current() && (system_id_mismatch(plan) || adopt_primary(plan))) return true;
-  return plan.say("stopping; first taking the lock, to record the pause");
-}
-
 bool rebind_lock(Plan& plan) {
   if (!plan.lock_mine || plan.busy(InFlight::release)) return false;
   const auto& held = *plan.cluster->leader;
@@ -147,25 +134,6 @@ bool rebind_lock(Plan& plan) {
   const bool known = !plan.lock_is_old() && !plan.restored;
   if (held.session == plan.f.session && known && !release_may_follow) return false;
   if (!plan.is_initialized()) return false;
-  // The grant writes to `sync` that this node has every commit. A node that led at the time of the
-  // backup may lack later ones. In pause it gives the lock back, unless it still runs as a primary.
-  if (plan.paused && plan.restored && plan.lock_is_old() && !plan.writable) return false;
-  // A running primary shows that no other node has led only if an agent has led with this server. A
-  // service may have started it at boot, and the lock may be from a backup. Once the server is
-  // down, lock_of_before() asks the other members.
-  const bool has_led = plan.mem.was_primary || plan.f.guard_deadline != TimePoint{} ||
-                       plan.cluster->status.paused == plan.id.node;
-  const bool found = plan.lock_is_old() && plan.writable && !plan.paused && !has_led;
-  // A server that is stopping no longer tells when it was started.
-  const bool stops =
-      plan.task_running(TaskKind::stop) || plan.node->process == NodeView::Process::stopping;
-  if (found && (stops || (plan.node->never_led && plan.f.task))) return false;
-  if (found && plan.node->process == NodeView::Process::starting)
-    return plan.say("the lock names this node: waiting until PostgreSQL tells when it was started");
-  if (found && plan.node->never_led) {
-    stop_or_kill(plan, "it was started without this agent");
-    return plan.say("stopping PostgreSQL: it was started without a lease");
-  }
   // A request for the lock needs a session and a new read. While reads fail, the members' promises
   // can last for long. So let the later rules handle a server that hangs, stops or has crashed.
   const bool can_ask = !plan.f.session.empty() && plan.lock_view_current();
@@ -192,7 +160,6 @@ bool stop_paused(Plan& plan) {
   if (needs_lock && (system_id_mismatch(plan) || rebind_lock(plan))) return true;
   if (!plan.unfenced() && (plan.f.store_answers || plan.deadline || lacks_deadline(plan)))
     return plan.say("stopping; first telling the cluster that this leader knows of the pause");
-  if (adopts_before_exit(plan)) return true;
   plan.emit(Exit{.status = 0, .why = "told to stop while paused", .end_session = false});
   return plan.say(
       "stopping; the cluster is paused, so PostgreSQL and the lock are left as they are");

@@ -18,13 +18,8 @@ bool newer_copy_left(Plan& plan) {
   // If this server may have a history of its own since a loss of the store, a higher timeline
   // number does not mean newer data. All members keep their data until an operator decides.
   if (data::parted_before_loss(plan)) return false;
-  // An emptied or restored store does not know the newest timeline, so ask the members. An agent
-  // may not recognise a restore, so ask before a failover, unless the leader has just handed over.
-  const bool handed_over =
-      !plan.request.led_by.empty() && plan.f.has_streamed && data::has_whole_log(plan);
-  const bool unsure = plan.mem.was_cut_off || (plan.named_in_failover() && !handed_over);
-  const bool forgotten =
-      (store::store_is_blank(plan) || plan.restored || unsure) && data::timelines_count(plan);
+  // An emptied or restored store does not know the newest timeline, so ask the members.
+  const bool forgotten = store::must_hear_all(plan) && data::timelines_count(plan);
   if (!data::on_old_timeline(plan) && !forgotten) return false;
   // Ignore answers from before the request: a starting server might not have told its timeline.
   const auto since = std::max(round_began(plan), plan.mem.request_seen_at);
@@ -56,21 +51,6 @@ bool newer_copy_left(Plan& plan) {
   }
   return !probes.waiting_for.empty() &&
          plan.say("named to lead; asking {} whether it is on a newer timeline",
-                  probes.waiting_for.str());
-}
-
-// A standby that failed at the time of the store's backup can't recognise a restore. Another member
-// reports the restore in `sync` only once the lock is free, and that write may come too late. So a
-// candidate that has not streamed since its agent's start asks the members itself.
-bool asks_about_restore(Plan& plan) {
-  if (!plan.synchronous || plan.f.has_streamed) return false;
-  const auto probes = probe_all(plan, round_began(plan));
-  for (const auto* peer : probes.answers)
-    if (!peer->reachable || peer->lsn > plan.node->last_lsn())
-      store::note_newer_sync(plan, plan.memory, *peer);
-  if (store::doubts_sync(plan, plan.memory)) return true;
-  return !probes.waiting_for.empty() &&
-         plan.say("named to lead; asking {} whether the store was restored from a backup",
                   probes.waiting_for.str());
 }
 
@@ -161,7 +141,6 @@ bool race_as_candidate(Plan& plan) {
   const bool had_leader = !request.leader.empty() || !request.led_by.empty();
   const bool keeps_data = keeps_data_beside_leader(plan);
   if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
-  if (had_leader && !keeps_data && asks_about_restore(plan)) return true;
   if (!keeps_data && may_lag_behind_others(plan)) return true;
   if (data::timeline_too_old(plan))
     return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
