@@ -79,8 +79,12 @@ std::uint64_t Nemesis::strike_until(TimePoint end) {
       if (chosen < weight) {
         // Some faults have several steps, and let time pass. The phase is longer by that time.
         const auto began = world_.now();
-        (this->*action)();
-        end += world_.now() - began;
+        bool goes_on = true;
+        if (strikes_alone(action))
+          goes_on = strike_alone(action);
+        else
+          (this->*action)();
+        end = goes_on ? end + (world_.now() - began) : began;
         ++count;
         break;
       }

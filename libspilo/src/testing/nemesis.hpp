@@ -27,6 +27,11 @@ class Nemesis {
  private:
   using Action = void (Nemesis::*)();
   void add(unsigned weight, Action action);
+  // Whether this fault breaks the assumption about the store or about names. Nothing is promised if
+  // another fault comes on top of it. The search for a planted mistake still combines all faults.
+  bool strikes_alone(Action action) const;
+  // Ends all other faults first. Returns false if the cluster does not recover without an operator.
+  bool strike_alone(Action action);
   // Chooses the host for a fault. About half of the faults hit the leader, because they do the most
   // harm there.
   std::size_t victim();

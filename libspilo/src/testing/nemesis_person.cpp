@@ -29,6 +29,25 @@ std::optional<std::size_t> Nemesis::prepare_work() {
   return (*cluster_.leader() + 1 + rng_.below(cluster_.size() - 1)) % cluster_.size();
 }
 
+bool Nemesis::strikes_alone(Action action) const {
+  const Action mistakes[] = {&Nemesis::wipe_store,
+                             &Nemesis::replace_store,
+                             &Nemesis::restore_store,
+                             &Nemesis::restore_cold,
+                             &Nemesis::blackout,
+                             &Nemesis::delete_key,
+                             &Nemesis::spoil_key,
+                             &Nemesis::add_namesake};
+  return plan_.plant == Plant::none && std::ranges::count(mistakes, action) > 0;
+}
+
+bool Nemesis::strike_alone(Action action) {
+  if (!prepare_work()) return true;
+  (this->*action)();
+  world_.run_for(plan_.fault_length_max + ttl() * 2 + seconds(5));
+  return cluster_.run_until_healthy(ttl() * 4);
+}
+
 // Does what `spiloctl pause --wait` does.
 bool Nemesis::pause_and_wait() {
   say("pauses the cluster");
