@@ -24,24 +24,6 @@ TEST_CASE("decide: a standby cluster has a leader, and no primary") {
        i_lead_it,
        "standby-leader",
        {}},
-      {"a new member of a standby cluster does not race while the key config is damaged",
-       [](Case& c) {
-         c.nobody_leads();
-         c.cluster().term.follows_outside = true;
-         c.cluster().config.reset();
-         c.facts.config_damaged = true;
-         c.memory.damage_told = c.cluster().config_version;
-       },
-       "race-unconfigured",
-       {}},
-      {"a member that has missed the demotion does not race while the key config is deleted",
-       [](Case& c) {
-         c.nobody_leads();
-         c.cluster().term.follows_outside = true;
-         c.cluster().config_version = dcs::Version{};
-       },
-       "race-unconfigured",
-       {}},
       {"the leader of a standby cluster goes on without the store because it accepts no writes",
        [](Case& c) {
          i_lead_it(c);

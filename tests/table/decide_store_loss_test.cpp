@@ -52,24 +52,6 @@ TEST_CASE("decide: a primary says that its claim waits for its member key") {
   CHECK_MESSAGE(summary.find("member key") != std::string::npos, summary);
 }
 
-TEST_CASE("decide: in an emptied store a member that has missed the promotion does not race") {
-  auto c = healthy();
-  first_back(c);
-  c.id.bootstrap_dcs = *json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})");
-  c.node().remembered.members = {NodeName("n2")};
-  is_back(c, "n2");
-  auto& peer = c.answered("n2", 900);
-  peer.home = "home of n2";
-  const auto races = [&] {
-    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
-  };
-  CHECK(races());
-  peer.timeline = TimelineId{4};
-  CHECK_FALSE(races());
-  peer.standby_read = {9, 9};  // that member has its timeline from the external server
-  CHECK(races());
-}
-
 TEST_CASE("decide: a standby cluster waits only for the members that it had under its own scope") {
   auto c = healthy();
   first_back(c);

@@ -37,45 +37,19 @@ void restore_standby_cluster(Case& c) {
 
 }  // namespace
 
-TEST_CASE("machine: a member repeats a promotion until the restored store has a new grant") {
+TEST_CASE("machine: a backup from before the promotion does not demote the running primary") {
   auto c = healthy();
+  c.i_lead();
+  c.cluster().status_version = {7, 50};
   Agent agent(c);
   restore_standby_cluster(c);
-  CHECK(agent.read().memory().repeats_promotion);
+  CHECK_FALSE(agent.read().facts().cluster->config->standby_cluster);
+  // The primary has taken its lock again, and the store still has the old configuration.
   c.cluster().term.number += 2;
+  c.cluster().term.follows_outside = false;
   ++c.cluster().leader->version.count;
-  CHECK_FALSE(agent.read().memory().repeats_promotion);
-}
-
-TEST_CASE("decide: a member announces a repeated promotion before it writes the configuration") {
-  auto c = healthy();
-  c.say_failsafe_mode();
-  c.memory.restored_at = t0 - 1s;
-  c.memory.restored_config = c.cluster().config_version;
-  c.memory.repeats_promotion = true;
-  const auto first = ha::decide(c.id, c.facts, c.memory);
-  CHECK(first.memory.published.repeats_promotion);
-  CHECK(effect_of<ha::WriteKey>(first) == nullptr);
-  c.cluster().members[0].repeats_promotion = true;
-  CHECK(effect_of<ha::WriteKey>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
-}
-
-TEST_CASE("machine: a standby leader is promoted by an operator but not by a repeated promotion") {
-  for (const bool repeated : {true, false}) {
-    CAPTURE(repeated);
-    auto c = healthy();
-    i_lead_it(c);
-    Agent agent(c);
-    c.config() = DynamicConfig{};
-    ++c.cluster().config_version.count;
-    c.cluster().members[1].repeats_promotion = repeated;
-    const auto& memory = agent.read().memory();
-    c.memory.restored_at = memory.restored_at;
-    c.memory.restored_leader = memory.restored_leader;
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    CHECK(decision.rule == (repeated ? "lock-of-before" : "promote"));
-    CHECK((effect_of<ha::ReleaseLock>(decision) != nullptr) == repeated);
-  }
+  CHECK(agent.read().memory().restored_at == TimePoint{});
+  CHECK_FALSE(agent.read().facts().cluster->config->standby_cluster);
 }
 
 TEST_CASE("machine: a promoted site does not measure its lag against a restored standby leader") {
@@ -97,17 +71,6 @@ TEST_CASE("machine: a restarted agent also ignores the position of a restored st
   c.cluster().status.optime = Lsn{100'000'000};
   Agent agent(c);
   CHECK(agent.read().facts().cluster->status.optime == c.node().last_lsn());
-}
-
-TEST_CASE("decide: a member that has missed a promotion does not race with a higher timeline") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.cluster().term.follows_outside = true;
-  c.node().timeline = TimelineId{7};
-  c.node().streaming = false;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule != "race-behind");
-  c.cluster().members[2].repeats_promotion = true;
-  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-behind");
 }
 
 TEST_CASE("decide: a stream from a forgotten primary does not end the protection of its commits") {
@@ -137,28 +100,4 @@ TEST_CASE("decide: a replica of a standby leader notes its kept commits for the 
   c.memory.store_went_back = true;
   c.memory.own_history = ha::OwnHistory{.what = "timeline 6", .compared_at = t0 - 1s};
   CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.origin != c.cluster().term.origin);
-}
-
-TEST_CASE("decide: a named member says that a higher timeline may be the other site's") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.node().streaming = false;
-  c.config().check_timeline = true;
-  c.cluster().term.timeline = TimelineId{7};
-  c.cluster().failover.candidate = c.id.node;
-  c.memory.repeats_promotion = true;
-  c.answered("n2", 1000).timeline = TimelineId{7};
-  c.answered("n3", 1000);
-  CHECK(ha::decide(c.id, c.facts, c.memory).summary.find("n2 has missed") != std::string::npos);
-}
-
-TEST_CASE("decide: a grant to a standby leader requires the configuration that it has read") {
-  auto c = healthy();
-  i_lead_it(c);
-  c.cluster().leader->session = SessionId("s0");
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  const auto* grant = effect_of<ha::AcquireLock>(decision);
-  REQUIRE(grant != nullptr);
-  CHECK(grant->config.empty());
-  CHECK(grant->config_version == c.cluster().config_version);
 }

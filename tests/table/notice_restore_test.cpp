@@ -105,7 +105,6 @@ TEST_CASE("machine: the ttl from before a restore counts although the store show
     return machine.memory().ttl_before_restore;
   };
   CHECK(read(t0 + 1s) == ttl * 4);
-  // A member that was down when the ttl was raised writes the configuration that it knows.
   old.config_version = {11, 12};
   CHECK(read(t0 + 2s) == ttl * 4);
   CHECK(machine.facts().cluster->config->timing.ttl == ttl);
@@ -222,60 +221,78 @@ TEST_CASE("machine: a standby leader that keeps its lock ends the doubt about a 
   }
 }
 
-TEST_CASE("machine: an agent that starts after a restore does not switch synchronous_mode off") {
+TEST_CASE("machine: a restored store does not weaken the synchronous mode") {
+  const auto strict = *json::parse(
+      R"({"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2})");
+  for (const char* key : {"synchronous_mode", "synchronous_mode_strict", "synchronous_node_count"})
+    for (const bool agent_runs : {true, false}) {
+      CAPTURE(key);
+      CAPTURE(agent_runs);
+      auto c = healthy();
+      c.nobody_leads();
+      c.cluster().status_version = {7, 50};
+      c.node().remembered.newest_grant = c.cluster().term.number;
+      c.id.last_config = strict;
+      c.config() = *parse_dynamic_config(strict);
+      ha::Machine machine(c.id);
+      if (agent_runs) look(machine, c, t0 - 1s);
+      const auto store = [&](const json::Value& document, TimePoint at) {
+        c.config() = *parse_dynamic_config(document);
+        ++c.cluster().config_version.count;
+        return look(machine, c, at);
+      };
+      auto backup = strict;
+      backup.erase(key);
+      --c.cluster().term.number;
+      const auto waits = store(backup, t0);
+      CHECK(waits.rule == "race-unconfigured");
+      CHECK(waits.summary.find("--replace DATA_DIR/patroni.dynamic.json") != std::string::npos);
+      CHECK_FALSE(machine.facts().in_flight.contains(ha::InFlight::config));
+      // Another change is merged into the backup's configuration, and confirms nothing.
+      CHECK(store(backup.set("loop_wait", 1), t0 + 1s).rule == "race-unconfigured");
+      CHECK(machine.facts().cluster->config->document == strict);
+      CHECK(store(strict, t0 + 2s).rule != "race-unconfigured");
+      CHECK(store(backup, t0 + 3s).rule != "race-unconfigured");
+      CHECK(machine.facts().cluster->config->document == backup);
+    }
+}
+
+TEST_CASE("machine: other settings of a restored store apply, and so does a stricter mode") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;
   c.id.last_config = json::Value::object().set("ttl", 60);
   c.config() = *parse_dynamic_config(json::Value::object().set("synchronous_mode", "quorum"));
   ha::Machine machine(c.id);
   look(machine, c, t0);
-  CHECK(machine.facts().cluster->config->timing.ttl == 60s);
-  CHECK(machine.facts().cluster->config->quorum_mode);
+  CHECK(machine.memory().restored_at != TimePoint{});
+  CHECK(machine.facts().cluster->config->document == c.config().document);
 }
 
-TEST_CASE("machine: an agent that starts after a restore keeps the stricter synchronous settings") {
-  const auto lax = *json::parse(R"({"synchronous_mode": true})");
-  const auto strict = *json::parse(
-      R"({"synchronous_mode": true, "synchronous_mode_strict": true, "synchronous_node_count": 2})");
-  for (const auto& [saved, stored] : {std::pair(lax, strict), std::pair(strict, lax)}) {
-    auto c = healthy();
-    c.node().remembered.newest_grant = c.cluster().term.number + 1;
-    c.id.last_config = saved;
-    c.config() = *parse_dynamic_config(stored);
-    ha::Machine machine(c.id);
-    look(machine, c, t0);
-    CHECK(machine.facts().cluster->config->synchronous_mode_strict);
-    CHECK(machine.facts().cluster->config->synchronous_node_count == 2);
-  }
-}
-
-TEST_CASE("machine: after a restore a member's late write does not switch synchronous_mode off") {
+TEST_CASE("machine: an order to follow a site counts if it was given before the agents started") {
   auto c = healthy();
   c.node().remembered.newest_grant = c.cluster().term.number + 1;
+  c.node().remembered.led_itself = true;
   c.id.last_config = json::Value::object().set("synchronous_mode", true);
+  c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster": {"host": "b"}})"));
   ha::Machine machine(c.id);
   look(machine, c, t0);
-  c.config() = *parse_dynamic_config(json::Value::object().set("ttl", 60));
-  c.cluster().config_version = {900, 900};
-  look(machine, c, t0 + 1s);
-  CHECK(machine.facts().cluster->config->timing.ttl == 60s);
+  CHECK(machine.facts().cluster->config->standby_cluster);
   CHECK(machine.facts().cluster->config->synchronous_mode);
 }
 
-TEST_CASE("machine: an agent that starts keeps the configuration that a Patroni leader has used") {
+TEST_CASE("machine: a primary keeps its mode after a new grant in a restored store") {
   auto c = healthy();
-  c.node().remembered.newest_grant = c.cluster().term.number + 1;
-  c.id.last_config = json::Value::object().set("ttl", 60);
-  c.cluster().term.ttl = 10s;
-  const auto writes_config = [&c](const char* home) {
-    c.cluster().members[1].home = home;
-    ha::Machine machine(c.id);
-    look(machine, c, t0);
-    CHECK(machine.memory().restored_at != TimePoint{});
-    return machine.facts().in_flight.contains(ha::InFlight::config);
-  };
-  CHECK(writes_config("its@boot"));
-  CHECK_FALSE(writes_config(""));
+  c.i_lead();
+  c.node().remembered.newest_grant = c.cluster().term.number;
+  c.node().remembered.config = {11, 12};
+  c.id.last_config = json::Value::object().set("synchronous_mode", true);
+  ++c.cluster().term.number;
+  c.cluster().config_version = {11, 11};
+  ha::Machine machine(c.id);
+  look(machine, c, t0);
+  CHECK(machine.facts().cluster->config->synchronous_mode);
+  CHECK(machine.memory().remembered.config == c.node().remembered.config);
+  CHECK(machine.memory().published.configuration_problem.find("--replace") != std::string::npos);
 }
 
 // Its grants of the lock begin again with 1.
@@ -307,6 +324,7 @@ TEST_CASE("machine: a cluster that was created again from a backup is no restore
 
 TEST_CASE("machine: a restored store does not change which site has the primary") {
   auto c = healthy();
+  c.cluster().status_version = {7, 50};
   const auto current = [&c] {
     auto view = c.cluster();
     auto document = json::Value::object();
@@ -329,8 +347,7 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
     CAPTURE(decision.summary);
     REQUIRE(order != nullptr);
     CHECK(order->next.follows_outside);
-    CHECK(order->config.find("10.9.9.9") != std::string::npos);
-    CHECK(order->config_version == old.config_version);
+    CHECK(machine.facts().cluster->config->standby_cluster);
   };
   const auto started = [&](const ha::Identity& id) {
     ha::Machine machine(id);
@@ -347,11 +364,12 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
   }
   SUBCASE("while its agents are down") {
     c.node().remembered.newest_grant = 3;
+    c.node().remembered.led_itself = false;
     c.id.last_config = current.config->document;
     auto machine = started(c.id);
     takes_lock(machine, t0 + 20ms);
   }
-  SUBCASE("although another member has written the configuration back before this agent starts") {
+  SUBCASE("although an operator has written the configuration back before this agent starts") {
     c.node().remembered.newest_grant = 3;
     c.node().remembered.led_itself = false;
     c.id.last_config = current.config->document;
@@ -373,26 +391,6 @@ TEST_CASE("machine: a restored store does not change which site has the primary"
     CHECK(decision.rule != "leader-of-before");
     CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
   }
-  SUBCASE("although a member that has missed the demotion writes its configuration back") {
-    auto machine = started(c.id);
-    auto view = current;
-    view.read_started = t0 + 10ms;
-    machine.step(t0 + 11ms, WallTime{}, ha::ClusterRead{view});
-    view = old;
-    view.leader.reset();
-    view.read_started = t0 + 20ms;
-    machine.step(t0 + 21ms, WallTime{}, ha::ClusterRead{view});
-    CHECK(machine.facts().cluster->config->standby_cluster);
-    auto stale = json::Value::object();
-    stale.set("check_timeline", false);
-    view.config = parse_dynamic_config(stale);
-    view.config_version = {11, 15};
-    view.read_started = t0 + 30ms;
-    machine.step(t0 + 31ms, WallTime{}, ha::ClusterRead{view});
-    CHECK(machine.facts().cluster->config->standby_cluster);
-    CHECK_FALSE(machine.facts().cluster->config->check_timeline);  // other changes apply
-    CHECK(machine.memory().restored_config == view.config_version);
-  }
 }
 
 TEST_CASE("machine: the leader's pause outlives a store that is first empty, then restored") {
@@ -413,6 +411,7 @@ TEST_CASE("machine: an agent that starts on an empty store keeps its configurati
   c.id.last_config.set("standby_cluster", json::Value::object().set("host", "other"));
   c.node().remembered.newest_grant = c.cluster().term.number + 1;
   c.node().remembered.led_itself = false;
+  c.cluster().status_version = {7, 50};
   const auto backup = std::exchange(c.cluster(), ClusterView{});
   ha::Machine machine(c.id);
   look(machine, c, t0);

@@ -552,38 +552,6 @@ TEST_CASE(
   CHECK(c.memory.restored_at == c.facts.now);
 }
 
-TEST_CASE("decide: a replica does not race if a member has read a later order to follow a site") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.cluster().config_version = {9, 9};
-  const auto races_after = [&](const std::string& count) {
-    const auto body =
-        R"({"role":"standby_leader","state":"running","timeline":2,)"
-        R"("xlog":{"received_location":900},"spilo":{"standby_era":9,"standby_count":)" +
-        count + "}}";
-    auto& peer = c.facts.peers[NodeName("n3")] = codec::parse_peer_status(NodeName("n3"), body);
-    peer.asked_at = t0;
-    return effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr;
-  };
-  CHECK(races_after("8"));  // that member has missed `promote-cluster`
-  CHECK_FALSE(races_after("12"));
-
-  // The store has lost its configuration, so the version that this node remembers counts.
-  c.memory.remembered.newest_grant = 3;
-  c.memory.remembered.config = {9, 9};
-  c.cluster().config_version = {};
-  CHECK(races_after("8"));
-  CHECK_FALSE(races_after("12"));
-
-  // This node has written its old configuration into a restored store.
-  c.memory.restored_at = t0 - 1min;
-  c.answered("n2", 900);
-  c.cluster().config_version = {9, 20};
-  CHECK(races_after("8"));
-  CHECK_FALSE(races_after("12"));
-}
-
 TEST_CASE("decide: a `sync` that was deleted with synchronous mode shows no restore") {
   auto c = healthy();
   c.nobody_leads();

@@ -521,35 +521,6 @@ TEST_CASE("targets are taken apart") {
   CHECK(Target("/").first_segment().empty());
 }
 
-TEST_CASE("a node that does not read the store tells that its site follows another one") {
-  auto status = node("n2", NodeView::Role::replica);
-  const auto told = [&] {
-    const auto body = json::dump(patroni_json(status, now));
-    return codec::parse_peer_status(NodeName("n2"), body).standby_read;
-  };
-  const dcs::Version version{3, 12};
-  const auto document = *json::parse(R"({"standby_cluster":{"host":"b"}})");
-  status.cluster->config_version = version;
-  status.read_failed = true;
-  CHECK(told() == dcs::Version{});
-  status.cluster->config = parse_dynamic_config(document);
-  CHECK(told() == version);
-  status.read_failed = false;
-  CHECK(told() == dcs::Version{});
-
-  // The agent has restarted without the store.
-  status.store_answers = false;
-  status.cluster.reset();
-  status.identity.last_config = document;
-  status.node->remembered.config = version;
-  CHECK(told() == version);
-
-  // The store answers again, but has lost all its keys.
-  status.store_answers = true;
-  status.cluster = ClusterView{};
-  CHECK(told() == version);
-}
-
 TEST_CASE("status board: listeners come and go while they are called") {
   StatusBoard board;
   int calls = 0;

@@ -90,8 +90,7 @@ void add(Update& u, ClusterRead& event) {
   lease::note_claim(u, view);
 
   const auto found = store::compare_read(u, view);
-  // PostgreSQL may have been configured with the values from before the restore.
-  if (found.restore_ended) forget_applied_config(u);
+  if (found.reconfigure) forget_applied_config(u);
   if (found.went_back) {
     forget_published(u);
     forget_status(u);

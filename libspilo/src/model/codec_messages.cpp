@@ -105,7 +105,6 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
       return static_cast<std::uint64_t>(own->get_int(name).value_or(0));
     };
     out.sync_read = {number("sync_era"), number("sync_count")};
-    out.standby_read = {number("standby_era"), number("standby_count")};
     out.unrecorded = unrecorded_in(*own);
   }
   const auto* wal = parsed->find("wal");

@@ -5,22 +5,6 @@
 namespace spilo {
 namespace {
 
-// Whether the store had a configuration at this agent's last read. An emptied store has none.
-bool found_config(const PublicStatus& status) {
-  return status.cluster && status.cluster->config_version != dcs::Version{};
-}
-
-// Returns the version of this node's last configuration if that has `standby_cluster`, otherwise zero.
-// An agent that has read no configuration since its start knows both from its data directory.
-dcs::Version standby_version(const PublicStatus& status) {
-  const bool has_read = status.cluster && status.cluster->config;
-  const auto config =
-      has_read ? status.cluster->config : parse_dynamic_config(status.identity.last_config);
-  if (!config || !config->standby_cluster) return {};
-  if (found_config(status)) return status.cluster->config_version;
-  return status.node ? status.node->remembered.config : dcs::Version{};
-}
-
 // Returns a version of `sync` that the store may have lost, otherwise zero. An agent that has recognised a
 // restore reports the version in its notes, until `sync` tells the other members: see tell_restored().
 dcs::Version sync_version(const PublicStatus& status) {
@@ -36,9 +20,6 @@ dcs::Version sync_version(const PublicStatus& status) {
 void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (const auto read = sync_version(status); read != dcs::Version{})
     out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
-  const bool reads = status.store_answers && !status.read_failed && found_config(status);
-  if (const auto read = reads ? dcs::Version{} : standby_version(status); read != dcs::Version{})
-    out.set("standby_era", json::Value(read.era)).set("standby_count", json::Value(read.count));
   if (status.read_failed) out.set("read_failed", true);
   if (!status.node) return;
   const auto& node = *status.node;

@@ -125,9 +125,12 @@ void StandbyChecker::promotion_began(SimServer& server) {
   // configuration and recorded this in the key `term`. Until then a promotion is allowed.
   const auto term = truth_.dcs.peek(truth_.scope, keys::term);
   const bool follows = term && codec::parse_term(term->value).follows_outside;
-  if (since_ && truth_.world.now() > *since_ && server.in_recovery() && follows)
+  // A restored store can lack the order. Then only a member that has read the demotion knows of it.
+  const auto config = truth_.dcs.peek(truth_.scope, keys::config);
+  const bool ordered = !config || config->value.find("standby_cluster") != std::string::npos;
+  if (since_ && truth_.world.now() > *since_ && server.in_recovery() && follows && ordered)
     truth_.world.violation(fmt::format("standby cluster: {} is promoted", server.name()));
-  if (!follows && informed_.contains(server.data().copy))
+  if (!(follows && ordered) && informed_.contains(server.data().copy))
     truth_.world.violation(fmt::format(
         "standby cluster: {} is promoted, although it has read the demotion", server.name()));
 }

@@ -321,8 +321,8 @@ void Nemesis::restore_sync() {
   cluster_.configure("synchronous_mode", planned.synchronous_mode);
   cluster_.configure("synchronous_mode_strict", planned.synchronous_mode_strict);
   cluster_.configure("synchronous_node_count", std::int64_t{planned.synchronous_node_count});
-  // After a restore of the store, the nodes write the last configuration that they know. So an
-  // operator has to set the restored values again once a node leads.
+  // The operator may still write a member's configuration into a restored store. So set the planned
+  // values until a node leads.
   if (cluster_.truth().store_was_set_back && !cluster_.leader())
     world_.after(seconds(1), [this] { restore_sync(); });
 }

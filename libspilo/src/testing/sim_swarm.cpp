@@ -105,18 +105,35 @@ void resume(SimCluster& cluster) {
     cluster.world().trace("OPERATOR", "gives the cluster a primary of its own");
 }
 
-// After a restore of the store, a member can write `standby_cluster` back. The operator then has to
-// repeat the promotion.
-bool is_demoted_again(SimCluster& cluster) {
-  const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
-  return cluster.truth().store_was_set_back && view.config && view.config->standby_cluster;
+// Gives the command that a member names if it refuses the configuration of a restored store. Returns
+// true if a member has named it.
+bool write_config_back(SimCluster& cluster) {
+  for (std::size_t host = 0; host < cluster.size(); ++host) {
+    const auto view = parse_cluster(cluster.dcs().snapshot(cluster.scope()), TimePoint{});
+    const auto* member = view.member(NodeName(cluster.name(host)));
+    if (member == nullptr || member->configuration_problem.find("--replace") == std::string::npos)
+      continue;
+    cluster.world().trace("OPERATOR", "writes the configuration of " + cluster.name(host));
+    const auto saved = cluster.server(host).kept_config();
+    for (const char* key : {"standby_cluster",
+                            "synchronous_mode",
+                            "synchronous_mode_strict",
+                            "synchronous_node_count"})
+      cluster.configure(key, saved.find(key) != nullptr ? *saved.find(key) : json::Value());
+    return true;
+  }
+  return false;
 }
 
 bool recover(SimCluster& cluster, Duration limit) {
   const auto end = cluster.world().now() + limit;
   while (cluster.world().now() < end && cluster.world().violations().empty()) {
     resume(cluster);
-    if (cluster.run_until_healthy(seconds(5)) && !is_demoted_again(cluster)) return true;
+    const bool healthy = cluster.run_until_healthy(seconds(5));
+    if (write_config_back(cluster))
+      cluster.world().run_for(seconds(5));  // the members read it before the next command
+    else if (healthy)
+      return true;
     cure_foreign_data(cluster);
   }
   return false;

@@ -170,14 +170,6 @@ void request_grant(Plan& plan, const Basis& basis) {
   const auto* amended = std::get_if<Amended>(&basis);
   order.next = next_term(plan, order.losses.has_value(), amended != nullptr && amended->beside);
   order.sync = sync_with_grant(plan, order);
-  // A restored store has an older configuration than this node: see keep_configuration().
-  if (plan.restored && cluster.config && cluster.config->document.is_object()) {
-    order.config = json::dump(cluster.config->document);
-    order.config_version = cluster.config_version;
-  }
-  // A late grant to a standby leader must fail if a member has repeated a promotion in the
-  // meantime. This node would take that grant for the result of an election.
-  if (plan.standby != nullptr && !plan.writable) order.config_version = cluster.config_version;
   record_pause(plan, order);
   plan.emit_once(InFlight::acquire, std::move(order));
 }

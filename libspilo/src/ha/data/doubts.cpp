@@ -74,20 +74,6 @@ bool has_doubtful_data(Inquiry& s) {
       s.id.node.str());
 }
 
-// Whether this node has missed a promotion of this site. Its timeline is then the other site's, so
-// a higher number does not show newer data.
-bool member_repeats_promotion(Inquiry& s) {
-  if (s.standby == nullptr && s.cluster->term.follows_outside && !s.mem.repeats_promotion)
-    for (const auto& member : s.cluster->members)
-      if (member.repeats_promotion && member.name != s.id.node)
-        return s.say(
-            "not taking the lock: the store was restored from a backup, and {} knows of a later "
-            "promotion of this site. If no member takes the lock, stop this agent, and name the "
-            "last primary: `spiloctl failover --candidate NAME`",
-            member.name.str());
-  return false;
-}
-
 // A leader that stops in order stores the end of its log. If this node lacks a part of this log, it
 // waits: another member might have the whole log, or the leader itself might come back.
 bool leaves_lock_to_whole_log(Inquiry& s, Lsn leader_end) {
@@ -224,7 +210,6 @@ bool lags_behind(Inquiry& s) {
         "external server since. If no other member comes back, let this node lead: `spiloctl "
         "failover --candidate {}`",
         s.id.node.str());
-  if (member_repeats_promotion(s)) return true;
   if (is_outdated_backup(s) || branched_early(s))
     return s.say(
         "not taking the lock: the data of this node are from a backup, and lack WAL of the last "

@@ -122,7 +122,7 @@ void note_keys_of_store(const Situation& s,
   next.newest_grant = forgotten || !belongs ? last.newest_grant : term.number;
   next.elected = forgotten || !belongs ? last.elected : term.election.session;
   next.sync = forgotten ? last.sync : s.cluster->sync.version;
-  const bool has_config = !forgotten && s.cluster->config_version != dcs::Version{};
+  const bool has_config = !forgotten && s.cluster->config_version != s.mem.restored_config;
   next.config = has_config ? s.cluster->config_version : last.config;
 }
 

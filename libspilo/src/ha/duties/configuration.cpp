@@ -5,13 +5,6 @@
 namespace spilo::ha {
 namespace {
 
-// A standby leader can't distinguish this node's write of `config` from `promote-cluster`. So the
-// member key must first show the reason for that write: see hear_of_restore().
-bool must_announce_config(const Situation& s) {
-  const auto* key = s.cluster->member(s.id.node);
-  return s.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion);
-}
-
 // Passes a changed configuration to the Postgres port.
 void apply_cluster_config(Plan& plan) {
   const auto& cluster = *plan.cluster;
@@ -23,6 +16,10 @@ void apply_cluster_config(Plan& plan) {
         plan.id.scope.str())});
     plan.memory.damage_told = cluster.config_version;
   }
+  const bool refused = plan.mem.restored_config != dcs::Version{};
+  if (refused &&
+      std::exchange(plan.memory.damage_told, cluster.config_version) != cluster.config_version)
+    plan.emit(Warn{store::old_config_problem(plan)});
   if (cluster.config && stored && plan.mem.config_applied != cluster.config_version) {
     plan.emit(Configure{*cluster.config});
     plan.memory.config_applied = cluster.config_version;
@@ -58,25 +55,11 @@ void reload_server_when_due(Plan& plan) {
   }
 }
 
-// After a restore, the store has an old configuration from the backup. Replace it by the last
-// configuration that this node has read. Otherwise an operator's next change, however small,
-// would be merged into the old configuration, and all nodes would apply the old settings, too.
-void replace_restored_config(Plan& plan) {
-  const auto& config = plan.cluster->config;
-  const auto version = plan.cluster->config_version;
-  if (!plan.restored || version == dcs::Version{} || version != plan.mem.restored_config) return;
-  if (!config || !config->document.is_object() || !plan.f.store_answers) return;
-  // A grant writes the key, too, and requires the old version.
-  if (must_announce_config(plan) || plan.expects(InFlight::acquire)) return;
-  write(plan, InFlight::config, keys::config, json::dump(config->document), version);
-}
-
 }  // namespace
 
 void keep_config(Plan& plan) {
   apply_cluster_config(plan);
   reload_server_when_due(plan);
-  replace_restored_config(plan);
   const auto& cluster = *plan.cluster;
   const bool stored = cluster.config_version != dcs::Version{};
   // A new cluster starts with the configuration in its creator's file. If the store was emptied,
@@ -86,7 +69,8 @@ void keep_config(Plan& plan) {
   // If the configuration does not mention failsafe mode, it is on for libspilo, but off for
   // Patroni's nodes. So store that it is on.
   const bool untold = document.find("failsafe_mode") == nullptr;
-  const bool editable = cluster.config && cluster.unusable_config.is_null() && plan.f.store_answers;
+  const bool editable = cluster.config && cluster.unusable_config.is_null() &&
+                        plan.f.store_answers && plan.mem.restored_config == dcs::Version{};
   // `discard` applies to one demotion, which is complete once this leader streams. Remove it then:
   // an external server that is restored later can differ from this cluster at the same position.
   auto* section = document.find("standby_cluster");

@@ -131,7 +131,6 @@ Member member_of(const Situation& s) {
   if (s.disk_hangs()) me.disk_problem = s.disk_problem();
   me.unconfirmed = s.mem.unconfirmed;
   me.reaches = s.mem.reaches;
-  me.repeats_promotion = s.mem.repeats_promotion;
   // Only a replica reports this: the leader needs it to choose its synchronous standbys.
   me.unguarded = s.leader_other && lease::guard_missing(s);
   me.configuration_problem = member_warnings(s);

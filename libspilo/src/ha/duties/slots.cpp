@@ -330,7 +330,7 @@ SlotPlan physical_slot_plan(const Situation& s) {
   next.spared = s.config.ignored_slots;
   // A deleted or restored `status` can lack an absent member that the leader still retains. So a
   // replica keeps a slot that is newer than `status`, until the leader writes this key again.
-  // Until the next grant, `optime` is this node's own record: see keep_configuration().
+  // Until the next grant, `optime` is this node's own record: see keep_lost_facts().
   const auto status_at = s.restored ? Lsn{} : s.cluster->status.optime;
   const bool follows = leader_of_slots(s) != s.id.node;
   for (const auto& [name, position] : s.node->slots)

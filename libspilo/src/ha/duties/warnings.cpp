@@ -36,6 +36,7 @@ std::string member_warnings(const Situation& s) {
   std::vector<std::string> warnings;
   if (s.node != nullptr && s.node->disk_full) warnings.emplace_back("its disk is full");
   if (s.node != nullptr) warnings.push_back(s.node->configuration_problem);
+  warnings.push_back(store::old_config_problem(s));
   warnings.push_back(s.id.certificate_problem);
   if (s.node != nullptr && s.server_answers()) {
     warnings.push_back(missing_copies(s));

@@ -6,36 +6,6 @@
 namespace spilo::ha {
 namespace {
 
-bool missed_demotion(Plan& plan, const PeerStatus& peer) {
-  // In a restored store, the version of `config` does not show how old its content is: this node
-  // may have written its own configuration back. An emptied store has no such version.
-  const bool forgotten = plan.restored || plan.cluster->config_version == dcs::Version{};
-  const auto own = forgotten ? plan.mem.remembered.config : plan.cluster->config_version;
-  if (plan.standby != nullptr || !is_newer(peer.standby_read, own)) return false;
-  if (!plan.restored && plan.config.standby_cluster) return false;
-  return plan.say(
-      "not taking the lock: {0} has read a newer configuration, in which this site follows another "
-      "one. The store may have been restored or emptied. Let {0} reach the store. If no node leads "
-      "then: `spiloctl failover --candidate {0}`. Only if this site is to have a primary: "
-      "`spiloctl failover --candidate {1}`",
-      peer.node.str(),
-      plan.id.node.str());
-}
-
-bool missed_promotion(Plan& plan, const PeerStatus& peer) {
-  // While the store has no configuration, each member of a standby cluster reports `standby_read`.
-  // A Patroni node reports neither that nor `home`.
-  if (plan.standby == nullptr || !store::store_is_blank(plan)) return false;
-  if (plan.cluster->config_version != dcs::Version{} || peer.standby_read != dcs::Version{})
-    return false;
-  if (peer.home.empty() || peer.timeline <= plan.node->timeline) return false;
-  return plan.say(
-      "not taking the lock: the store has lost everything. {0} is on a newer timeline, and has no "
-      "standby_cluster in its configuration, so this site may have been promoted. If {0} does not "
-      "take the lock, choose a leader: `spiloctl failover --candidate NAME`",
-      peer.node.str());
-}
-
 // Whether `peer` has led on its present timeline. The timeline alone does not show this: a
 // promotion can fail after it has begun the timeline that was reserved for it. But a new leader
 // immediately records its timeline in `history`.
@@ -138,11 +108,10 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
       plan.id.node.str());
 }
 
-// Waits if a member knows a newer configuration, or a newer `sync`, than this node.
+// Waits if a member knows a newer `sync` than this node.
 bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyless) {
   for (const auto* asked : {&probes, &of_keyless})
     for (const auto* peer : asked->answers) {
-      if (missed_demotion(plan, *peer) || missed_promotion(plan, *peer)) return true;
       // An agent that starts without the store leaves its server down, and reports no position.
       const bool untold = peer->read_failed && !peer->reachable;
       if (untold || data::is_ahead(plan, *peer)) store::note_newer_sync(plan, plan.memory, *peer);

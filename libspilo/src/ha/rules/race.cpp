@@ -70,16 +70,10 @@ bool race_recovering(Plan& plan) {
       "not taking the lock: PostgreSQL still recovers a backup, as recovery.signal asks");
 }
 
-// Without the key `config`, a node that is new, or was down during the demotion of its site, does
-// not know `standby_cluster`. It would be promoted beside the primary of the other site.
+// Only an operator knows whether the backup's configuration or this node's is the right one.
 bool race_unconfigured(Plan& plan) {
-  if (!plan.unlocked || plan.standby != nullptr || !plan.cluster->term.follows_outside)
-    return false;
-  if (!plan.f.config_damaged && plan.cluster->config_version != dcs::Version{}) return false;
-  return plan.say(
-      "not taking the lock: the last leader followed an external server, and the key `config` is "
-      "damaged or missing. Replace it: `spiloctl edit-config {} --replace FILE`",
-      plan.id.scope.str());
+  const auto problem = store::old_config_problem(plan);
+  return plan.unlocked && !problem.empty() && plan.say("not taking the lock: {}", problem);
 }
 
 // Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the
@@ -148,8 +142,8 @@ constexpr std::array race_table = {
               "A node does not take the lock while its server recovers a backup.",
               race_recovering},
     RuleEntry{"race-unconfigured",
-              "In a standby cluster without the key `config`, a node takes the lock only if it "
-              "knows `standby_cluster`.",
+              "If a restored store would change the role of the site or weaken the synchronous "
+              "mode, no node takes the lock until an operator has corrected the configuration.",
               race_unconfigured,
               Outcome::needs_operator},
     RuleEntry{"race-promised",

@@ -29,15 +29,6 @@ bool newer_copy_left(Plan& plan) {
     // Two members with the same WAL files must not refer the operator to each other.
     if (peer->wal_timeline > plan.node->wal_timeline) newer = std::max(newer, peer->wal_timeline);
     if (newer <= plan.node->timeline) continue;
-    const auto* key = plan.cluster->member(peer->node);
-    if (plan.mem.repeats_promotion && (key == nullptr || !key->repeats_promotion))
-      return plan.say(
-          "named to lead on timeline {0}, but {1} is on timeline {2}. If {1} has missed "
-          "`promote-cluster`, that timeline is the other site's: stop the agent of {1}, and repeat "
-          "the request. Otherwise use `spiloctl failover --candidate {1}`",
-          to_int(plan.node->timeline),
-          peer->node.str(),
-          to_int(newer));
     return plan.say(
         "named to lead on timeline {}, but {} has newer data (timeline {}). Use `spiloctl "
         "failover --candidate {}`{}",

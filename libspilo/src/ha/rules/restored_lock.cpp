@@ -4,20 +4,6 @@
 namespace spilo::ha {
 namespace {
 
-// A standby leader gets its lock without the checks for a primary that a restored store has
-// forgotten. So this lock does not permit a promotion.
-bool leaves_promotion_to_election(Plan& plan) {
-  if (!plan.restored || !plan.lock_mine || plan.lock_is_old() || plan.writable) return false;
-  const auto& held = *plan.cluster->leader;
-  if (plan.outside != nullptr || !plan.cluster->term.follows_outside ||
-      held.version != plan.mem.restored_leader)
-    return false;
-  release(plan, Release::key_only);
-  return plan.say(
-      "giving the lock away: the store was restored from a backup, and this site may have been "
-      "promoted since");
-}
-
 }  // namespace
 
 // Handles a leader key that names this node, although this run of the agent was not granted the
@@ -25,7 +11,6 @@ bool leaves_promotion_to_election(Plan& plan) {
 // no longer a running primary. Or the store or this node's data were restored. The election tells
 // these cases apart, so give the lock back.
 bool lock_of_before(Plan& plan) {
-  if (leaves_promotion_to_election(plan)) return true;
   if (!plan.lock_is_old() || plan.writable || plan.paused) return false;
   // A standby leader accepts no writes, so it uses the lock at once.
   if (plan.standby != nullptr || !plan.is_initialized() || plan.busy(InFlight::acquire))

@@ -70,6 +70,11 @@ bool was_emptied(const Update& u) {
   return !u.f.cluster->term.has_grant() && u.mem.term_before_loss.has_grant();
 }
 
+// If this agent has started on the empty store, only its data directory has this configuration.
+std::optional<DynamicConfig> config_before_restore(const Update& u) {
+  return u.f.cluster->config ? u.f.cluster->config : parse_dynamic_config(u.id.last_config);
+}
+
 const Term& term_before_restore(const Update& u) {
   return was_emptied(u) ? u.mem.term_before_loss : u.f.cluster->term;
 }
@@ -152,24 +157,24 @@ Comparison compare_read(Update& u, ClusterView& view) {
   }
   forget_removed_cluster(u, view);
   Comparison out;
-  out.restore_ended = ends_restore(u, view);
+  out.reconfigure = ends_restore(u, view);
   out.went_back = u.f.cluster && note_restored(u, view);
-  if (!u.restored()) u.memory.repeats_promotion = false;
   if (u.restored() && u.f.cluster) {
     const auto& term = term_before_restore(u);
     if (out.went_back && term.holder != view.term.holder && !term.released)
       out.forgotten_leader = term.holder;
     keep_lost_facts(u, view);
-    keep_configuration(u, view, out.went_back);
+  }
+  // A running primary takes its lock again at once, but `config` is still from the backup. An
+  // emptied store has no `status`, and its `config` is an operator's.
+  const bool from_backup = out.went_back && view.status_version != dcs::Version{} &&
+                           (u.restored() || view.term.number > u.mem.newest_grant);
+  if (from_backup || u.mem.restored_config != dcs::Version{}) {
+    refuse_old_config(u, view, config_before_restore(u));
+    if (u.mem.restored_config == dcs::Version{}) out.reconfigure = true;
   }
   hear_of_restore(u, view);
   return out;
-}
-
-std::optional<DynamicConfig> config_before_restore(const Update& u) {
-  const bool only_empty = !term_before_restore(u).has_grant();
-  return only_empty && !u.f.cluster->config ? parse_dynamic_config(u.id.last_config)
-                                            : u.f.cluster->config;
 }
 
 void complete_read(Update& u, ClusterView& view, bool went_back) {

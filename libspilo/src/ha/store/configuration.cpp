@@ -5,19 +5,17 @@ namespace spilo::ha {
 namespace store {
 namespace {
 
-// Returns this node's saved configuration, with the store's settings for synchronous replication
-// where those are stricter. This node may have been down while they were changed.
-std::optional<DynamicConfig> with_mode_of(const ClusterView& view, json::Value saved) {
-  auto config = parse_dynamic_config(saved);
-  if (!config || !view.config || !view.config->synchronous_mode) return config;
-  const auto take = [&](const char* key) {
-    if (const auto* value = view.config->document.find(key)) saved.set(key, *value);
-  };
-  if (!config->synchronous_mode) take("synchronous_mode");
-  if (view.config->synchronous_mode_strict) take("synchronous_mode_strict");
-  if (view.config->synchronous_node_count > config->synchronous_node_count)
-    take("synchronous_node_count");
-  return parse_dynamic_config(saved);
+// Whether `stored` lets a commit wait for fewer standbys than `known` does.
+bool protects_less(const DynamicConfig& stored, const DynamicConfig& known) {
+  if (!known.synchronous_mode) return false;
+  return !stored.synchronous_mode || stored.synchronous_node_count < known.synchronous_node_count ||
+         (known.synchronous_mode_strict && !stored.synchronous_mode_strict);
+}
+
+// Whether `stored` would promote or demote this site, and `known` would not.
+bool changes_role(const DynamicConfig& stored, const DynamicConfig& known, const Term& term) {
+  return known.standby_cluster.has_value() == term.follows_outside &&
+         stored.standby_cluster.has_value() != term.follows_outside;
 }
 
 // Returns the configuration that was saved with data which appear after the start of the agent, for
@@ -92,46 +90,22 @@ bool paused_when_last_seen(const Situation& s) {
   return remembered && remembered->pause;
 }
 
-void keep_configuration(Update& u, ClusterView& view, bool restored_now) {
-  const auto& before = *u.f.cluster;
-  const auto config = config_before_restore(u);
-  // An operator may have changed the configuration since the restore.
-  const bool changed = !restored_now && view.config_version != before.config_version;
-  // The change may also be from a member that missed the start of synchronous mode or the demotion
-  // of this site, and has written its own configuration back. So keep the stricter settings.
-  if (changed && view.config && u.mem.restored_config != dcs::Version{}) {
-    auto document = view.config->document;
-    // A Patroni leader requests no new grant, so `standby_cluster` could never be removed.
-    const bool follows = config && view.term.follows_outside && !led_by_patroni(u, view);
-    const auto* order = follows ? config->document.find("standby_cluster") : nullptr;
-    if (order != nullptr && !view.config->standby_cluster) document.set("standby_cluster", *order);
-    auto stricter = with_mode_of(before, std::move(document));
-    if (stricter && stricter->document != view.config->document) {
-      view.config = std::move(stricter);
-      u.memory.restored_config = view.config_version;
-    }
-  }
-  if (changed || !config || u.id.plant.no_config_check) return;
-  if (view.config && view.config->standby_cluster && !config->standby_cluster)
-    u.memory.repeats_promotion = true;
-  // Another member has reported the restore in `sync`. This node may have missed that synchronous
-  // mode was switched on.
-  const bool may_be_old = !before.config || (restored_now && view.sync.restored);
-  view.config = may_be_old ? with_mode_of(view, config->document) : config;
-  view.unusable_config = json::Value();
+void refuse_old_config(Update& u, ClusterView& view, const std::optional<DynamicConfig>& known) {
+  const bool outdated =
+      view.config && known && !u.id.plant.no_config_check &&
+      (protects_less(*view.config, *known) || changes_role(*view.config, *known, view.term));
+  u.memory.restored_config = outdated ? view.config_version : dcs::Version{};
+  if (outdated) view.config = known;
 }
 
-void recall_configuration(Update& u, const DynamicConfig& last) {
-  auto& view = *u.facts.cluster;
-  const bool promoted_since = u.f.node->remembered.led_itself && view.term.follows_outside;
-  const bool has_order = view.config && view.config->standby_cluster;
-  if (has_order && !promoted_since) return;
-  if (promoted_since) u.facts.led_itself = true;
-  auto document = last.document;
-  if (const auto* order = has_order ? view.config->document.find("standby_cluster") : nullptr)
-    document.set("standby_cluster", *order);
-  view.config = with_mode_of(view, std::move(document));
-  view.term.follows_outside = last.standby_cluster && u.f.node->role == NodeView::Role::replica;
+std::string old_config_problem(const Situation& s) {
+  if (s.mem.restored_config == dcs::Version{}) return {};
+  return fmt::format(
+      "the store was restored from a backup with another `standby_cluster` or a weaker synchronous "
+      "mode. This node keeps its last configuration, ignores the stored one, and takes no free "
+      "lock. Check that only one site would have a primary, and write that configuration back: "
+      "`spiloctl edit-config {} --replace DATA_DIR/patroni.dynamic.json`",
+      s.id.scope.str());
 }
 
 bool note_late_data(Update& u, const NodeView& view) {

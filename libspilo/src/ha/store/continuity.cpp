@@ -42,21 +42,10 @@ bool is_from_patroni(const ClusterView& view, const ClusterMemory& kept) {
          (imported || has_older_keys(view, kept));
 }
 
-// Whether a member has just removed `standby_cluster` because the store had forgotten a promotion
-// of this site. The site may then have a primary already, so the standby leader needs an election.
-bool promotion_was_repeated(const ClusterView& view, const ClusterView& before) {
-  return before.config && before.config->standby_cluster && view.config &&
-         !view.config->standby_cluster && view.term.follows_outside &&
-         std::ranges::any_of(view.members, &Member::repeats_promotion);
-}
-
-// The only place that declares a restore. `config`: the version of the backup's key `config`, if
-// this node has a newer configuration. `ttl`: the longest ttl from before the restore.
-void declare_restore(
-    Memory& memory, TimePoint now, const ClusterView& view, dcs::Version config, Duration ttl) {
+// The only place that declares a restore. `ttl`: the longest ttl from before the restore.
+void declare_restore(Memory& memory, TimePoint now, const ClusterView& view, Duration ttl) {
   memory.restored_at = now;
   memory.restored_leader = view.leader ? view.leader->version : dcs::Version{};
-  memory.restored_config = config;
   memory.ttl_before_restore = ttl;
 }
 
@@ -96,6 +85,15 @@ bool shows_older_state(const Update& u, const ClusterView& view) {
   return went_back(view.sync.version, before.sync.version) ||
          went_back(view.status_version, before.status_version) ||
          went_back(view.config_version, before.config_version);
+}
+
+// Returns the saved configuration, with the store's order to follow an external server. An operator
+// gives that order before the agents of a lost site start, so it need not be from the backup.
+std::optional<DynamicConfig> config_of_last_run(const Update& u, const ClusterView& view) {
+  auto saved = u.id.last_config;
+  if (saved.is_object() && view.config && view.config->standby_cluster && u.f.led_itself)
+    saved.set("standby_cluster", *view.config->document.find("standby_cluster"));
+  return parse_dynamic_config(saved);
 }
 
 }  // namespace
@@ -172,14 +170,12 @@ bool note_restored(Update& u, const ClusterView& view) {
   const bool replaced = own_primary && before.term.holder == u.id.node &&
                         number > u.mem.newest_grant && succeeds(view.term.election, before);
   if (!replaced) u.memory.store_went_back = true;
-  // A node was granted the lock since the restore. So the store names the right leader again, and
-  // an operator may have changed the configuration.
+  // A node was granted the lock since the restore. So the store names the right leader again.
   const bool lost = led_after_loss(view, before.losses) && led_after_loss(view, notes.losses);
   if (lost) u.memory.newest_grant = number;
   if (lost || number > u.mem.newest_grant) return true;
   const auto earlier = u.restored() ? u.mem.ttl_before_restore : Duration{};
-  declare_restore(
-      u.memory, u.now, view, view.config_version, std::max({ttl, before.term.ttl, earlier}));
+  declare_restore(u.memory, u.now, view, std::max({ttl, before.term.ttl, earlier}));
   return true;
 }
 
@@ -187,9 +183,8 @@ void hear_of_restore(Update& u, const ClusterView& view) {
   // If the store now has the `sync` that a member has reported, that member was only quicker.
   if (view.sync.version != dcs::Version{} && !went_back(view.sync.version, u.mem.newer_sync))
     u.memory.newer_sync = dcs::Version{};
-  const bool told = (view.sync.restored && !view.leader) ||
-                    (u.f.cluster && promotion_was_repeated(view, *u.f.cluster));
-  if (told && !u.restored()) declare_restore(u.memory, u.now, view, {}, {});
+  if (view.sync.restored && !view.leader && !u.restored())
+    declare_restore(u.memory, u.now, view, {});
 }
 
 void note_newer_sync(const Situation& s, Memory& memory, const PeerStatus& peer) {
@@ -207,7 +202,7 @@ bool doubts_sync(Inquiry& s, Memory& memory) {
   if (s.cluster->read_started <= s.mem.newer_sync_at)
     return s.say("reading the store again: another member has read newer data from it");
   memory.newer_sync = dcs::Version{};
-  declare_restore(memory, s.now, *s.cluster, {}, {});
+  declare_restore(memory, s.now, *s.cluster, {});
   return s.say(
       "not taking the lock: the store was restored from a backup, because another member has read "
       "newer data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
@@ -233,33 +228,27 @@ bool compare_with_last_run(Update& u) {
   // Keys that were exported and imported have new versions, but no session any more.
   const bool older = number < kept.newest_grant ||
                      (number == kept.newest_grant && (went_back_since || has_imported_lock(view)));
-  const auto last = parse_dynamic_config(u.id.last_config);
-  const bool was_standby = last && last->standby_cluster;
-  const bool standby = view.config && view.config->standby_cluster && (was_standby || !last);
   u.memory.newest_grant = std::max(u.mem.newest_grant, kept.newest_grant);
-  // Another member may have written `standby_cluster` back already. Then `term` is still from
-  // before the demotion.
-  const bool forgot_demotion = was_standby && older && u.f.led_itself && !kept.led_itself;
-  if (standby && !forgot_demotion) return false;
   if (!view.term.has_grant() && !is_from_patroni(view, kept)) return false;
-  if (standby) {
-    view.term.follows_outside = true;
-    u.facts.led_itself = false;
+  const auto last = config_of_last_run(u, view);
+  const bool was_standby = last && last->standby_cluster;
+  const bool stays_standby = view.config && view.config->standby_cluster && (was_standby || !last);
+  // The notes have the role of this site, which may have changed since the backup.
+  const bool forgot_demotion = older && !kept.led_itself && u.f.led_itself;
+  const bool forgot_promotion = older && kept.led_itself && view.term.follows_outside;
+  if (older) {
+    u.facts.led_itself = kept.led_itself;
+    view.term.follows_outside = !kept.led_itself && (view.term.follows_outside || was_standby);
   }
-  // A standby leader takes the lock at once, so the store soon has our numbers again. But a
-  // demotion would have recorded the timeline on which this site had a primary of its own.
-  const bool forgot_promotion =
-      kept.led_itself && view.term.follows_outside && u.f.node->timeline > view.term.timeline;
-  u.memory.store_went_back = older || went_back_since || forgot_promotion ||
-                             elected_after_restore(view.term.election, kept);
+  if (older || went_back(view.config_version, kept.config)) refuse_old_config(u, view, last);
+  // The data of a standby cluster come from the external server, whatever the store has forgotten.
+  if (stays_standby && !forgot_demotion && !kept.led_itself) return false;
+  u.memory.store_went_back =
+      older || went_back_since || elected_after_restore(view.term.election, kept);
   if (!older) return false;  // a node was granted the lock since the restore
   // The standby leader's position is in another site's WAL, so it does not show this node's lag.
   if (forgot_promotion) view.status.optime = std::min(view.status.optime, u.f.node->last_lsn());
-  if (last) recall_configuration(u, *last);
-  // A Patroni leader requests no new grant after a restore. So it may have led for long since, and
-  // operators may have changed the configuration. Do not write the old one back.
-  const auto config = led_by_patroni(u, view) ? dcs::Version{} : view.config_version;
-  declare_restore(u.memory, u.now, view, config, last ? last->timing.ttl : Duration{});
+  declare_restore(u.memory, u.now, view, last ? last->timing.ttl : Duration{});
   return number < kept.newest_grant;
 }
 

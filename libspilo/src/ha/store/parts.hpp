@@ -10,21 +10,13 @@ namespace spilo::ha::store {
 // `home`. Those of libspilo's first release have none either. But its leaders write `term`, without
 // a ttl.
 bool led_by_patroni(const Update& u, const ClusterView& view);
-// Returns the configuration from before a restore. If this agent has started on the empty store,
-// only its data directory has it, unless an operator has written one into the empty store.
-std::optional<DynamicConfig> config_before_restore(const Update& u);
 
 // ---- configuration.cpp
-// A restored store shows an older configuration, perhaps from before this cluster became the
-// standby of another site. With that configuration it would have a primary again, beside the other
-// site's. So the last configuration that this node has read stays in force, and is written into the
-// store again.
-void keep_configuration(Update& u, ClusterView& view, bool restored_now);
-// Like keep_configuration(), for the configuration `last` of the agent's previous run. The store's
-// `standby_cluster` stays: an operator may have set it since the restore. If this site was promoted
-// since the backup, the setting is only an order, and the external server is asked: see
-// yield_to_outside().
-void recall_configuration(Update& u, const DynamicConfig& last);
+// For a `view` whose configuration may be from a backup. If that configuration would change the
+// role of this site, or weaken the synchronous mode, `known` stays in force until an operator has
+// corrected the store. Memory::restored_config is set for so long. No agent writes `known` back:
+// it may be outdated, too.
+void refuse_old_config(Update& u, ClusterView& view, const std::optional<DynamicConfig>& known);
 
 // ---- continuity.cpp
 // The grants of a new cluster begin with 1. A node without data must not take them for a restore,
@@ -37,7 +29,7 @@ bool ends_restore(Update& u, const ClusterView& view);
 // forgotten grants of the lock, and everything that was written since the backup.
 bool note_restored(Update& u, const ClusterView& view);
 // Another member has found that the store was restored: see tell_restored(). This node has seen
-// nothing newer than the backup. So it has no configuration to write back.
+// nothing newer than the backup.
 void hear_of_restore(Update& u, const ClusterView& view);
 
 // ---- request.cpp

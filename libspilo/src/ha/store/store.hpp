@@ -11,9 +11,9 @@ namespace spilo::ha::store {
 
 // What a read shows when it is compared with the previous one.
 struct Comparison {
-  bool went_back = false;      // the store has an older state than before
-  bool restore_ended = false;  // the store names the right leader again
-  NodeName forgotten_leader;   // the holder of a grant that the store has just lost
+  bool went_back = false;     // the store has an older state than before
+  bool reconfigure = false;   // `config` may differ from the last read, even with the same version
+  NodeName forgotten_leader;  // the holder of a grant that the store has just lost
 };
 
 // ---- believed_view.cpp
@@ -67,6 +67,9 @@ DynamicConfig local_config(const Identity& identity, const StoreFacts& facts);
 bool is_paused(const StoreFacts& facts) noexcept;
 // For a store without a configuration: whether the cluster was paused when this node last saw it.
 bool paused_when_last_seen(const Situation& s);
+// Returns the message for an operator while this node refuses the configuration of a restored
+// store. Empty: it does not.
+std::string old_config_problem(const Situation& s);
 // Loads the saved configuration of late data, as the agent does at its start. Returns true if it
 // did.
 bool note_late_data(Update& u, const NodeView& view);
