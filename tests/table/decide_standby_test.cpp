@@ -631,38 +631,3 @@ TEST_CASE("decide: a demoted site that has never streamed is promoted with the a
   CHECK(task.upstream.remote);
   CHECK(task.upstream.conn_url.empty());
 }
-
-TEST_CASE("machine: a site that has lost `term` is still promoted as a former standby cluster") {
-  auto c = healthy();
-  i_lead_it(c);
-  c.cluster().status_version = {13, 13};
-  ha::Machine machine(c.id);
-  machine.step(t0, {}, ha::ClusterRead{c.cluster()});
-  c.cluster().term = Term{};
-  bool follows = false;
-  SUBCASE("only `term` is lost") {
-    follows = true;
-  }
-  SUBCASE("the store was emptied before `standby_cluster` was removed") {
-    c.cluster().status_version = dcs::Version{};
-    machine.step(t0, {}, ha::ClusterRead{c.cluster()});
-    follows = true;
-  }
-  SUBCASE("not if an emptied store may hide an earlier promotion") {
-    c.cluster().status_version = dcs::Version{};
-  }
-  SUBCASE("not if `history` shows an earlier promotion") {
-    c.cluster().history->push_back({.timeline = TimelineId{2}, .switch_lsn = Lsn{950}});
-    c.node().history = *c.cluster().history;
-    c.node().timeline = TimelineId{4};
-  }
-  c.config() = DynamicConfig{};
-  machine.step(t0, {}, ha::ClusterRead{c.cluster()});
-  static_cast<ha::OutsideMemory&>(c.memory) = machine.memory();
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CAPTURE(decision.summary);
-  const auto* order = effect_of<ha::AcquireLock>(decision);
-  REQUIRE(order != nullptr);
-  CHECK(order->next.follows_outside == follows);
-  if (follows) CHECK(order->next.reserved == TimelineId{4});
-}

@@ -204,32 +204,3 @@ TEST_CASE("machine: an external server that is starting does not count as a prim
   REQUIRE(site.started);
   CHECK(site.started->as_primary);
 }
-
-TEST_CASE("decide: without the key term a member that has missed a demotion is not promoted") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.config().standby_cluster =
-      parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"))
-          ->standby_cluster;
-  c.cluster().term = Term{};
-  c.facts.led_itself = true;
-  c.memory.unlocked_since = t0 - 1min;
-  c.unreachable("n2");
-  c.answered("n3", 900);
-  SUBCASE("no candidate is named") {}
-  SUBCASE("this member is named") {
-    c.request("", "n1");
-  }
-  const auto waits = ha::decide(c.id, c.facts, c.memory);
-  CHECK(waits.rule == "race-demoted");
-  CHECK(waits.summary.find("--candidate NAME") != std::string::npos);
-  CHECK(texts(waits) == std::vector<std::string>{"ask-outside host='10.9.9.9' port='5432'"});
-
-  c.facts.outside_asked_at = t0;
-  c.facts.outside_leads = true;
-  const auto follows = ha::decide(c.id, c.facts, c.memory);
-  const auto* grant = effect_of<ha::AcquireLock>(follows);
-  REQUIRE_MESSAGE(grant != nullptr, follows.summary);
-  CHECK(grant->next.follows_outside);
-  CHECK(grant->next.own_history);
-}

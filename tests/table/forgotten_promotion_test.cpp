@@ -72,32 +72,3 @@ TEST_CASE("machine: a restarted agent also ignores the position of a restored st
   Agent agent(c);
   CHECK(agent.read().facts().cluster->status.optime == c.node().last_lsn());
 }
-
-TEST_CASE("decide: a stream from a forgotten primary does not end the protection of its commits") {
-  auto c = healthy();
-  restore_standby_cluster(c);
-  c.memory.store_went_back = true;
-  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).memory.store_went_back);
-  c.node().timeline = TimelineId{6};
-  CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back);
-}
-
-TEST_CASE("decide: an equal timeline number does not end the protection of forgotten commits") {
-  auto c = healthy();
-  restore_standby_cluster(c);
-  c.memory.store_went_back = true;
-  c.node().history = {{.timeline = TimelineId{1}, .switch_lsn = Lsn{900}}};
-  for (const auto began : {Lsn{800}, Lsn{900}}) {
-    for (auto& member : c.cluster().members) member.timeline_began = began;
-    CHECK(ha::decide(c.id, c.facts, c.memory).memory.store_went_back == (began != Lsn{900}));
-  }
-}
-
-TEST_CASE("decide: a replica of a standby leader notes its kept commits for the next run") {
-  auto c = healthy();
-  restore_standby_cluster(c);
-  c.node().streaming = false;
-  c.memory.store_went_back = true;
-  c.memory.own_history = ha::OwnHistory{.what = "timeline 6", .compared_at = t0 - 1s};
-  CHECK(ha::decide(c.id, c.facts, c.memory).memory.remembered.origin != c.cluster().term.origin);
-}

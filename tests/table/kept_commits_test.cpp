@@ -81,7 +81,7 @@ TEST_CASE("decide: a standby cluster hears its members after the store has lost 
   CHECK(ha::decide(c.id, c.facts, c.memory).rule == "race-missing");
 }
 
-TEST_CASE("machine: a site that was promoted after the backup of its store") {
+TEST_CASE("machine: a site that was promoted after the backup of its store waits for an operator") {
   auto c = healthy();
   c.id.last_config = json::Value::object().set("ttl", 30);
   c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));
@@ -89,18 +89,11 @@ TEST_CASE("machine: a site that was promoted after the backup of its store") {
   c.node().remembered.led_itself = true;
   c.node().streaming = false;
   ha::Machine machine(c.id);
-  SUBCASE("has a primary of its own, but keeps the order to ask the other site") {
-    c.nobody_leads();
-    c.node().remembered.newest_grant = 4;
-    look(machine, c, t0);
-    CHECK_FALSE(machine.facts().cluster->term.follows_outside);
-    CHECK(machine.facts().cluster->config->standby_cluster);
-  }
-  SUBCASE("knows that although a member that missed the promotion leads again") {
-    c.node().remembered.newest_grant = 3;
-    look(machine, c, t0);
-    CHECK(machine.memory().store_went_back);
-  }
+  c.nobody_leads();
+  c.node().remembered.newest_grant = 4;
+  CHECK(look(machine, c, t0).rule == "race-unconfigured");
+  CHECK_FALSE(machine.facts().cluster->term.follows_outside);
+  CHECK_FALSE(machine.facts().cluster->config->standby_cluster);
 }
 
 TEST_CASE("decide: a member that lacks commits does not lead after a demotion was undone") {
@@ -123,23 +116,6 @@ TEST_CASE("decide: a new standby cluster may lack commits of the site that it re
   CHECK(lock->losses == std::vector<LogPosition>{{c.node().timeline, c.node().last_lsn()}});
 }
 
-TEST_CASE("decide: a restarted agent keeps a timeline that its standby cluster has forgotten") {
-  auto c = healthy();
-  c.stopped();
-  c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
-  c.cluster().term.follows_outside = true;
-  c.cluster().term.timeline = TimelineId{1};
-  c.cluster().members[1].role = "standby_leader";
-  c.cluster().losses = {{TimelineId{1}, Lsn{100}}};
-  c.memory.remembered.origin = c.cluster().term.origin;
-  c.node().timeline = TimelineId{3};
-  c.node().streaming = false;
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  const auto* rejoin = effect_of<ha::StartTask>(decision);
-  REQUIRE_MESSAGE(rejoin != nullptr, decision.summary);
-  CHECK(rejoin->task.losses == c.cluster().losses);
-}
-
 TEST_CASE("machine: a site knows that it had a primary although the key term is damaged") {
   auto c = healthy();
   c.id.last_config = *json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})");
@@ -156,25 +132,6 @@ TEST_CASE("machine: a site knows that it had a primary although the key term is 
   c.cluster().term.version = {12, 60};
   look(machine, c, t0 + 1s);
   CHECK(machine.facts().led_itself);
-}
-
-TEST_CASE("machine: a site knows its discarded timelines although the key term is lost") {
-  auto c = healthy();
-  c.config().standby_cluster = StandbyCluster{.host = "10.9.9.9"};
-  for (auto& member : c.cluster().members) member.home = member.name.str();
-  c.cluster().term.follows_outside = true;
-  c.cluster().term.followed = c.node().timeline;
-  c.cluster().term.timeline = TimelineId{4};
-  ha::Machine machine(c.id);
-  look(machine, c, t0);
-  c.cluster().term = Term{};
-  SUBCASE("deleted") {}
-  SUBCASE("damaged") {
-    c.cluster().term.version = {12, 60};
-  }
-  look(machine, c, t0 + 1s);
-  CHECK(machine.facts().cluster->term.followed == c.node().timeline);
-  CHECK(machine.facts().cluster->term.timeline == TimelineId{4});
 }
 
 TEST_CASE("decide: the leader of a demoted site that returns with older data releases the lock") {

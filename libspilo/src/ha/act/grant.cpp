@@ -56,7 +56,7 @@ void describe_log(const Situation& s, Term& next) {
 void describe_site(const Situation& s, Term& next, bool beside) {
   const auto& term = s.cluster->term;
   const auto timeline = s.node->timeline;
-  const bool followed = s.standby != nullptr || term.follows_outside || site::lost_standby_term(s);
+  const bool followed = s.standby != nullptr || term.follows_outside;
   // Once the cluster has a primary of its own, its own timelines count again: the primary is on the
   // newest one.
   next.follows_outside =

@@ -48,10 +48,8 @@ void protect_data(const Situation& s, Task& task) {
   task.from_before_loss =
       s.mem.remembered.origin != term.origin || (store::may_differ_after_restore(s) && local);
   // Each new standby cluster has `losses`. They say nothing about a timeline that this site has
-  // begun since. A demotion records that timeline in `term`. A newer one may be from a promotion
-  // that a restored store has forgotten, and a restarted agent no longer knows of the restore.
-  const bool forgotten = s.mem.store_went_back || s.node->timeline > term.timeline;
-  if (task.from_before_loss || (local && (s.standby == nullptr || forgotten)))
+  // begun since.
+  if (task.from_before_loss || (local && s.standby == nullptr))
     task.losses = data::losses_before_leader(s);
   if (s.leader_other && s.cluster->leader->holder == term.holder && local)
     task.granted_timeline = data::granted_timeline(s);

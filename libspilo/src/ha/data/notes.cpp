@@ -25,21 +25,14 @@ void note_status(const Situation& s, Memory& memory, const ClusterMemory& last, 
 // leader. A leader that is only named by a restored store does not count. The members of a standby
 // cluster have their history from the external server.
 bool shares_history(const Situation& s) {
-  const auto* leader = s.leader_member();
-  const bool on_its_timeline = leader != nullptr && s.node->timeline == leader->timeline;
-  if (s.standby != nullptr) {
-    // A replica on another timeline may stream from a primary that the store has forgotten. Both
-    // sites can use one number for different timelines, so also compare where the timelines began.
-    const auto began = timeline_began(s, s.id.node, s.node->timeline);
-    const bool same =
-        on_its_timeline && (leader->timeline_began == Lsn{} || leader->timeline_began == began);
-    return !s.mem.store_went_back || (s.node->streaming && (s.lock_mine || same));
-  }
+  if (s.standby != nullptr) return true;
   if (s.restored) return false;
   if (s.lock_held) return s.node->accepts_writes();
   // A stream from another replica proves nothing, because that replica may have the same old data.
   if (store::may_differ_after_restore(s) && !server::follows(s, server::leader_of(s))) return false;
-  return on_its_timeline && leader->role == "primary" && s.node->streaming;
+  const auto* leader = s.leader_member();
+  return leader != nullptr && s.node->timeline == leader->timeline && leader->role == "primary" &&
+         s.node->streaming;
 }
 
 // Notes that these data are a replica's: see waits_with_own_wal().

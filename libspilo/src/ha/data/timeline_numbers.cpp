@@ -8,8 +8,7 @@ namespace {
 // even begin at the same position as ours, and then the two could not be told apart.
 bool next_timeline_may_be_taken(const Situation& s) {
   // The external server may be promoted.
-  if (s.standby != nullptr || s.cluster->term.follows_outside || site::lost_standby_term(s))
-    return true;
+  if (s.standby != nullptr || s.cluster->term.follows_outside) return true;
   // A person may have promoted a member during a pause, and that member is away now.
   return std::ranges::any_of(s.mem.servers_of_pause, [&](const auto& server) {
     const auto& name = server.first;

@@ -229,7 +229,7 @@ bool promote(Plan& plan) {
   const std::uint32_t others = term.follows_outside ? 1 : 0;
   const bool used = to_int(term.reserved) <= to_int(node.timeline) + others;
   // With `keeps_timeline`, the other members expect no promotion under this grant.
-  if (used || term.keeps_timeline || site::lost_standby_term(plan)) {
+  if (used || term.keeps_timeline) {
     request_grant(plan, Amended{});
     return plan.say("reserving a timeline for our promotion");
   }

@@ -76,27 +76,6 @@ bool race_unconfigured(Plan& plan) {
   return plan.unlocked && !problem.empty() && plan.say("not taking the lock: {}", problem);
 }
 
-// Only `term` shows whether a demotion has succeeded or was refused. A member that has missed the
-// demotion would be promoted beside the other site's primary. If the external server leads, our
-// grant makes this cluster follow it.
-bool race_demoted(Plan& plan) {
-  if (!plan.unlocked || plan.outside == nullptr || plan.standby != nullptr) return false;
-  if (plan.cluster->term.has_grant() || store::store_is_blank(plan) ||
-      site::yields_to_outside(plan))
-    return false;
-  const auto asked_at = plan.f.outside_asked_at;
-  if (!plan.outside->host.empty() &&
-      (asked_at == TimePoint{} || !plan.waits_until(asked_at + times::answer_of_outside)))
-    site::ask_outside(plan);
-  return plan.say(
-      "not taking the lock: this site may have been demoted, but the key `term` is damaged or "
-      "missing. Waiting for a member that has seen the demotion, or for a primary at the other "
-      "site. If such a member runs, name it: `spiloctl failover --candidate NAME`. Otherwise, to "
-      "give this site a primary, stop the other site and run `spiloctl edit-config {} -s "
-      "standby_cluster=null`",
-      plan.id.scope.str());
-}
-
 template <Danger danger>
 bool waits_for_danger(Plan& plan) {
   return plan.heeds(writers::judge(danger, plan));
@@ -189,10 +168,6 @@ constexpr std::array race_table = {
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",
               while_it_may_write<Danger::lost_lease>},
-    RuleEntry{"race-demoted",
-              "If `standby_cluster` is set and only the key `term` is lost, no node is promoted.",
-              race_demoted,
-              Outcome::needs_operator},
     RuleEntry{"race-by-request",
               "If a request names a candidate, that node takes the lock.",
               race_by_request},

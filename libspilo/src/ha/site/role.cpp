@@ -4,15 +4,6 @@
 namespace spilo::ha::site {
 namespace {
 
-// Whether this site may have had a primary since the read `before`, which can be long ago. A
-// promotion adds a line to `history`, but an emptied store has lost that line.
-bool may_have_had_primary(const ClusterView& view, const ClusterView& before) {
-  const bool emptied =
-      view.status_version == dcs::Version{} && before.status_version != dcs::Version{};
-  return emptied || view.timeline() != before.timeline() ||
-         std::ranges::any_of(view.members, [](const Member& one) { return one.role == "primary"; });
-}
-
 void forget_outside_answer(Update& u) {
   static_cast<OutsideFacts&>(u.facts) = OutsideFacts{};
 }
@@ -29,10 +20,6 @@ bool last_followed_outside(const Situation& s) {
   }
   // While no node leads, a server starts without an upstream.
   return (s.mem.remembered.newest_grant != 0 ? s.mem.remembered : s.node->remembered).from_outside;
-}
-
-bool lost_standby_term(const Situation& s) {
-  return !s.cluster->term.has_grant() && s.mem.unpromoted && !s.f.led_itself && s.is_replica();
 }
 
 const Member* member_as_outside(const Situation& s) {
@@ -101,13 +88,10 @@ void ask_outside(Inquiry& s) {
 }
 
 void note_followed_server(const Situation& s, Memory& memory) {
-  if (s.standby == nullptr) return;
-  memory.outside = *s.standby;
-  memory.unpromoted = true;
+  if (s.standby != nullptr) memory.outside = *s.standby;
 }
 
 void note_read(Update& u, const ClusterView& view, bool leads) {
-  if (!u.f.cluster || may_have_had_primary(view, *u.f.cluster)) u.memory.unpromoted = false;
   if (!view.config || !u.f.cluster || !u.f.cluster->config) return;
   const auto& order = view.config->standby_cluster;
   if (order == u.f.cluster->config->standby_cluster) return;

@@ -12,9 +12,6 @@ namespace spilo::ha::site {
 // Whether the last upstream of this server was an external server, even in an earlier run of the
 // agent.
 bool last_followed_outside(const Situation& s);
-// True if the key `term` was lost while this cluster followed an external server. The next grant
-// must record that again, even if `standby_cluster` has been removed since.
-bool lost_standby_term(const Situation& s);
 // Returns the member of this cluster whose address the configuration gives as the external server;
 // null: none.
 const Member* member_as_outside(const Situation& s);

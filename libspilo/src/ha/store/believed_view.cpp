@@ -26,18 +26,6 @@ bool has_left_pause(const ClusterView& view, const ClusterView& before) {
   return view.status.paused.empty() && view.status.optime > before.status.optime;
 }
 
-// If `term` is deleted or damaged while a standby leader has the lock, that leader writes the key
-// again. The new key must still show which timelines the site has given up: see is_given_up().
-void keep_given_up_timelines(ClusterView& view, const ClusterView& before) {
-  const bool same_grant =
-      view.leader && before.leader && view.leader->version == before.leader->version;
-  if (view.term.has_grant() || !same_grant || before.term.followed == TimelineId{}) return;
-  view.term.timeline = before.term.timeline;
-  view.term.reserved = before.term.reserved;
-  view.term.followed = before.term.followed;
-  view.term.followed_began = before.term.followed_began;
-}
-
 // Patroni's leaders do not write `term`, so it might describe an earlier leader than the last one.
 // Then clear what it says about the leader. What it says about the cluster stays valid: the number,
 // the system identifier and the timelines.
@@ -188,7 +176,6 @@ void complete_read(Update& u, ClusterView& view, bool went_back) {
   // An emptied store does not tell how long a lease or a promise from before can last.
   if (before && !view.term.has_grant()) view.term.ttl = before->term.ttl;
   note_outdated_term(u, view);
-  if (before) keep_given_up_timelines(view, *before);
   if (view.term.has_grant())
     u.facts.led_itself = !view.term.follows_outside && !view.term.holder.empty();
 }
