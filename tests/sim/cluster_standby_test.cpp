@@ -122,13 +122,11 @@ TEST_CASE("cluster: a demoted site gets no primary if its volumes are mounted la
   world.run_for(30s);
   cluster.start_all();
   world.run_for(20s);
-  SUBCASE("the store was restored") {}
-  SUBCASE("the store is then emptied") {
-    cluster.dcs().wipe(true);
-    world.run_for(500ms);
-  }
   for (std::size_t host = 0; host < cluster.size(); ++host)
     cluster.server(host).set_back(volumes[host]);
+  world.run_for(2min);
+  CHECK(cluster.board(0).get()->summary.find("spiloctl edit-config") != std::string::npos);
+  CHECK(cluster.configure("standby_cluster", outside));
   CHECK(follows());
   CHECK(cluster.promotions() == 1);
 }

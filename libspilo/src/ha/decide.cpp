@@ -40,7 +40,6 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   lease::note_told_pause(plan, plan.memory);
   gather(plan);
   if (data::remember_cluster(plan, plan.memory)) request_reload(plan.memory, false);
-  configure_late_data(plan);
   answer_failsafe(plan);
   serve_requests(plan);
   ask_failsafe(plan);

@@ -26,7 +26,6 @@ void add(Update& u, OperatorAsked& event) {
 
 void add(Update& u, IdentityChanged& event) {
   u.identity = std::move(event.identity);
-  store::use_late_config(u);
   server::note_change(u);  // the server might need a restart for its new settings
 }
 
@@ -193,7 +192,6 @@ void add(Update& u, PostgresObserved& event) {
   // remove it, and would have to wait for the checkpointer.
   if (view.sync_names_emptied && !(u.f.node && u.f.node->sync_names_emptied))
     request_reload(u.memory, false);
-  if (store::note_late_data(u, view)) note_late_config(u);
   u.facts.node = std::move(event.view);
   store::compare_with_last_run(u);
   if (u.mem.remembered.newest_grant == 0)  // this run has made no notes yet

@@ -73,7 +73,7 @@ void Node::Impl::use_peer_options() {
 // the first session with the store has the cluster's ttl.
 void Node::Impl::know_cluster(ha::Identity& identity) const {
   identity.new_to_stores = !last_known;
-  // A configuration that has appeared since the start may be another site's: see note_late_data().
+  // A configuration that has appeared since the start may be another site's.
   if (!last_known) return;
   if (const auto last = postgres->last_config()) identity.last_config = last->document;
   identity.bootstrap_dcs = *last_known;

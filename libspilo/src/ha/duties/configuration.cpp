@@ -87,15 +87,6 @@ void keep_config(Plan& plan) {
   write(plan, InFlight::config, keys::config, json::dump(document), cluster.config_version);
 }
 
-void configure_late_data(Plan& plan) {
-  if (plan.cluster == nullptr || !std::exchange(plan.memory.late_config_due, false)) return;
-  auto config =
-      plan.cluster->config ? plan.cluster->config : parse_dynamic_config(plan.mem.late_config);
-  if (!config) return;
-  store::take_mode_from(plan.cluster->sync, *config);
-  plan.emit(Configure{std::move(*config)});
-}
-
 void request_reload(Memory& memory, bool asked) {
   memory.reload_due = true;
   if (asked) memory.reload_asked = true;
@@ -103,10 +94,6 @@ void request_reload(Memory& memory, bool asked) {
 
 void forget_applied_config(Update& u) {
   u.memory.config_applied = dcs::Version{};
-}
-
-void note_late_config(Update& u) {
-  u.memory.late_config_due = true;
 }
 
 }  // namespace spilo::ha

@@ -16,13 +16,10 @@ void call_back(Plan& plan);
 
 // ---- configuration.cpp
 void keep_config(Plan& plan);
-// Passes the configuration to the Postgres port. Call this before a rule can start the server.
-void configure_late_data(Plan& plan);
 // PostgreSQL reloads its configuration as soon as it can. `asked`: an operator wants this.
 void request_reload(Memory& memory, bool asked);
 // The Postgres port gets the cluster's configuration again.
 void forget_applied_config(Update& u);
-void note_late_config(Update& u);
 
 // ---- failsafe.cpp
 // Asks for promises, as a leader without a store.

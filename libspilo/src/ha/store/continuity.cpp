@@ -218,6 +218,10 @@ bool compare_with_last_run(Update& u) {
   if (compared || !u.f.cluster || !u.f.node || u.id.plant.no_notes_check) return false;
   const auto& kept = u.f.node->remembered;
   if (kept.newest_grant == 0) return false;
+  // The agent has no saved configuration yet if the volume was mounted after its start.
+  if (u.id.last_config.is_null() && !u.id.plant.no_mount_check)
+    if (const auto saved = json::parse(u.f.node->saved_config))
+      u.identity.last_config = u.identity.bootstrap_dcs = *saved;
   auto& view = *u.facts.cluster;
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose its own commits.

@@ -56,7 +56,6 @@ void note_member_position(Update& u, const FailsafeAnswer& answer);
 // For a `config` that is not from the store. Switches synchronous mode on if `sync` exists, because
 // leaders write this key only in that mode. Returns true if it has changed `config`.
 bool take_mode_from(const SyncState& sync, DynamicConfig& config) noexcept;
-void use_late_config(Update& u);
 // Whether the store has no configuration, and the cluster was paused when this node last saw it.
 // The store was emptied, or the agents were configured to use another one.
 bool was_paused(const Situation& s);
@@ -70,9 +69,6 @@ bool paused_when_last_seen(const Situation& s);
 // Returns the message for an operator while this node refuses the configuration of a restored
 // store. Empty: it does not.
 std::string old_config_problem(const Situation& s);
-// Loads the saved configuration of late data, as the agent does at its start. Returns true if it
-// did.
-bool note_late_data(Update& u, const NodeView& view);
 
 // ---- continuity.cpp
 // Whether this node's data are from before a loss or a restore of the store, and have not followed
