@@ -110,26 +110,6 @@ TEST_CASE("cluster: after a restore, no node leads by itself if a member has an 
   check_clean(cluster);
 }
 
-TEST_CASE("cluster: a leader that was replaced before a restore is rewound without an operator") {
-  auto chosen = options(23);
-  chosen.synchronous_mode = "quorum";
-  HealthyCluster cluster(chosen);
-  auto& world = cluster.world();
-  world.run_for(20s);
-  const auto backup = cluster.dcs().back_up();
-  world.run_for(1min);
-  const auto first = *cluster.leader();
-  isolate(cluster, first);
-  cluster.dcs().link(cluster.node(first)).cut = true;
-  REQUIRE(new_leader(cluster, first, 1min));
-  world.run_for(5s);
-  cluster.restore_store(*backup);
-  world.run_for(5s);
-  cluster.heal();
-  CHECK_MESSAGE(cluster.run_until_healthy(2min), cluster.unhealthy());
-  check_clean(cluster);
-}
-
 TEST_CASE("plant no-notes-check: no member notices a restore, and an outdated standby leads") {
   check_loses_commits({.no_notes_check = true});
 }

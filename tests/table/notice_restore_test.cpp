@@ -550,63 +550,6 @@ TEST_CASE("decide: a leader's later grants keep the record of its election") {
   CHECK(grant->next.election == c.cluster().term.election);
 }
 
-TEST_CASE("machine: an agent that was cut off during the next grant recognises the restore") {
-  auto c = healthy();
-  auto& term = c.cluster().term;
-  term.election = {term.number, "a"};
-  c.cluster().sync.version = {5, 20};
-  c.node().remembered = {.newest_grant = term.number, .sync = {5, 20}, .elected = "a"};
-  c.node().streaming = false;
-  ha::Machine machine(c.id);
-  machine.step(t0, WallTime{}, ha::PostgresObserved{c.node()});
-  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
-  // As on Consul, no version goes back.
-  ++term.number;
-  term.election = {term.number, "b", {5, 20}};
-  c.cluster().sync.version = {5, 80};
-  bool restored = false;
-  SUBCASE("the grant follows what this node has read") {}
-  SUBCASE("the election has found an older sync") {
-    term.election.sync = {5, 19};
-    restored = true;
-  }
-  c.cluster().read_started = t0 + 1min;
-  machine.step(t0 + 1min, WallTime{}, ha::ClusterRead{c.cluster()});
-  CHECK(machine.memory().store_went_back == restored);
-}
-
-TEST_CASE(
-    "machine: a leader that was cut off keeps its data unless an ordinary failover replaced it") {
-  auto c = healthy();
-  c.i_lead();
-  auto& term = c.cluster().term;
-  c.cluster().sync.version = {5, 20};
-  c.cluster().status_version = {6, 30};
-  ha::Machine machine(c.id);
-  machine.step(t0, WallTime{}, ha::ClusterRead{c.cluster()});
-  const auto next = term.number + 1;
-  c.lead("n2", "b");
-  term.number = next + 2;
-  term.election = {next, "b", {5, 20}, {6, 30}};
-  c.cluster().status_version = {6, 25};
-  bool keeps = true;
-  SUBCASE("the election was before the restore") {
-    keeps = false;
-  }
-  SUBCASE("it has found an older status") {
-    term.election.status = {6, 25};
-  }
-  SUBCASE("it has found another sync") {
-    term.election.sync = {5, 21};
-  }
-  SUBCASE("another grant was in between") {
-    ++term.election.number;
-  }
-  c.cluster().read_started = t0 + 1min;
-  machine.step(t0 + 1min, WallTime{}, ha::ClusterRead{c.cluster()});
-  CHECK(machine.memory().store_went_back == keeps);
-}
-
 TEST_CASE("machine: a restore does not erase a last leader that the agent knows only from `term`") {
   auto c = healthy();
   c.nobody_leads();

@@ -519,51 +519,6 @@ TEST_CASE("decide: a standby without enough votes tells why the others give none
 }
 
 TEST_CASE(
-    "decide: a standby does not trust `sync` if a member with more WAL has read a newer one") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.config().synchronous_mode = true;
-  c.cluster().sync = {.leader = NodeName("n2"), .voters = {NodeName("n1")}, .version = {9, 9}};
-  c.unreachable("n2");
-  const auto races = [&] {
-    const auto decision = ha::decide(c.id, c.facts, c.memory);
-    c.memory = decision.memory;
-    return effect_of<ha::AcquireLock>(decision) != nullptr;
-  };
-  const auto races_after = [&](const std::string& count) {
-    const auto body = R"({"role":"replica","state":"running","timeline":2,)"
-                      R"("xlog":{"received_location":1100},"spilo":{"sync_era":9,"sync_count":)" +
-                      count + "}}";
-    auto& peer = c.facts.peers[NodeName("n3")] = codec::parse_peer_status(NodeName("n3"), body);
-    peer.asked_at = t0;
-    return races();
-  };
-  SUBCASE("the member has a key") {}
-  SUBCASE("its key has expired") {
-    c.facts.known_members.erase(NodeName("n3"));
-  }
-  CHECK(races_after("9"));
-  CHECK_FALSE(races_after("12"));
-  c.unreachable("n3");  // its agent restarts
-  CHECK_FALSE(races());
-  CHECK(c.memory.restored_at == TimePoint{});
-  c.cluster().read_started = c.facts.now += 10ms;
-  CHECK_FALSE(races());
-  CHECK(c.memory.restored_at == c.facts.now);
-}
-
-TEST_CASE("decide: a `sync` that was deleted with synchronous mode shows no restore") {
-  auto c = healthy();
-  c.nobody_leads();
-  c.unreachable("n2");
-  c.answered("n3", 900);
-  c.memory.newer_sync = {9, 12};
-  const auto decision = ha::decide(c.id, c.facts, c.memory);
-  CHECK(decision.memory.restored_at == TimePoint{});
-  CHECK(effect_of<ha::AcquireLock>(decision) != nullptr);
-}
-
-TEST_CASE(
     "decide: positions from the time when the last leader still accepted writes do not count") {
   auto c = healthy();
   c.nobody_leads();

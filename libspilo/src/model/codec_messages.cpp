@@ -101,10 +101,6 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     out.starts_if_named = own->get_bool("starts_if_named");
     out.from_backup = own->get_bool("from_backup");
     out.read_failed = own->get_bool("read_failed");
-    const auto number = [own](std::string_view name) {
-      return static_cast<std::uint64_t>(own->get_int(name).value_or(0));
-    };
-    out.sync_read = {number("sync_era"), number("sync_count")};
     out.unrecorded = unrecorded_in(*own);
   }
   const auto* wal = parsed->find("wal");

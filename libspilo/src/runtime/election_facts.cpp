@@ -3,23 +3,8 @@
 #include "spilo/model/codec.hpp"
 
 namespace spilo {
-namespace {
-
-// Returns a version of `sync` that the store may have lost, otherwise zero. An agent that has recognised a
-// restore reports the version in its notes, until `sync` tells the other members: see tell_restored().
-dcs::Version sync_version(const PublicStatus& status) {
-  // An agent that has not read the store since its start has only its notes.
-  if (!status.cluster) return status.node ? status.node->remembered.sync : dcs::Version{};
-  const auto& sync = status.cluster->sync;
-  if (status.store_restored && !sync.restored && status.node) return status.node->remembered.sync;
-  return status.store_answers ? dcs::Version{} : sync.version;
-}
-
-}  // namespace
 
 void add_election_facts(json::Value& out, const PublicStatus& status) {
-  if (const auto read = sync_version(status); read != dcs::Version{})
-    out.set("sync_era", json::Value(read.era)).set("sync_count", json::Value(read.count));
   if (status.read_failed) out.set("read_failed", true);
   if (!status.node) return;
   const auto& node = *status.node;

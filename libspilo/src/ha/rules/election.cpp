@@ -108,17 +108,6 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
       plan.id.node.str());
 }
 
-// Waits if a member knows a newer `sync` than this node.
-bool has_outdated_keys(Plan& plan, const Probes& probes, const Probes& of_keyless) {
-  for (const auto* asked : {&probes, &of_keyless})
-    for (const auto* peer : asked->answers) {
-      // An agent that starts without the store leaves its server down, and reports no position.
-      const bool untold = peer->read_failed && !peer->reachable;
-      if (untold || data::is_ahead(plan, *peer)) store::note_newer_sync(plan, plan.memory, *peer);
-    }
-  return store::doubts_sync(plan, plan.memory);
-}
-
 // Waits for a primary that has not got its role from this store.
 bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   for (const auto* peer : of_keyless.answers)
@@ -292,8 +281,7 @@ bool acquire_lock(Plan& plan) {
   const auto probes = probe(plan, other_members(plan), since);
   plan.wake_at(round_began(plan) + round_of(plan));
   const auto of_keyless = probe_now(plan, keyless_members(plan));
-  if (has_outdated_keys(plan, probes, of_keyless) || waits_for_unelected(plan, of_keyless))
-    return true;
+  if (waits_for_unelected(plan, of_keyless)) return true;
   for (const auto* peer : probes.answers)
     if (waits_for_writer(plan, *peer) || leaves_lock_to(plan, *peer)) return true;
   // An agent that has just started also needs the members' timelines: see timeline_to_reserve().

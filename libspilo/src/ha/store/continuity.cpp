@@ -25,14 +25,6 @@ bool elected_after_restore(const Term::Election& election, const ClusterMemory& 
   return !election.session.empty() && !kept.elected.empty() && election.session != kept.elected;
 }
 
-// Whether this election came directly after the grant in `before`, and found the same `sync` and no
-// older `status`. It was then an ordinary failover, even if the store was restored afterwards.
-bool succeeds(const Term::Election& election, const ClusterView& before) {
-  return election.number == before.term.number + 1 && election.sync == before.sync.version &&
-         election.status != dcs::Version{} && election.status.era == before.status_version.era &&
-         !went_back(election.status, before.status_version);
-}
-
 // True if the store has a backup from the time of Patroni, whose leaders do not write `term`. This
 // node has read a grant since, and newer versions of the other keys. An emptied store has no
 // `status`.
@@ -152,24 +144,12 @@ bool ends_restore(Update& u, const ClusterView& view) {
 }
 
 bool note_restored(Update& u, const ClusterView& view) {
+  if (!shows_older_state(u, view)) return false;
   const auto& before = *u.f.cluster;
   const auto& notes = u.mem.remembered;
   const auto ttl = timing(u.id, u.f).ttl;
-  // This agent was cut off or suspended, and has missed an election. The versions of the keys may
-  // no longer show a restore, so compare as after a start: see compare_with_last_run().
-  const bool missed = view.term.election != before.term.election &&
-                      view.read_started >= before.read_started + ttl && notes.newest_grant != 0;
-  const bool own_primary = view.config && !view.config->standby_cluster;
-  if (missed && own_primary && !led_after_loss(view, notes.losses) &&
-      elected_after_restore(view.term.election, notes))
-    u.memory.store_went_back = true;
-  if (!shows_older_state(u, view)) return false;
-  // A leader that was cut off is rewound as after any failover if its successor has taken the lock
-  // back.
   const auto number = view.term.number;
-  const bool replaced = own_primary && before.term.holder == u.id.node &&
-                        number > u.mem.newest_grant && succeeds(view.term.election, before);
-  if (!replaced) u.memory.store_went_back = true;
+  u.memory.store_went_back = true;
   // A node was granted the lock since the restore. So the store names the right leader again.
   const bool lost = led_after_loss(view, before.losses) && led_after_loss(view, notes.losses);
   if (lost) u.memory.newest_grant = number;
@@ -180,33 +160,8 @@ bool note_restored(Update& u, const ClusterView& view) {
 }
 
 void hear_of_restore(Update& u, const ClusterView& view) {
-  // If the store now has the `sync` that a member has reported, that member was only quicker.
-  if (view.sync.version != dcs::Version{} && !went_back(view.sync.version, u.mem.newer_sync))
-    u.memory.newer_sync = dcs::Version{};
   if (view.sync.restored && !view.leader && !u.restored())
     declare_restore(u.memory, u.now, view, {});
-}
-
-void note_newer_sync(const Situation& s, Memory& memory, const PeerStatus& peer) {
-  if (!s.synchronous || !is_newer(peer.sync_read, s.cluster->sync.version) ||
-      !is_newer(peer.sync_read, s.mem.newer_sync))
-    return;
-  memory.newer_sync = peer.sync_read;
-  memory.newer_sync_at = s.now;
-}
-
-bool doubts_sync(Inquiry& s, Memory& memory) {
-  if (!s.synchronous || !is_newer(s.mem.newer_sync, s.cluster->sync.version)) return false;
-  s.read_store();
-  // Only a read that began after the member's answer shows that the store has gone back.
-  if (s.cluster->read_started <= s.mem.newer_sync_at)
-    return s.say("reading the store again: another member has read newer data from it");
-  memory.newer_sync = dcs::Version{};
-  declare_restore(memory, s.now, *s.cluster, {});
-  return s.say(
-      "not taking the lock: the store was restored from a backup, because another member has read "
-      "newer data from it. Let that member reach the store, or choose a leader: `spiloctl failover "
-      "--candidate NAME`");
 }
 
 void note_shared_history(Memory& memory) {

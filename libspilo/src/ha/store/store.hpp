@@ -82,11 +82,6 @@ bool must_hear_all(const Situation& s);
 // True if no leader has written anything to the store yet: the cluster is new to the store, or
 // the store was emptied.
 bool store_is_blank(const Situation& s);
-// A member that does not reach a restored store can't note the restore there. But its answer shows
-// that it has read a newer `sync`.
-void note_newer_sync(const Situation& s, Memory& memory, const PeerStatus& peer);
-// Returns true if this decision must wait because of note_newer_sync().
-bool doubts_sync(Inquiry& s, Memory& memory);
 // This server has the history of the present leader, whatever the store has forgotten.
 void note_shared_history(Memory& memory);
 // Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
