@@ -59,22 +59,8 @@ TEST_CASE("machine: a replica learns from `status` that its lost leader had left
   SUBCASE("the leader was lost during the pause") {
     after.status.paused = leader;
   }
-  SUBCASE("the key was deleted") {
-    after.status = {};
-    after.status_version = dcs::Version{};
-  }
   SUBCASE("the store was restored from a backup") {
     after.status_version = dcs::Version{1, 2};
-  }
-  SUBCASE("an export from before the pause was imported") {
-    after.status.optime = before.status.optime;
-  }
-  SUBCASE("the member key of the leader was imported while it had the lock") {
-    after.leader = before.leader;
-    after.status.optime = before.status.optime;
-    auto& imported = after.members.emplace_back(*before.member(leader));
-    imported.session = SessionId{};
-    imported.pause = false;
   }
   machine.step(t0, {}, ha::ClusterRead{before});
   machine.step(t0 + 1s, {}, ha::ClusterRead{after});

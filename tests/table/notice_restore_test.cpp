@@ -435,22 +435,6 @@ TEST_CASE("machine: a replica does not use a lock into which a person has writte
   CHECK(machine.facts().cluster->leader->holder == NodeName("n2"));
 }
 
-TEST_CASE("machine: a replica does not use a renamed lock after the leader's agent has restarted") {
-  auto c = healthy();
-  c.config().pause = true;
-  c.lead("n1", "s2");
-  c.cluster().term.holder = c.cluster().status.paused = NodeName("n2");
-  for (auto& member : c.cluster().members) {
-    if (member.name == NodeName("n2")) member.session = SessionId("s2-again");
-    if (member.name != NodeName("n1")) continue;
-    member.role = "replica";
-    member.home = "here";
-  }
-  ha::Machine machine(c.id);
-  CHECK(look(machine, c, t0).rule != "rebind-lock");
-  CHECK(machine.facts().cluster->leader->holder == NodeName("n2"));
-}
-
 TEST_CASE("machine: a running agent recognises a lock without a session, too") {
   auto c = healthy();
   ha::Machine machine(c.id);

@@ -10,20 +10,7 @@ bool is_renamed(const ClusterView& view) {
   const auto& term = view.term;
   if (!view.leader || view.leader->session.empty() || term.holder.empty()) return false;
   const auto* owner = view.member(term.holder);
-  if (owner != nullptr && owner->session == view.leader->session) return true;
-  // In a pause such a key stays, and the leader's member key can get another session: after a
-  // restart of its agent, or a change of the ttl. A replica of libspilo gets the lock only together
-  // with `term`.
-  const auto* named = view.member(view.leader->holder);
-  if (term.released || view.status.paused != term.holder || named == nullptr) return false;
-  return !named->home.empty() && named->role == "replica" && named->session != view.leader->session;
-}
-
-// Whether the leader has removed its name from `status` since the read `before`. An export from
-// before the pause lacks this name, too, and its import gives the key a new version. Only a higher
-// position proves that the value is newer.
-bool has_left_pause(const ClusterView& view, const ClusterView& before) {
-  return view.status.paused.empty() && view.status.optime > before.status.optime;
+  return owner != nullptr && owner->session == view.leader->session;
 }
 
 // Patroni's leaders do not write `term`, so it might describe an earlier leader than the last one.
@@ -98,19 +85,14 @@ void keep_lost_facts(const Update& u, ClusterView& view) {
 }
 
 // Keeps Facts::known_members up to date.
-void note_members(Update& u, ClusterView& view, bool went_back) {
+void note_members(Update& u, const ClusterView& view, bool went_back) {
   auto& known = u.facts.known_members;
-  // An imported key does not show that its member has noticed the end of a pause.
-  for (auto& member : view.members) {
-    const auto before = known.find(member.name);
-    if (member.imported() && before != known.end() && before->second.pause) member.pause = true;
-  }
   // Keep the known members until a node is granted the lock in a restored store: this store lacks
   // those that joined after the backup, and one that does not answer may still lead.
   if (view.leader && !went_back && !u.restored()) known.clear();
   // A leader removes its name from `status` when it has noticed the end of a pause. Its member key
   // may have expired since, and our copy must then not block the election: see lost_in_pause().
-  if (u.f.cluster && has_left_pause(view, *u.f.cluster)) {
+  if (u.f.cluster && view.status.paused.empty() && !u.restored()) {
     const auto resumed = known.find(u.f.cluster->status.paused);
     if (resumed != known.end()) resumed->second.pause = false;
   }
