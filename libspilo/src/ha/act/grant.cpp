@@ -1,13 +1,12 @@
 // The gate for all requests for the lock, and the keys that a grant writes.
-#include <cassert>
-
 #include "act/act.hpp"
+#include "spilo/core/assert.hpp"
 
 namespace spilo::ha {
 namespace {
 
 // Whether the facts fit what the caller names as its basis.
-[[maybe_unused]] bool supports(const Situation& s, const Basis& basis) {
+bool supports(const Situation& s, const Basis& basis) {
   if (std::holds_alternative<Elected>(basis)) return s.unlocked && s.is_replica();
   if (std::holds_alternative<Named>(basis)) return s.unlocked && s.request.candidate == s.id.node;
   if (std::holds_alternative<Adopted>(basis)) return s.unlocked && s.writable && !s.mem.was_primary;
@@ -155,7 +154,7 @@ void settle_with_grant(Plan& plan) {
 }  // namespace
 
 void request_grant(Plan& plan, const Basis& basis) {
-  assert(supports(plan, basis));
+  SPILO_ASSERT(supports(plan, basis), "a request for the lock names a basis that it lacks");
   if (plan.f.session.empty() || !plan.lock_view_current()) return;
   // A restored store may accept our expired session. Wait for its renewal, at which this agent
   // forgets what it knew about the lock: see note_renewal().

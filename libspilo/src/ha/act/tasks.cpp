@@ -1,8 +1,7 @@
 // Starts tasks and kills the server. A rule chooses the task; this file adds the facts that protect
 // the data and the commits during that task.
-#include <cassert>
-
 #include "act/act.hpp"
+#include "spilo/core/assert.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -83,7 +82,9 @@ TaskId Plan::next_task_id() {
 void Plan::start(Task task) {
   if (task_expected()) return;
   // Condition 1 of effect.hpp. A restart keeps the deadline of the running primary.
-  assert(!opens_for_writes(task) || task.kind == TaskKind::restart || (lock_mine && f.guard_ready));
+  SPILO_ASSERT(
+      !opens_for_writes(task) || task.kind == TaskKind::restart || (lock_mine && f.guard_ready),
+      "a task would open the server without the lock or the guard");
   task.expects_empty = task.kind == TaskKind::clone && node->data_dir == NodeView::DataDir::empty;
   const bool stays_replica = task.kind == TaskKind::restart && !is_primary();
   if (opens_for_writes(task) && !stays_replica) task.sync_names = data::first_sync_names(*this);
