@@ -27,7 +27,6 @@ bool is_past_timeline_end(const std::vector<HistoryLine>& history, const LogPosi
 Lsn left_at(const std::vector<HistoryLine>& history, TimelineId timeline) noexcept;
 // Whether `received` may lie inside a record. PostgreSQL splits a record only at the end of a page.
 bool may_end_in_record(Lsn received) noexcept;
-bool is_newer(const dcs::Version& one, const dcs::Version& other);
 // Whether a key has an older version than before. Returns false for a missing key.
 bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept;
 // Whether a log that ends at `end` lacks a part of an earlier log that ended at `led`. `recovered`:

@@ -21,10 +21,6 @@ bool may_end_in_record(Lsn received) noexcept {
   return to_int(received) % page == 0;
 }
 
-bool is_newer(const dcs::Version& one, const dcs::Version& other) {
-  return std::tie(one.era, one.count) > std::tie(other.era, other.count);
-}
-
 bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept {
   if (now == dcs::Version{} || before == dcs::Version{}) return false;
   return now.era < before.era || (now.era == before.era && now.count < before.count);

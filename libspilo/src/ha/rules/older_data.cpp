@@ -40,13 +40,23 @@ const Member* ahead_of_standby_leader(const Situation& s) {
   return nullptr;
 }
 
-}  // namespace
+// Releases the lock because this node has led with newer data than it has now. If its server still
+// runs in a directory that was moved away, the guard ends that server first.
+bool give_lock_up(Plan& plan, const std::string& why) {
+  if (!plan.f.guard_ready) return plan.say("waiting for the guard: {}", plan.f.guard_problem);
+  data::note_older_data(plan.memory, why);
+  release(plan, Release::key_only);
+  return plan.say("giving the lock away: {}", why);
+}
 
+// Like give_lock_up(), but this node's data may still win the election.
 bool leave_lock_to_election(Plan& plan, const std::string& why) {
   give_lock_up(plan, why);
   data::note_older_data(plan.memory, {});
   return true;
 }
+
+}  // namespace
 
 // With archive_mode, an orderly stop begins a new WAL segment. The log then ends up to 16 MB later,
 // and older data would no longer look older.
@@ -61,13 +71,6 @@ void stop_or_kill(Plan& plan, std::string why, bool older) {
     plan.kill(std::move(why));
   else
     plan.start(Task{.kind = TaskKind::stop, .reason = std::move(why)});
-}
-
-bool give_lock_up(Plan& plan, const std::string& why) {
-  if (!plan.f.guard_ready) return plan.say("waiting for the guard: {}", plan.f.guard_problem);
-  data::note_older_data(plan.memory, why);
-  release(plan, Release::key_only);
-  return plan.say("giving the lock away: {}", why);
 }
 
 // This rule does nothing during a pause, because an operator may replace the data on purpose.

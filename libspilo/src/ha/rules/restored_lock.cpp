@@ -2,9 +2,7 @@
 #include "rules/rules.hpp"
 
 namespace spilo::ha {
-namespace {
-
-}  // namespace
+namespace {}  // namespace
 
 // Handles a leader key that names this node, although this run of the agent was not granted the
 // lock, or its lease has expired since. Either the previous run got the lock, and its PostgreSQL is

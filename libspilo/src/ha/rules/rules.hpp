@@ -70,14 +70,9 @@ std::span<const RuleEntry> stop_rules() noexcept;
 std::span<const RuleEntry> lock_rules() noexcept;
 
 // ---- older_data.cpp
-// Like give_lock_up(), but this node's data may still win the election.
-bool leave_lock_to_election(Plan& plan, const std::string& why);
 // Kills the primary if `older` is true, if it was started without an agent, if it does not answer,
 // or if its WAL ends before the position in `status`. Otherwise stops it in order.
 void stop_or_kill(Plan& plan, std::string why, bool older = false);
-// Releases the lock because this node has led with newer data than it has now. If its server still
-// runs in a directory that was moved away, the guard ends that server first.
-bool give_lock_up(Plan& plan, const std::string& why);
 bool older_data(Plan& plan);
 
 // ---- operator.cpp

@@ -13,6 +13,15 @@ bool is_renamed(const ClusterView& view) {
   return owner != nullptr && owner->session == view.leader->session;
 }
 
+// Whether the leader key names another node that runs Patroni. Patroni's member keys have no
+// `home`. Those of libspilo's first release have none either. But its leaders write `term`, without
+// a ttl.
+bool led_by_patroni(const Update& u, const ClusterView& view) {
+  const auto* holder = view.leader ? view.member(view.leader->holder) : nullptr;
+  if (holder == nullptr || holder->name == u.id.node || !holder->home.empty()) return false;
+  return holder->name != view.term.holder || view.term.ttl > Duration{};
+}
+
 // Patroni's leaders do not write `term`, so it might describe an earlier leader than the last one.
 // Then clear what it says about the leader. What it says about the cluster stays valid: the number,
 // the system identifier and the timelines.
@@ -105,12 +114,6 @@ void note_members(Update& u, const ClusterView& view, bool went_back) {
 }
 
 }  // namespace
-
-bool led_by_patroni(const Update& u, const ClusterView& view) {
-  const auto* holder = view.leader ? view.member(view.leader->holder) : nullptr;
-  if (holder == nullptr || holder->name == u.id.node || !holder->home.empty()) return false;
-  return holder->name != view.term.holder || view.term.ttl > Duration{};
-}
 
 bool names_no_leader(const Update& u, const ClusterView& view) {
   return view.leader && view.leader->session.empty() && !view.term.holder.empty() &&

@@ -6,10 +6,6 @@
 namespace spilo::ha::store {
 
 // ---- believed_view.cpp
-// Whether the leader key names another node that runs Patroni. Patroni's member keys have no
-// `home`. Those of libspilo's first release have none either. But its leaders write `term`, without
-// a ttl.
-bool led_by_patroni(const Update& u, const ClusterView& view);
 
 // ---- configuration.cpp
 // For a `view` whose configuration may be from a backup. If that configuration would change the

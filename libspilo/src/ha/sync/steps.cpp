@@ -58,6 +58,18 @@ bool all_confirm(const Situation& s, const Voters& voters) {
   });
 }
 
+// Sets the standbys that commits wait for. If the last attempt was for the same standbys, waits for
+// half a second after it.
+void set_names(Plan& plan, SyncNames names) {
+  if (!plan.may_send(InFlight::sync_names)) return;
+  const bool repeated = names.same(plan.mem.sync_asked) && plan.mem.sync_asked_at != TimePoint{};
+  if (repeated && plan.waits_until(plan.mem.sync_asked_at + 500ms)) return;
+  plan.memory.sync_asked_at = plan.now;
+  plan.memory.sync_asked = names;
+  if (!plan.node->problem.empty()) plan.memory.sync_in_force = names;
+  plan.emit_once(InFlight::sync_names, SetSyncNames{std::move(names)});
+}
+
 // `sync` names voters, but commits wait for no standby, and the store takes no writes. For example,
 // synchronous_mode was switched off and on. A voter could then be elected without the next commits,
 // so let commits wait for the voters again. Do so only if all of them stream: a person may have
@@ -257,16 +269,6 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
 }
 
 }  // namespace
-
-void set_names(Plan& plan, SyncNames names) {
-  if (!plan.may_send(InFlight::sync_names)) return;
-  const bool repeated = names.same(plan.mem.sync_asked) && plan.mem.sync_asked_at != TimePoint{};
-  if (repeated && plan.waits_until(plan.mem.sync_asked_at + 500ms)) return;
-  plan.memory.sync_asked_at = plan.now;
-  plan.memory.sync_asked = names;
-  if (!plan.node->problem.empty()) plan.memory.sync_in_force = names;
-  plan.emit_once(InFlight::sync_names, SetSyncNames{std::move(names)});
-}
 
 void keep_sync(Plan& plan) {
   const auto& stored = plan.cluster->sync;

@@ -35,9 +35,6 @@ std::vector<Standby> standbys_of(const Situation& s);
 SyncNames wanted_names(const Situation& s, const std::vector<Standby>& standbys);
 
 // ---- steps.cpp
-// Sets the standbys that commits wait for. If the last attempt was for the same standbys, waits for
-// half a second after it.
-void set_names(Plan& plan, SyncNames names);
 void keep_sync(Plan& plan);
 // Called on a node that recognises a restored store: notes this in `sync`, for the nodes that can't
 // recognise it.

@@ -24,6 +24,12 @@ TimePoint frozen_wait_ends(const Situation& s) {
   return s.f.last_primary_led_at + s.t.ttl;
 }
 
+// When to ask the last leader's PostgreSQL again: without its agent, no event reports its end. A
+// question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
+TimePoint answer_expires(const Situation& s) {
+  return std::max(s.f.last_primary_asked_at + 2s, s.f.last_primary_answered_at + 500ms);
+}
+
 // Whether the questions since the loss of the lock have found a server that may accept writes.
 bool last_primary_counts(Inquiry& s) {
   const auto led_at = s.f.last_primary_led_at;
@@ -31,6 +37,12 @@ bool last_primary_counts(Inquiry& s) {
   s.wake_at(answer_expires(s));
   if (!seems_frozen(s)) return true;
   return s.waits_until(frozen_wait_ends(s)) && !s.named_in_failover();
+}
+
+// Returns the last leader's member key, even if it has expired. Null: this node has seen none.
+const Member* key_of_last_leader(const Situation& s) {
+  const auto known = s.f.known_members.find(last_leader(s));
+  return known == s.f.known_members.end() ? nullptr : &known->second;
 }
 
 // Whether the last leader's server answers as a standby, although its promotion may have begun.
@@ -62,13 +74,17 @@ bool lost_in_pause(const Situation& s) {
   return key != nullptr && key->pause && (key->role == "primary" || key->role == "promoted");
 }
 
-}  // namespace
-
-const Member* key_of_last_leader(const Situation& s) {
-  const auto known = s.f.known_members.find(last_leader(s));
-  return known == s.f.known_members.end() ? nullptr : &known->second;
+// Whether the last leader's server has answered the latest question as a standby. An earlier answer
+// proves nothing, because a promotion may have ended since.
+bool last_primary_denies(const Situation& s) {
+  return s.f.last_primary_denied_at >= std::max(s.mem.unlocked_since, s.f.last_primary_undenied_at);
 }
 
+// Returns the question whether the last leader's PostgreSQL is still a primary. That server might
+// have outlived its agent and its guard, and still accept writes. An empty address means the server
+// that our replica follows.
+// Returns nothing if no address is known, or if the question is of no use: an agent that has just
+// released the lock has stopped its server, and an external server always remains a primary.
 std::optional<AskLastPrimary> last_primary(const Situation& s) {
   const auto& term = s.cluster->term;
   const auto& last = last_leader(s);
@@ -104,6 +120,8 @@ std::optional<AskLastPrimary> last_primary(const Situation& s) {
   return question;
 }
 
+}  // namespace
+
 const PeerStatus* agents_denial(Inquiry& s) {
   const auto* last = key_of_last_leader(s);
   if (last == nullptr || last->api_url.empty()) return nullptr;
@@ -121,10 +139,6 @@ bool awaits_next_denial(Inquiry& s) {
          !probe(s, {last}, round_began(s)).waiting_for.empty();
 }
 
-TimePoint answer_expires(const Situation& s) {
-  return std::max(s.f.last_primary_asked_at + 2s, s.f.last_primary_answered_at + 500ms);
-}
-
 bool last_primary_asked(const Situation& s) {
   const auto at = s.f.last_primary_asked_at;
   const bool fresh = s.busy(InFlight::ask_last_primary) || s.now < answer_expires(s);
@@ -132,21 +146,6 @@ bool last_primary_asked(const Situation& s) {
   const bool outdated = s.cluster->term.released && s.node->streaming &&
                         !s.f.last_primary_instead.empty() && at < s.node->observed_at;
   return at >= s.mem.unlocked_since && fresh && !outdated;
-}
-
-bool last_primary_denies(const Situation& s) {
-  return s.f.last_primary_denied_at >= std::max(s.mem.unlocked_since, s.f.last_primary_undenied_at);
-}
-
-bool others_stream_elsewhere(Inquiry& s) {
-  const auto probes = probe(s, other_members(s), round_began(s));
-  return !probes.waiting_for.empty() || std::ranges::any_of(probes.answers, [&](const auto* peer) {
-    const auto known = s.f.known_members.find(peer->node);
-    return peer->streaming && known->second.tags.replicatefrom.empty() &&
-           std::ranges::none_of(s.node->wal_senders, [&](const WalSender& sender) {
-             return same_nodes({peer->node}, {NodeName(sender.application_name)});
-           });
-  });
 }
 
 bool server_has_outlived(Inquiry& s) {

@@ -10,14 +10,6 @@ bool awaits_roles_after_pause(Inquiry& s);
 bool member_was_promoted(Inquiry& s);
 
 // ---- last_leader.cpp
-// Returns the last leader's member key, even if it has expired. Null: this node has seen none.
-const Member* key_of_last_leader(const Situation& s);
-// Returns the question whether the last leader's PostgreSQL is still a primary. That server might
-// have outlived its agent and its guard, and still accept writes. An empty address means the server
-// that our replica follows.
-// Returns nothing if no address is known, or if the question is of no use: an agent that has just
-// released the lock has stopped its server, and an external server always remains a primary.
-std::optional<AskLastPrimary> last_primary(const Situation& s);
 // Returns the answer of the last leader's agent if it says that its server is no primary; otherwise
 // null. The agent's answer is needed because a server that is starting does not tell its role. The
 // answer can be relied on, because the agent does not promote the server without the lock.
@@ -25,13 +17,7 @@ const PeerStatus* agents_denial(Inquiry& s);
 // Whether the last leader's agent has denied in an earlier round that it leads, and still has time
 // to answer in this round.
 bool awaits_next_denial(Inquiry& s);
-// When to ask the last leader's PostgreSQL again: without its agent, no event reports its end. A
-// question to a frozen server takes 2 s, so its result must count for a moment after its arrival.
-TimePoint answer_expires(const Situation& s);
 bool last_primary_asked(const Situation& s);
-// Whether the last leader's server has answered the latest question as a standby. An earlier answer
-// proves nothing, because a promotion may have ended since.
-bool last_primary_denies(const Situation& s);
 bool server_has_outlived(Inquiry& s);
 // Handles the loss of a leader while the cluster was paused. During a pause, neither the agent nor
 // the guard stops the leader's server when the lease expires. If the leader is cut off from the

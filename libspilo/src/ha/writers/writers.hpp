@@ -52,9 +52,6 @@ void note_writer_beside(const Situation& s, Memory& memory);
 TimePoint quiet_since(const Situation& s, Memory& memory);
 
 // ---- last_leader.cpp
-// Whether a member may stream from the last leader's address, but not from our server. Then this
-// address leads to another machine, even if our configuration has it, too.
-bool others_stream_elsewhere(Inquiry& s);
 
 // ---- old_lease.cpp
 // No lease that an emptied or restored store has lost lasts beyond this time. Zero: there is no
