@@ -303,6 +303,16 @@ TEST_CASE("decide: a store that was restored from a backup") {
        },
        "leader-of-before",
        {}},
+      {"a replica takes no new grant if the backup of the store has its lock and a pause",
+       [](Case& c) {
+         c.lead("n1", "s0");
+         c.facts.lock_granted = dcs::Version{};
+         c.memory.restored_at = t0 - 1s;
+         c.config().synchronous_mode = true;
+         c.config().pause = true;
+       },
+       "give-back",
+       {"release-lock "}},
       {"a synchronous standby leads although a person has promoted another member",
        [](Case& c) {
          forgets_promotion(c);

@@ -134,6 +134,9 @@ bool rebind_lock(Plan& plan) {
   const bool known = !plan.lock_is_old() && !plan.restored;
   if (held.session == plan.f.session && known && !release_may_follow) return false;
   if (!plan.is_initialized()) return false;
+  // A backup of the store can bring back a pause, in which lock_of_before() does not apply. A grant
+  // would write to `sync` that this node has every commit, although it may lack the later ones.
+  if (plan.paused && plan.restored && plan.lock_is_old() && !plan.writable) return false;
   // A request for the lock needs a session and a new read. While reads fail, the members' promises
   // can last for long. So let the later rules handle a server that hangs, stops or has crashed.
   const bool can_ask = !plan.f.session.empty() && plan.lock_view_current();
