@@ -73,6 +73,22 @@ TEST_CASE("decide: a new machine with the last leader's name says nothing about 
        },
        "adopt-primary",
        {}},
+      {"in pause a promoted replica does not take the lock if a member has later WAL of the leader",
+       [&](Case& c) {
+         promoted_in_pause(c);
+         c.unreachable("n2");
+         c.answered("n3", 1001);
+       },
+       "adopt-primary",
+       {}},
+      {"in pause a promoted replica takes the lock if it has all WAL of the other members",
+       [&](Case& c) {
+         promoted_in_pause(c);
+         c.unreachable("n2");
+         c.answered("n3", 1000);
+       },
+       "adopt-primary",
+       {"acquire-lock term=3"}},
       {"in pause a promoted replica does not take the lock beside another primary",
        [&](Case& c) {
          promoted_in_pause(c);

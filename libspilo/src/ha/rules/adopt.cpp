@@ -63,10 +63,15 @@ bool leaves_lock_to_paused(Plan& plan) {
     return plan.say("asking {} before taking the lock", probes.waiting_for.str());
   // If that leader has run beside this server without the lock, the store lacks its last position.
   const auto beside = plan.mem.led_beside_at;
-  const bool only_primary =
-      (beside == TimePoint{} || beside < plan.mem.unlocked_since) &&
-      std::ranges::none_of(probes.answers, [](auto* peer) { return runs_as_primary(*peer); });
-  if (only_primary && data::continues_last_leader(plan)) return false;
+  // A leader whose agent was stopped has not recorded that position either, but a replica shows it.
+  const auto has_other_commits = [&](const PeerStatus* peer) {
+    return runs_as_primary(*peer) ||
+           (peer->timeline >= plan.cluster->newest_timeline() &&
+            is_past_timeline_end(plan.node->history, {peer->timeline, peer->lsn}));
+  };
+  const bool unrivalled = (beside == TimePoint{} || beside < plan.mem.unlocked_since) &&
+                          std::ranges::none_of(probes.answers, has_other_commits);
+  if (unrivalled && data::continues_last_leader(plan)) return false;
   return plan.say(
       "not taking the lock: this primary may lack commits of {}, the last leader, or of another "
       "primary. To keep them instead of this server's own commits, stop this PostgreSQL. To give "
