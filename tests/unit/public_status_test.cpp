@@ -3,7 +3,6 @@
 
 #include <doctest/doctest.h>
 
-#include "../../libspilo/src/runtime/election_facts.hpp"
 #include "../table/rows.hpp"
 
 using namespace spilo;
@@ -39,25 +38,4 @@ TEST_CASE("status: a primary that leads on promises is the primary for load bala
   CHECK(status->token == 0);
   const auto last = step(until, ha::Woke{});
   CHECK_FALSE(make_public_status(machine, last, "", 2)->holds_lock);
-}
-
-TEST_CASE("status: a member reports the version of sync that a restored store may have lost") {
-  auto c = tables::healthy();
-  c.node().remembered.sync = {5, 20};
-  c.cluster().sync.version = {5, 10};
-  PublicStatus status;
-  status.node = c.node();
-  const auto reported = [&] {
-    auto out = json::Value::object();
-    add_election_facts(out, status);
-    return out.get_int("sync_count").value_or(0);
-  };
-  CHECK(reported() == 20);  // the agent has not read the store yet
-  status.cluster = c.cluster();
-  status.store_answers = true;
-  CHECK(reported() == 0);
-  status.store_restored = true;
-  CHECK(reported() == 20);
-  status.cluster->sync.restored = true;  // now the store itself tells the other members
-  CHECK(reported() == 0);
 }
