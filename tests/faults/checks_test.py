@@ -91,6 +91,12 @@ class Schedules(unittest.TestCase):
             self.assertLessEqual(len(losing), 1)
             self.assertIn(losing, ([], events[:1]))
 
+    def test_a_mistake_with_the_store_strikes_alone(self) -> None:
+        rounds = [schedule.draw(7, number, list(schedule.KINDS), 10) for number in range(500)]
+        sizes = {len(events) for events in rounds
+                 if any(schedule.KINDS[event.kind].alone for event in events)}
+        self.assertEqual(sizes, {1})
+
 
 if __name__ == '__main__':
     unittest.main()

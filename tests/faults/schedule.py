@@ -13,6 +13,7 @@ class Kind:
     orderly: bool = False     # loses no acknowledged row, whatever the replication
     at_once: bool = False     # lasts only a moment, so nothing must be undone later
     of_replica: bool = False  # has no effect on the leader
+    alone: bool = False       # breaks an assumption, so no promise holds beside a further fault
 
 
 DIRECTIONS = ('both', 'incoming', 'outgoing')
@@ -38,10 +39,13 @@ KINDS: dict[str, Kind] = {
                 tuple(f'{side}, {direction}' for side in SIDES for direction in DIRECTIONS)),
     'stop-store': Kind(4, 'the store dies and comes back with its data'),
     'freeze-store': Kind(3, 'SIGSTOP for the store, later SIGCONT'),
-    'restore-store': Kind(2, 'the store is put back to a copy from the time of this fault'),
-    'lose-store': Kind(2, 'the store dies and comes back empty'),
-    'delete-leader-key': Kind(3, 'an operator deletes the leader key by hand', at_once=True),
-    'end-session': Kind(3, "an operator ends the leader's session by hand", at_once=True),
+    'restore-store': Kind(2, 'the store is put back to a copy from the time of this fault',
+                          alone=True),
+    'lose-store': Kind(2, 'the store dies and comes back empty', alone=True),
+    'delete-leader-key': Kind(3, 'an operator deletes the leader key by hand', at_once=True,
+                              alone=True),
+    'end-session': Kind(3, "an operator ends the leader's session by hand", at_once=True,
+                        alone=True),
     'move-data': Kind(3, 'a data directory is moved away while spilod restarts, and comes back',
                       tuple(f'{end}, back {back}' for end in ('spilod killed', 'spilod ended')
                             for back in ('before its start', 'after its start')),
@@ -97,6 +101,7 @@ def draw(seed: int, number: int, kinds: Sequence[str], ttl: float, nodes: int = 
     count = chance.choices((1, 2, 3, 4), (4, 4, 2, 1))[0]
     weights = [KINDS[kind].weight for kind in kinds]
     drawn = chance.choices(kinds, weights, k=count)
+    drawn = [kind for kind in drawn if KINDS[kind].alone][:1] or drawn
     # At most one fault of a round destroys a copy of the data. With two such faults, a row could be
     # lost that only these two copies had. The fault that destroys a copy comes first, while all
     # copies are still complete.
