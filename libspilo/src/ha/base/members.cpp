@@ -97,7 +97,7 @@ Duration round_of(const Situation& s) {
 TimePoint round_began(const Situation& s) {
   const auto began = times::round_start(s.mem.unlocked_since, round_of(s), s.now);
   // An agent that has just started asks the members at their addresses in `failsafe`, which can be
-  // outdated: see may_live_elsewhere(). Silence there does not show that a member is away. So once
+  // outdated: see may_lead_elsewhere(). Silence there does not show that a member is away. So once
   // this agent no longer relies on `failsafe`, it asks again.
   const auto remembers = s.forgotten_promises_end();
   return s.now < remembers ? began : std::max(began, remembers);

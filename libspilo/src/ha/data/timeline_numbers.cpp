@@ -36,8 +36,7 @@ TimelineId timeline_to_reserve(const Situation& s) {
                                  s.cluster->term.reserved,
                                  s.node->timeline});
   // A primary that starts again under its lock is not promoted. With a new number, `term` would no
-  // longer show that this node has written its present timeline: see has_our_log(). In a restored
-  // store, lock_of_before() has checked that no member has a newer timeline.
+  // longer show that this node has written its present timeline: see has_our_log().
   const bool own_primary = s.outside == nullptr && !s.cluster->term.follows_outside;
   const bool restarts = s.lock_mine && s.node->down() && s.is_primary() && own_primary;
   if (s.writable || restarts) return highest;

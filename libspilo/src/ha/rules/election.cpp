@@ -284,7 +284,7 @@ bool acquire_lock(Plan& plan) {
   if (waits_for_unelected(plan, of_keyless)) return true;
   for (const auto* peer : probes.answers)
     if (waits_for_writer(plan, *peer) || leaves_lock_to(plan, *peer)) return true;
-  // An agent that has just started also needs the members' timelines: see timeline_to_reserve().
+  // An agent that has just started hears all members: a newer timeline can show a restored store.
   if (!probes.waiting_for.empty() && !(saw_leader(plan) && needs_no_answer(plan)))
     return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());
   if (!of_keyless.waiting_for.empty())

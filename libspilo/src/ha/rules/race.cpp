@@ -135,7 +135,7 @@ constexpr std::array race_table = {
               waits_for_doubt<Doubt::lacks_commits>},
     RuleEntry{
         "race-elsewhere",
-        "A node that just started, was cut off from the store, or is not in the failsafe list, "
+        "In failsafe mode, a node that just started, was cut off from the store, or is not listed, "
         "first asks every listed member whether it is still the leader.",
         waits_for_danger<Danger::unknown_promise>},
     RuleEntry{"race-outlived",

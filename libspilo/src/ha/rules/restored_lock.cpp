@@ -1,8 +1,7 @@
-// Rules for a leader key that might come from a backup of the store.
+// Rules for a leader key from an earlier lease, from a backup of the store, or from a person.
 #include "rules/rules.hpp"
 
 namespace spilo::ha {
-namespace {}  // namespace
 
 // Handles a leader key that names this node, although this run of the agent was not granted the
 // lock, or its lease has expired since. Either the previous run got the lock, and its PostgreSQL is

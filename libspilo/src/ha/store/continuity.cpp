@@ -168,11 +168,11 @@ void note_shared_history(Memory& memory) {
   memory.store_went_back = false;
 }
 
-bool compare_with_last_run(Update& u) {
+void compare_with_last_run(Update& u) {
   const bool compared = u.mem.remembered.newest_grant != 0;  // in the first decision of this run
-  if (compared || !u.f.cluster || !u.f.node || u.id.plant.no_notes_check) return false;
+  if (compared || !u.f.cluster || !u.f.node || u.id.plant.no_notes_check) return;
   const auto& kept = u.f.node->remembered;
-  if (kept.newest_grant == 0) return false;
+  if (kept.newest_grant == 0) return;
   // The agent has no saved configuration yet if the volume was mounted after its start.
   if (u.id.last_config.is_null() && !u.id.plant.no_mount_check)
     if (const auto saved = json::parse(u.f.node->saved_config))
@@ -181,14 +181,14 @@ bool compare_with_last_run(Update& u) {
   // An emptied store does not tell whether the cluster had a primary of its own. With
   // `standby_cluster` it would then follow the external server, and lose its own commits.
   if (!view.term.has_grant()) u.facts.led_itself = kept.led_itself;
-  if (led_after_loss(view, kept.losses)) return false;
+  if (led_after_loss(view, kept.losses)) return;
   const auto number = view.term.number;
   const bool went_back_since = has_older_keys(view, kept);
   // Keys that were exported and imported have new versions, but no session any more.
   const bool older = number < kept.newest_grant ||
                      (number == kept.newest_grant && (went_back_since || has_imported_lock(view)));
   u.memory.newest_grant = std::max(u.mem.newest_grant, kept.newest_grant);
-  if (!view.term.has_grant() && !is_from_patroni(view, kept)) return false;
+  if (!view.term.has_grant() && !is_from_patroni(view, kept)) return;
   const auto last = config_of_last_run(u, view);
   const bool was_standby = last && last->standby_cluster;
   const bool stays_standby = view.config && view.config->standby_cluster && (was_standby || !last);
@@ -201,14 +201,13 @@ bool compare_with_last_run(Update& u) {
   }
   if (older || went_back(view.config_version, kept.config)) refuse_old_config(u, view, last);
   // The data of a standby cluster come from the external server, whatever the store has forgotten.
-  if (stays_standby && !forgot_demotion && !kept.led_itself) return false;
+  if (stays_standby && !forgot_demotion && !kept.led_itself) return;
   u.memory.store_went_back =
       older || went_back_since || elected_after_restore(view.term.election, kept);
-  if (!older) return false;  // a node was granted the lock since the restore
+  if (!older) return;  // a node was granted the lock since the restore
   // The standby leader's position is in another site's WAL, so it does not show this node's lag.
   if (forgot_promotion) view.status.optime = std::min(view.status.optime, u.f.node->last_lsn());
   declare_restore(u.memory, u.now, view, last ? last->timing.ttl : Duration{});
-  return number < kept.newest_grant;
 }
 
 }  // namespace spilo::ha::store

@@ -5,8 +5,6 @@
 
 namespace spilo::ha::store {
 
-// ---- believed_view.cpp
-
 // ---- configuration.cpp
 // For a `view` whose configuration may be from a backup. If that configuration would change the
 // role of this site, or weaken the synchronous mode, `known` stays in force until an operator has

@@ -87,8 +87,8 @@ void note_shared_history(Memory& memory);
 // Finds out whether the store was restored from a backup while no agent ran here. An earlier run of
 // this agent has noted in the data directory which grant and which versions it read last. A store
 // that has lost everything can also begin again with low numbers, but then `losses` has an entry
-// that is new to this node. Returns true if the first read has shown an earlier leader.
-bool compare_with_last_run(Update& u);
+// that is new to this node.
+void compare_with_last_run(Update& u);
 
 // ---- request.cpp
 // Returns the stored request if it applies now, otherwise an empty one.
