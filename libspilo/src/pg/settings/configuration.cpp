@@ -223,7 +223,6 @@ Result<void> Configuration::add_missing_hba(std::vector<NewFile>& out, mode_t mo
   return {};
 }
 
-// Returns all configuration files with their new contents.
 // Wraps the configured restore_command `value` in the checks that a standby needs.
 std::string Configuration::guarded_restore_command(std::string value,
                                                    const Following& following) const {
@@ -272,6 +271,7 @@ void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode
     log_.warning("removing {} from {}: set it under postgresql.recovery_conf", delay, auto_conf);
 }
 
+// Returns all configuration files with their new contents.
 Result<std::vector<NewFile>> Configuration::files_for(
     const std::optional<Following>& following) const {
   std::vector<NewFile> out;
