@@ -1,5 +1,6 @@
 // Tests standbys that have received only a part of a large WAL record.
 #include <csignal>
+#include <filesystem>
 #include <fstream>
 #include <regex>
 
@@ -59,6 +60,22 @@ struct WithSuccessor : LargeRecord {
     REQUIRE(next.observe_until(Node::streams));
   }
   Node next{bench, "n3"};
+};
+
+// Both standbys have the same WAL, and `b` is a synchronous standby with an archive.
+struct WithArchive : WithSuccessor {
+  WithArchive() {
+    b.options.parameters.set("restore_command", "false");
+    b.agent();
+    b.use_synchronous_mode();
+    REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+    REQUIRE(catches_up(next));
+    REQUIRE(catches_up(b));
+  }
+  bool catches_up(Node& standby) {
+    const auto end = a.observe().flushed;
+    return standby.observe_until([end](const NodeView& view) { return view.replayed >= end; });
+  }
 };
 
 }  // namespace
@@ -186,4 +203,22 @@ TEST_CASE_FIXTURE(LargeRecord, "a standby restores no segment that its next upst
   CHECK(std::system(call.c_str()) == 0);
   std::ofstream(b.options.data_dir + "/pg_wal/spilo.upstream.history") << "1\t0/9FF0000\n";
   CHECK(std::system(call.c_str()) != 0);
+}
+
+TEST_CASE_FIXTURE(WithArchive, "a standby does not follow while it flushes a left segment") {
+  // The startup process stands still between restore_command and the renaming of the file.
+  const pid_t startup =
+      std::stoi(b.value("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"));
+  REQUIRE(::kill(startup, SIGSTOP) == 0);
+  const auto segment = a.value("SELECT pg_walfile_name(pg_current_wal_lsn())");
+  const auto restored = b.options.data_dir + "/pg_wal/RECOVERYXLOG";
+  std::filesystem::copy_file(a.options.data_dir + "/pg_wal/" + segment, restored);
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  const auto followed = b.perform(ha::TaskKind::follow, next);
+  REQUIRE(followed.has_error());
+  CHECK(followed.error().is(errc::unavailable));
+  // A failed call of `gunzip <FILE >%p` leaves an empty file, which must not hold the standby back.
+  std::filesystem::resize_file(restored, 0);
+  REQUIRE_OK(b.perform(ha::TaskKind::follow, next));
 }

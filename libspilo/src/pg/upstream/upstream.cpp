@@ -95,15 +95,18 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
     end_long_restore(startup, 1s, clock.now());
     co_await sleep_until(clock, clock.now() + 5ms);
   }
-  // PostgreSQL flushes a restored segment before it renames the file. A failed call can leave the file behind.
-  const auto renamed_by = clock.now() + 1s;
-  while (exists(options.data_dir + "/pg_wal/RECOVERYXLOG") && children_of(startup).empty() &&
-         clock.now() < renamed_by) {
-    if (co_await cancelled()) co_return Error(errc::cancelled);
-    co_await sleep_until(clock, clock.now() + 5ms);
-  }
   const auto control = read_control_file(options.data_dir);
   if (control.has_error()) co_return control.error();
+  // PostgreSQL flushes a restored segment before it renames the file. A failed call can leave any file
+  // there until the next call, so wait only for a segment that the upstream has left.
+  const auto restored = options.data_dir + "/pg_wal/RECOVERYXLOG";
+  const auto renamed_by = clock.now() + 1s;
+  while (is_left_segment(restored, *control, state->history) && children_of(startup).empty()) {
+    if (co_await cancelled()) co_return Error(errc::cancelled);
+    if (clock.now() >= renamed_by)
+      co_return Error(errc::unavailable, "this server restores WAL that its upstream may lack");
+    co_await sleep_until(clock, clock.now() + 5ms);
+  }
   if (seen && has_split_record(options.data_dir, *control, state->history, seen->replayed))
     co_return Error(errc::unavailable, "this server has WAL that its upstream lacks");
   co_return Result<void>{};

@@ -316,6 +316,16 @@ bool has_split_record(const std::string& data_dir,
   });
 }
 
+bool is_left_segment(const std::string& path,
+                     const ControlData& control,
+                     const std::vector<TimelineEnd>& history) {
+  const std::uint64_t size = control.wal_segment_size;
+  if (size == 0) return false;
+  return std::ranges::any_of(limits(control, history), [&](const Limit& limit) {
+    return Segment{path, limit.end / size * size, control.wal_block_size}.has_page(0);
+  });
+}
+
 std::function<Result<void>()> first_segment_repair(const std::string& data_dir,
                                                    const ControlData& control,
                                                    TimelineId timeline,

@@ -45,6 +45,11 @@ bool has_split_record(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history,
                       Lsn replayed);
+// Whether the file `path` begins like a segment in which a timeline of `history` ends. Timelines before
+// the standby's own one do not count.
+bool is_left_segment(const std::string& path,
+                     const ControlData& control,
+                     const std::vector<TimelineEnd>& history);
 // A standby receives the first segment of a new timeline from its beginning, although it has the first
 // part on the parent timeline. PostgreSQL reads only the new file from then on. So if the transfer
 // ends early, a promotion fails, and a restart loses commits. The returned function copies the missing
