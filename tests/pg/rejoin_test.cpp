@@ -9,6 +9,46 @@
 using namespace spilo;
 using namespace spilo::test;
 
+namespace {
+
+// A primary `a` with a table, and two replicas. The tests promote `b`, which lacks the last WAL.
+struct LostEnd {
+  LostEnd() {
+    a.options.parameters.set("autovacuum", "off");
+    // Without written pages, the control file of `c` does not show how much WAL `c` has replayed.
+    c.options.parameters.set("bgwriter_lru_maxpages", 0);
+    for (auto* node : {&a, &b, &c}) {
+      node->agent();
+      node->controller->configure(*parse_dynamic_config(
+          *json::parse(R"({"postgresql":{"parameters":{"max_prepared_transactions":1}}})")));
+    }
+    REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+    for (auto* node : {&b, &c}) REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+    REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
+  }
+  bool catches_up(Node& replica) {
+    const auto end = a.observe().flushed;
+    return replica.observe_until([end](const NodeView& view) { return view.replayed >= end; });
+  }
+  void fail_over() {
+    REQUIRE_OK(a.controller->kill_now());
+    REQUIRE_OK(b.perform(ha::TaskKind::start));
+    REQUIRE_OK(b.perform(ha::TaskKind::promote));
+  }
+  bool rejoins() {
+    return c.observe_until([this](const NodeView& view) {
+      if (!view.streaming) std::ignore = c.perform(ha::TaskKind::rejoin, b);
+      return view.streaming;
+    });
+  }
+  Bench bench;
+  Node a{bench, "n1"};
+  Node b{bench, "n2"};
+  Node c{bench, "n3"};
+};
+
+}  // namespace
+
 TEST_CASE("the new primary lacks rows of the old one, and of a replica that crashed with it") {
   Bench bench;
   Node a(bench, "n1");
@@ -297,4 +337,31 @@ TEST_CASE("a new cluster from a snapshot does not continue the timeline of the s
   CHECK(timeline_after(d, "cp -aT " + b.options.data_dir) == 3);
   const std::vector<LogPosition> whole_timeline{{TimelineId{2}, Lsn{}}};
   CHECK((d.observe().remembered.losses == whole_timeline));
+}
+
+TEST_CASE_FIXTURE(LostEnd, "a stop during the replay after a crash loses no prepared transaction") {
+  REQUIRE_OK(a.sql("BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'open'"));
+  const auto client = a.session();  // a later login could write WAL
+  REQUIRE_OK(client);
+  REQUIRE_OK(a.sql("CHECKPOINT"));
+  REQUIRE(catches_up(c));
+  REQUIRE_OK(c.sql("CHECKPOINT"));  // now only a file in pg_twophase has the transaction
+  REQUIRE(catches_up(b));
+  REQUIRE_OK(b.stop());
+  const auto deadline = bench.clock.now() + std::chrono::seconds(50);
+  REQUIRE_OK(run(bench.io, (*client)->query("COMMIT PREPARED 'open'", deadline)));
+  REQUIRE(catches_up(c));
+  REQUIRE_OK(c.controller->kill_now());
+  fail_over();
+  // The delay holds the replay before the lost commit.
+  c.options.recovery_conf = json::Value::object().set("recovery_min_apply_delay", "1h");
+  c.agent();
+  REQUIRE_OK(c.perform(ha::TaskKind::start));
+  REQUIRE_OK(c.stop());
+  c.options.recovery_conf = json::Value::object();
+  c.agent();
+  REQUIRE(rejoins());
+  // A standby lists no prepared transaction in pg_prepared_xacts.
+  CHECK(c.value("SELECT 1 FROM pg_ls_dir('pg_twophase')") == "1");
+  CHECK_FALSE(std::filesystem::exists(c.options.data_dir + "/pg_wal/spilo.crashed"));
 }

@@ -87,6 +87,9 @@ struct RejoinFacts {
   bool from_before_loss = false;  // see Task::from_before_loss
   bool was_member = false;        // the notes in the data directory name the origin of a cluster
   TimelineId granted_timeline{};  // see Task::granted_timeline
+  // True if this standby has not streamed since a crash. Even after a clean shutdown, its files may
+  // then have changes from the WAL after the last position in its control file.
+  bool crashed_earlier = false;
 };
 
 enum class RejoinStep {

@@ -1,6 +1,7 @@
 // The small changes that an observation makes on its way. A task owns the data directory and the
 // server, so most of these steps run only between tasks.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -77,6 +78,9 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
   server_log.keep_small();
   if (!task_running && !background.closed()) configuration.judge_once(server, pending.loaded_at());
   const bool primary = view.role == NodeView::Role::primary;
+  // PostgreSQL streams or ends its recovery only after it has replayed the WAL that it had at its start.
+  if (!task_running && (view.streaming || primary) && exists(crash_note_path()))
+    ::unlink(crash_note_path().c_str());
   if ((primary || !task_running) && !background.closed() && sync_commits.needs_look(primary)) {
     const Duration limit = primary ? checkpoint_limit : Duration(1s);
     background.spawn(sync_commits.look(clock.now() + limit), "whether commits wait");

@@ -328,7 +328,8 @@ bool must_replay_first(const RejoinFacts& facts, const Parting& parting) {
       facts.local.min_recovery_timeline > facts.local.timeline && parting.can_replay;
   // A crashed standby may have replayed the surplus WAL. Some records change files, but not the minimum recovery
   // point: COMMIT PREPARED removes a file in pg_twophase, and CREATE UNLOGGED TABLE creates an init fork.
-  const bool may_have_replayed = parting.fits && !facts.local.clean() && parting.can_replay;
+  const bool crashed = !facts.local.clean() || facts.crashed_earlier;
+  const bool may_have_replayed = parting.fits && crashed && parting.can_replay;
   return facts.removable || may_be_ahead || may_have_replayed ||
          newer_if_it_ends_at(facts, parting, no_end);
 }

@@ -131,6 +131,7 @@ void PgController::Impl::add_state_of_files(RejoinFacts& facts,
   facts.unfinished_rewind = data.mixed_files();
   facts.was_member = seen && !seen->remembered.origin.empty();
   facts.is_backup = exists(options.data_dir + "/backup_label");
+  facts.crashed_earlier = exists(crash_note_path());
   facts.lacks_wal =
       facts.is_backup && !control.was_in_recovery() && !has_wal(options.data_dir, control.redo);
   // A standby that waits for a primary can't report its position. The agent stops it after the replay.
@@ -140,7 +141,8 @@ void PgController::Impl::add_state_of_files(RejoinFacts& facts,
                         log_end(options.data_dir, control) == replayed_log_end;
   facts.end_unknown = !answered && is_former_standby(facts) && !replayed;
   if (facts.end_unknown && !task.upstream.remote && control.backup_start == Lsn{} &&
-      (control.min_recovery_timeline > control.timeline || !control.clean()))
+      (control.min_recovery_timeline > control.timeline || !control.clean() ||
+       facts.crashed_earlier))
     facts.lacks_wal = wal_is_mounted(options.data_dir) && gap_before_start(options.data_dir);
 }
 

@@ -75,6 +75,11 @@ Async<void> PgController::Impl::prepare_start(bool as_primary,
   auto valid = co_await configuration.validate(wanted);
   if (valid.has_error()) co_return valid.error();
   auto signals = standby_signal(options.data_dir, !as_primary);
+  // A stop during the replay makes the control file clean, although the replay before the crash may have
+  // got further. So note the crash.
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_value() && control->was_in_recovery() && !control->clean())
+    signals.emplace_back().path = crash_note_path();
   const auto signalled = co_await writer.write(std::move(signals), deadline);
   if (signalled.has_error()) co_return signalled.error();
   // If this start was cancelled, the node might no longer have the right to run the server. Check
