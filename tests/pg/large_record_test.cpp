@@ -222,3 +222,16 @@ TEST_CASE_FIXTURE(WithArchive, "a standby does not follow while it flushes a lef
   std::filesystem::resize_file(restored, 0);
   REQUIRE_OK(b.perform(ha::TaskKind::follow, next));
 }
+
+TEST_CASE_FIXTURE(WithArchive, "a standby does not follow after it has replayed a left segment") {
+  REQUIRE_OK(next.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  REQUIRE_OK(a.sql("SELECT pg_switch_wal()"));
+  REQUIRE(catches_up(b));
+  REQUIRE_OK(a.controller->kill_now());
+  REQUIRE_OK(next.perform(ha::TaskKind::start));
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  const auto followed = b.perform(ha::TaskKind::follow, next);
+  REQUIRE(followed.has_error());
+  CHECK(followed.error().text().find("WAL that its upstream lacks") != std::string::npos);
+}

@@ -148,7 +148,8 @@ Async<bool> PgController::Impl::must_stop(ha::Task task,
   // Once the upstream has as much WAL, this standby would skip the first segment of the new timeline,
   // and would confirm the commits in that segment. So remove the record before the first connection.
   if (unmatched && task.follow &&
-      has_split_record(options.data_dir, facts->local, facts->upstream_history, live->replayed))
+      has_split_record(
+          options.data_dir, facts->local, facts->upstream_history, live->timeline, live->replayed))
     co_return true;
   if (live == nullptr && task.upstream.remote && seen && !seen->running()) {
     if (has_streaming_receiver(postmaster.pid())) co_return false;

@@ -107,7 +107,8 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
       co_return Error(errc::unavailable, "this server restores WAL that its upstream may lack");
     co_await sleep_until(clock, clock.now() + 5ms);
   }
-  if (seen && has_split_record(options.data_dir, *control, state->history, seen->replayed))
+  if (seen &&
+      has_split_record(options.data_dir, *control, state->history, seen->timeline, seen->replayed))
     co_return Error(errc::unavailable, "this server has WAL that its upstream lacks");
   co_return Result<void>{};
 }

@@ -307,12 +307,13 @@ Result<void> trim_log(const std::string& data_dir,
 bool has_split_record(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history,
+                      TimelineId timeline,
                       Lsn replayed) {
   const std::uint64_t size = control.wal_segment_size;
   if (size == 0) return false;
   return std::ranges::any_of(limits(control, history), [&](const Limit& limit) {
-    return limit.end >= to_int(replayed) &&
-           to_int(log_end(data_dir, limit.control)) / size > limit.end / size;
+    const bool passed = timeline > limit.control.timeline && to_int(replayed) > limit.end;
+    return !passed && to_int(log_end(data_dir, limit.control)) / size > limit.end / size;
   });
 }
 

@@ -39,11 +39,13 @@ bool log_goes_past(const std::string& data_dir,
 Result<void> trim_log(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history);
-// For a running standby: whether a timeline in `history` ends at `replayed` or later, although pg_wal
-// has WAL of this timeline up to the end of that segment or beyond.
+// For a running standby: whether a timeline in `history` ends within a segment, although pg_wal has WAL of
+// this timeline up to the end of that segment or beyond. A timeline does not count if the replay has
+// passed its end on a later `timeline`.
 bool has_split_record(const std::string& data_dir,
                       const ControlData& control,
                       const std::vector<TimelineEnd>& history,
+                      TimelineId timeline,
                       Lsn replayed);
 // Whether the file `path` begins like a segment in which a timeline of `history` ends. Timelines before
 // the standby's own one do not count.
