@@ -365,3 +365,26 @@ TEST_CASE_FIXTURE(LostEnd, "a stop during the replay after a crash loses no prep
   CHECK(c.value("SELECT 1 FROM pg_ls_dir('pg_twophase')") == "1");
   CHECK_FALSE(std::filesystem::exists(c.options.data_dir + "/pg_wal/spilo.crashed"));
 }
+
+TEST_CASE_FIXTURE(LostEnd, "a standby without an upstream restores no left segment") {
+  REQUIRE(catches_up(c));
+  REQUIRE_OK(c.stop());
+  REQUIRE(catches_up(b));
+  REQUIRE_OK(b.stop());
+  REQUIRE_OK(a.sql("INSERT INTO t VALUES (1)"));
+  const auto segment = a.value("SELECT pg_walfile_name(pg_switch_wal())");
+  // The archive has the old primary's segment and the new history, but not the new primary's segment.
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  std::filesystem::copy(a.options.data_dir + "/pg_wal/" + segment, archive);
+  fail_over();
+  std::filesystem::copy(b.options.data_dir + "/pg_wal/00000002.history", archive);
+  c.options.parameters.set("restore_command", "cp " + archive + "/%f %p");
+  c.agent();
+  c.use_synchronous_mode();
+  REQUIRE_OK(c.perform(ha::TaskKind::start));
+  REQUIRE(c.observe_until([](const NodeView& view) { return view.running() && !view.replays; }));
+  REQUIRE(std::filesystem::exists(c.options.data_dir + "/pg_wal/00000002.history"));
+  CHECK(c.value("SELECT count(*) FROM t") == "0");
+  CHECK(rejoins());
+}

@@ -231,15 +231,11 @@ std::string Configuration::guarded_restore_command(std::string value,
   const bool may_hide = control.has_value() && site_restore_command_.empty();
   if (following.conninfo.empty()) {
     value = checked_restore_command(value);
-    // PostgreSQL can begin a call of this command between exclude_left_segments() and the reload that
-    // sets the upstream. A start without an upstream removes the history file.
+    // This standby can get the next timeline's history from the archive, or from exclude_left_segments().
+    // Without synchronous mode, the archive may have the only copy of the last commits before that timeline.
     const bool may_confirm =
         dynamic_.synchronous_mode && !dynamic_.standby_cluster && !options_.nostream;
-    if (may_confirm && may_hide)
-      value = fmt::format("if [ -e {} ]; then {}fi; {}",
-                          upstream_history_path,
-                          without_left_segments("", control->wal_segment_size),
-                          value);
+    if (may_confirm && may_hide) value = without_left_segments(value, control->wal_segment_size);
     return value;
   }
   if (may_hide) value = without_left_segments(value, control->wal_segment_size);
