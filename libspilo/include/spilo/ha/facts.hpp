@@ -1,6 +1,10 @@
 // The input of each decision: what is known about the node and its cluster (Facts), and what
 // earlier decisions have noted (Memory). Both are plain values without pointers, callbacks or a
 // clock, so they can be copied, printed and compared.
+//
+// The fields are the private state of src/ha, where one folder writes each of them: see
+// libspilo/README.md. Their names stay, but their meaning can change with each release. Programs
+// should read a node's state from PublicStatus.
 #pragma once
 
 #include <map>
@@ -19,7 +23,7 @@
 
 namespace spilo::ha {
 
-// The name of this node, and settings from its local configuration. They change only when the local
+// The name of this node, and settings from its local configuration. They change when the local
 // configuration is read again.
 struct Identity {
   NodeName node;
@@ -69,17 +73,17 @@ struct Identity {
     bool no_kept_copy = false;       // lets pg_rewind change the only copy of the data
     bool no_loss_check = false;      // takes the lock of an empty store without asking all members
     bool no_pause_wait = false;      // does not wait for a leader that was cut off during a pause
-    bool no_renewal_check = false;   // does not wait for a leader that can't read, but still renews
+    bool no_renewal_check = false;   // Deprecated: unused.
     bool no_read_check = false;      // renews a lock that it can't use, because its reads fail
     bool no_config_check = false;    // applies the old configuration of a restored store
     bool no_notes_check = false;  // does not compare the store with the notes in its data directory
-    bool no_start_wait = false;   // does not wait for other members after its start
+    bool no_start_wait = false;   // Deprecated: unused.
     bool no_mount_check = false;  // ignores the saved configuration of data that appear late
     bool no_volume_check = false;  // reports a volume that is not mounted as an empty directory
     bool no_hand_check = false;    // takes the lock although a person has promoted another member
     bool no_lease_report = false;  // does not tell the other members of a renewal of its lease
-    bool no_failsafe_positions = false;  // does not tell the members' positions in failsafe mode
-    bool no_list_check = false;          // trusts a restored or missing key `failsafe`
+    bool no_failsafe_positions = false;  // Deprecated: unused.
+    bool no_list_check = false;          // Deprecated: unused.
     bool no_voter_positions = false;     // writes no positions into `sync`
     bool operator==(const Plant&) const = default;
   } plant;
@@ -152,11 +156,9 @@ struct FailedWrites {
   bool operator==(const FailedWrites&) const = default;
 };
 
-// The facts are grouped by subject, so that a function can take only the group that it needs.
-
 // Facts about the store and our lease.
 struct StoreFacts {
-  std::optional<ClusterView> cluster;  // as last read, plus the grants that we got since
+  std::optional<ClusterView> cluster;  // the believed view: see src/ha/store/store.hpp
   bool config_damaged = false;         // the key `config` exists, but can't be understood
   bool cluster_stale = true;           // the store may have changed since that read
   bool store_answers = false;          // the last call got a definite answer
@@ -352,17 +354,15 @@ struct OwnHistory {
 struct ServerOfPause {
   std::string conn_url;
   TimePoint asked_at{};     // the start of a question for its role; zero: no question is open
-  bool late = false;        // the result of the last question came late
+  bool late = false;        // Deprecated: unused.
   TimePoint answered_at{};  // the end of the last question; zero: none has ended since the pause
   TimePoint led_at{};  // when it last counted as a primary; zero: never, or it is a standby now
-  int silences = 0;    // how many questions in a row have got no answer
+  int silences = 0;    // Deprecated: unused.
   std::string refusal = {};  // see LastPrimaryAnswered::refusal, from the last question
-  TimePoint refused_at{};  // its last refusal without an agent; zero: none, or it is a standby now
+  TimePoint refused_at{};    // Deprecated: unused.
   bool leads() const noexcept { return led_at != TimePoint{} && led_at == answered_at; }
   bool operator==(const ServerOfPause&) const = default;
 };
-
-// The memory is grouped by subject, so that a function can take only the group that it needs.
 
 struct LockMemory {
   TimePoint unlocked_since{};  // since when no node holds the lock; zero: a node holds it
@@ -395,8 +395,7 @@ struct LockMemory {
   // much more WAL. TimePoint::max(): it still holds the lock.
   TimePoint behind_member_since{};
   NodeName last_leader;  // the last other holder of the lock; empty: this node has held it since
-  // The session of the last leader key that named `last_leader`.
-  SessionId last_leader_session;
+  SessionId last_leader_session;  // Deprecated: unused.
   // True if our server was writable while we held the lock or the promises of all members. It
   // becomes false when the server is seen down or running as a replica. But a primary that crashes
   // or restarts keeps it for as long as it keeps the promises.
@@ -411,11 +410,9 @@ struct LockMemory {
   // again, which changes the version. Only then does it rely on the lock again.
   dcs::Version release_unanswered;
   TimePoint promote_failed_at{};
-  // When this primary last had to end because its lease was not renewed, and the time before that.
-  // Zero: never, or another node has led since.
-  TimePoint lease_lost_at{};
-  TimePoint lease_lost_before{};
-  bool lease_lost_thrice = false;  // lease_lost_at was at least the third time within ten minutes
+  TimePoint lease_lost_at{};       // Deprecated: unused.
+  TimePoint lease_lost_before{};   // Deprecated: unused.
+  bool lease_lost_thrice = false;  // Deprecated: unused.
   std::optional<Handover> handover;
   bool pause_told = false;  // `status` has named this node as a paused primary in the present pause
   // This node may have begun to remove its name from `status.paused`. That write can reach the store
@@ -446,7 +443,7 @@ struct FailsafeMemory {
   // There can be several promises, because the question of an earlier leader can arrive late. This
   // node then can't know which leader is the present one, so it keeps all promises.
   std::map<NodeName, FailsafePromise> promises;
-  UnrecordedPositions unrecorded;  // sent or heard; kept until `status` has them or the grant ends
+  UnrecordedPositions unrecorded;  // Deprecated: unused.
 
   bool operator==(const FailsafeMemory&) const = default;
 };
@@ -503,16 +500,15 @@ struct ConfigMemory {
   // True if PostgreSQL must reload its configuration, because the configuration has changed or an
   // operator has requested it. The reload begins when the server is running and no other task runs.
   bool reload_due = false;
-  bool reload_asked = false;  // an operator requested the reload
-  dcs::Version damage_told;   // the damaged version of `config` that we have warned of
-  // The saved configuration of data that appeared after this agent's start. Null: no data did.
-  json::Value late_config;
-  bool late_config_due = false;  // it is not passed to the Postgres port yet
+  bool reload_asked = false;     // an operator requested the reload
+  dcs::Version damage_told;      // the damaged version of `config` that we have warned of
+  json::Value late_config;       // Deprecated: unused.
+  bool late_config_due = false;  // Deprecated: unused.
 
   bool operator==(const ConfigMemory&) const = default;
 };
 
-// Synchronous replication: the standbys for which commits wait (keep_sync.cpp).
+// Synchronous replication: the standbys for which commits wait (src/ha/sync).
 struct SyncMemory {
   std::optional<SyncState> sync_before;  // the value of `sync` that our last grant replaced
   // Version of the key `sync` after our last write. Earlier writes that got no answer can't take
@@ -568,7 +564,7 @@ struct PublishedMemory {
   bool operator==(const PublishedMemory&) const = default;
 };
 
-// Replication slots (keep_slots.cpp).
+// Replication slots.
 struct SlotMemory {
   SlotPlan slots_planned;  // the last plan that was sent to the server
   TimePoint slots_at{};
@@ -616,9 +612,7 @@ struct OutsideMemory {
   // The external server that this cluster followed last. That server might be a primary although it
   // does not hold the lock of this cluster.
   StandbyCluster outside;
-  // True if `standby_cluster` was in force on this node, and no read of the store has hinted at a
-  // promotion since. In an emptied store, that setting can be outdated. See Plan::lost_standby_term().
-  bool unpromoted = false;
+  bool unpromoted = false;  // Deprecated: unused.
   // Until this time, a demotion may hand over to an external server that is still a standby. It is
   // set when `standby_cluster` changes while this node leads, and ends one minute after the first
   // attempt. Zero: this primary stops only if the external server already leads.
@@ -642,8 +636,8 @@ struct LockDoubtMemory {
   // node was granted the lock since.
   TimePoint restored_at{};
   dcs::Version restored_leader;    // the leader key in the restored data; zero: none
-  dcs::Version restored_config;    // the key `config` in the restored data; zero: none
-  bool repeats_promotion = false;  // as Member::repeats_promotion
+  dcs::Version restored_config;    // a restored `config` that this node refuses; zero: none
+  bool repeats_promotion = false;  // Deprecated: unused.
   // The keys `term` and `status` at the last read before the store was empty.
   Term term_before_loss;
   ClusterStatus status_before_loss;
@@ -658,8 +652,7 @@ struct LockDoubtMemory {
   TimePoint lease_told{};      // the leader reported that its lease lasts at least until then
   TimePoint lease_may_last{};  // the last leader may still rely on its lease until then
 
-  // The next fields are for a server whose data were replaced by older data
-  // (src/ha/older_data.cpp).
+  // The next fields are for a server whose data were replaced by older data.
   LogPosition led_until;   // end of this server's log when it was last seen to lead; zero: unknown
   std::string led_home;    // NodeView::home at that time
   std::string older_data;  // what shows that the present data are older; empty: nothing does
@@ -669,16 +662,14 @@ struct LockDoubtMemory {
   dcs::Version outdated_term;
   // The cluster's timeline when this node last saw the holder in `term` lead.
   TimelineId led_timeline{};
-  // The version of `sync` that another member has read, if it is newer than ours, and when we heard of it.
-  dcs::Version newer_sync;
-  TimePoint newer_sync_at{};
-  TimePoint leader_keyless_since{};  // since when the lock exists without its member key
+  dcs::Version newer_sync;           // Deprecated: unused.
+  TimePoint newer_sync_at{};         // Deprecated: unused.
+  TimePoint leader_keyless_since{};  // Deprecated: unused.
 
   bool operator==(const LockDoubtMemory&) const = default;
 };
 
-// What this node remembers about its cluster, in case the store loses all data
-// (src/ha/store_loss.cpp).
+// What this node remembers about its cluster, in case the store loses all data.
 struct StoreLossMemory {
   std::optional<OwnHistory> own_history;
   // True if this node had read newer data from the store than a restore has left there. A leader that
@@ -689,9 +680,9 @@ struct StoreLossMemory {
   bool shared_history = false;
   // True if this run of the agent has seen a primary's data here, even if they now run as a replica.
   bool had_primary_data = false;
-  TimelineId primary_data_timeline{};          // the last timeline of those data as a primary
+  TimelineId primary_data_timeline{};          // Deprecated: unused.
   ClusterMemory remembered;                    // what the data directory should store
-  TimePoint status_noted_at{};                 // when the version of `status` in it was read
+  TimePoint status_noted_at{};                 // Deprecated: unused.
   std::map<NodeName, TimePoint> members_seen;  // when each member in `remembered` was last seen
 
   bool just_copied =
@@ -700,7 +691,7 @@ struct StoreLossMemory {
   bool operator==(const StoreLossMemory&) const = default;
 };
 
-// Signs that a synchronous standby can't be relied on (standby_trust.cpp).
+// Signs that a synchronous standby can't be relied on.
 struct StandbyTrustMemory {
   std::map<std::string, Confirmation> confirmations;  // by application_name, on a primary
   // Members whose names are also used by another server that streams from here. Such a member does

@@ -89,9 +89,8 @@ struct Member {
   // True if its agent can't use the data directory, for example before its volume is mounted. The
   // member may still have data. libspilo only.
   bool data_unusable = false;
-  dcs::Version key_version;  // tells two writes of the same value apart
-  // True if a restored store has `standby_cluster`, and this member removes it again. libspilo only.
-  bool repeats_promotion = false;
+  dcs::Version key_version;        // tells two writes of the same value apart
+  bool repeats_promotion = false;  // Deprecated: unused.
   // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
   // WAL. Such a member does not take the lock. libspilo only.
   bool branched_early = false;
@@ -270,7 +269,7 @@ struct ClusterMemory {
   // The conn_url of each member during the last pause. Empty once a node leads after that pause.
   std::map<NodeName, std::string> servers_of_pause = {};
   NodeName promoted_in_pause = {};  // one of these members whose server has answered as a primary
-  std::set<NodeName> refused_after_pause = {};  // those whose servers have not told their roles
+  std::set<NodeName> refused_after_pause = {};  // Deprecated: unused.
   // The timeline on which this node has last followed another leader, and NodeView::home at that time.
   TimelineId followed{};
   std::string followed_home = {};

@@ -11,8 +11,7 @@
 
 namespace spilo {
 
-// The positions that a leader in failsafe mode can't write to ClusterStatus::replayed. The leader sends
-// them with its requests for a promise, and each member passes them on in an election.
+// Deprecated: no agent sends or uses these positions of a leader in failsafe mode.
 struct UnrecordedPositions {
   std::uint64_t term = 0;  // the leader's grant; the log of another grant can have another history
   std::map<NodeName, Lsn> replayed;
@@ -63,18 +62,14 @@ struct PeerStatus {
   bool busy = false;
   // True if the server runs, but its agent had to answer before it knew the server's WAL position.
   bool late = false;
-  // The last version of `sync` that the member has read. Set only if the store does not answer that
-  // member, or was restored. Before its first read, the member reports the version in its notes.
-  dcs::Version sync_read{};
-  bool read_failed = false;  // its agent has not read the store for a ttl, or since its start
-  // If its agent gets no configuration from the store, and its last one has `standby_cluster`: the
-  // version of that configuration.
-  dcs::Version standby_read{};
-  bool no_data = false;  // its agent has found an empty data directory, and misses no volume
-  UnrecordedPositions unrecorded{};
-  bool starts_if_named = false;  // its server is down until an operator names this member
-  Lsn wal_end{};                 // with `has_more`: the end of its WAL files; zero: unknown
-  TimelineId wal_timeline{};     // as NodeView::wal_timeline
+  dcs::Version sync_read{};     // Deprecated: unused.
+  bool read_failed = false;     // its agent has not read the store for a ttl, or since its start
+  dcs::Version standby_read{};  // Deprecated: unused.
+  bool no_data = false;         // its agent has found an empty data directory, and misses no volume
+  UnrecordedPositions unrecorded{};  // Deprecated: unused.
+  bool starts_if_named = false;      // its server is down until an operator names this member
+  Lsn wal_end{};                     // with `has_more`: the end of its WAL files; zero: unknown
+  TimelineId wal_timeline{};         // as NodeView::wal_timeline
   bool operator==(const PeerStatus&) const = default;
 };
 
@@ -88,7 +83,7 @@ struct FailsafeQuestion {
   std::uint64_t request = 0;  // number of the request within this node; ha::Reply refers to it
   std::string conn_url;       // address of the leader's server; empty: not given
   Lsn optime{};               // end of the leader's log; zero: not given
-  UnrecordedPositions unrecorded{};
+  UnrecordedPositions unrecorded{};  // Deprecated: unused.
   bool operator==(const FailsafeQuestion&) const = default;
 };
 

@@ -49,7 +49,7 @@ struct PublicStatus {
   TimePoint lock_valid_until{};
   std::uint64_t token = 0;  // fencing token of our grant, 0 without the lock
   bool failsafe_active = false;
-  UnrecordedPositions unrecorded;
+  UnrecordedPositions unrecorded;  // Deprecated: unused.
   // True if this node can't lead: the guard does not work, or a watchdog device is required and
   // does not work.
   bool watchdog_failed = false;

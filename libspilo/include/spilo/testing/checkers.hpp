@@ -118,11 +118,11 @@ struct Truth {
   // Set from a restore of the store while no agent ran, until a server accepts writes again.
   struct ColdRestore {
     std::set<std::string> witnesses;           // machines whose notes are newer than the backup
-    std::map<std::string, TimePoint> started;  // the first start of each agent since the restore
+    std::map<std::string, TimePoint> started;  // Deprecated: unused.
     std::optional<TimePoint> witnessed;        // when the first witness had written its member key
     std::optional<TimePoint> granted;          // when the lock was first granted again
-    Duration ttl{};                            // as the holder of that grant has read it
-    bool second_is_enough = false;             // a second outdated member ends the wait for a ttl
+    Duration ttl{};                            // Deprecated: unused.
+    bool second_is_enough = false;             // Deprecated: unused.
   };
   std::optional<ColdRestore> cold_restore;
 };

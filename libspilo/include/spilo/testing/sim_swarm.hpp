@@ -38,7 +38,7 @@ enum class Plant {
   no_pause_wait,
   no_config_check,
   no_notes_check,
-  no_start_wait,
+  no_start_wait,  // Deprecated: unused.
   no_mount_check,
   no_volume_check,
   no_hand_check
