@@ -194,3 +194,33 @@ unpack_s3() {
   for file in *.deb; do dpkg -x "$file" root || return 1; done
   PYTHONPATH=$PWD/root/usr/lib/python3/dist-packages /usr/bin/python3 -c 'import moto.server'
 }
+
+# Kubernetes for the tests: kube-apiserver, kubelet and the other servers, kubectl, helm and coredns. Debian has no current packages of them, so
+# they come from conda-forge if micromamba is installed. Programs in the PATH come first. Without the programs, the tests that need them are
+# skipped, so install_kubernetes never fails.
+kubernetes_root=$consul_cache/kubernetes
+kubernetes_program() { # kubernetes_program NAME: prints its path; false when there is none
+  command -v "$1" || { [ -x "$kubernetes_root/bin/$1" ] && echo "$kubernetes_root/bin/$1"; }
+}
+install_kubernetes() {
+  local name missing=0 work become=()
+  for name in kube-apiserver kubelet kubectl helm coredns; do kubernetes_program "$name" >/dev/null || missing=1; done
+  [ "$missing" = 1 ] && [ ! -d "$kubernetes_root" ] || return 0
+  if ! command -v micromamba >/dev/null; then
+    echo "Kubernetes is not in the PATH, and there is no micromamba to install it with, so the tests with Kubernetes are skipped."
+    return 0
+  fi
+  [ "$(id -u)" = 0 ] || become=(sudo)
+  echo "unpacking: Kubernetes, Helm and CoreDNS (from conda-forge, into $kubernetes_root)"
+  work=$(mktemp -d)
+  # The versions are fixed: from 1.35 on, kubelet refuses machines with cgroup v1.
+  (
+    micromamba create -y -q -p "$work/root" -c conda-forge kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 coredns &&
+      "${become[@]}" mkdir -p "$consul_cache" && "${become[@]}" cp -r "$work/root" "$kubernetes_root.new.$$" &&
+      "${become[@]}" chmod -R a+rX "$kubernetes_root.new.$$" && "${become[@]}" mv -T "$kubernetes_root.new.$$" "$kubernetes_root"
+  ) >"$work/log" 2>&1 || {
+    tail -n 3 "$work/log"
+    echo "Kubernetes can't be had from conda-forge, see above, so the tests with it are skipped."
+  }
+  rm -rf "$work"
+}
