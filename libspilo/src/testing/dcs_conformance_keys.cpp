@@ -1,6 +1,7 @@
 // Conformance cases about keys, versions and transactions.
 #include <algorithm>
 #include <array>
+#include <tuple>
 
 #include "dcs_conformance_bench.hpp"
 
@@ -194,6 +195,23 @@ awaitable<void> era_is_a_fencing_token(Bench& b) {
   }
 }
 
+// A node takes a version that is lower than one that it has read for a restore from a backup.
+awaitable<void> versions_never_go_back(Bench& b) {
+  const std::array<Store*, 2> writers = {&b.client(), &b.client()};
+  for (Store* writer : writers) co_await b.open_session(*writer);
+  Version last;
+  for (std::size_t i = 0; i < 12; ++i) {
+    Store& writer = *writers[i % 2];
+    if (i == 8) co_await b.erase(writer, "sync");
+    const Binding binding = i == 3 || i == 4 ? Binding::session : Binding::permanent;
+    const Version next = co_await b.put(writer, "sync", fmt::format("{}", i % 3), binding);
+    expect(std::tie(next.era, next.count) > std::tie(last.era, last.count),
+           fmt::format("write {} took the version from {} to {}", i, to_text(last), to_text(next)));
+    last = next;
+  }
+  for (Store* writer : writers) co_await b.end_session(*writer);
+}
+
 awaitable<void> committed_version(Bench& b) {
   Store& writer = b.client();
   Store& reader = b.client();
@@ -314,6 +332,11 @@ std::span<const Case> key_cases() noexcept {
            beside,
            {},
            era_is_a_fencing_token},
+      Case{"versions_never_go_back",
+           "each write gives a key a greater era, or the same era and a greater count",
+           beside,
+           {},
+           versions_never_go_back},
       Case{"committed_version",
            "a commit returns the version that the next read shows",
            beside,

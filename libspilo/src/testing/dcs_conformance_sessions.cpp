@@ -225,6 +225,26 @@ awaitable<void> rebinding(Bench& b) {
   }
 }
 
+// A node takes a leader key without a session for one that was imported from a backup.
+awaitable<void> lock_has_a_session(Bench& b) {
+  Store& holder = b.client();
+  Store& other = b.client();
+  const Lease longer = co_await b.renew(holder, b.ttl() * 2);
+  auto taken = co_await b.create(holder, "leader", "n1", Binding::session);
+  must(std::move(taken), "create leader");
+  co_await b.renew(holder);  // with another ttl, some stores open another session
+  b.subject().silence(holder);
+  const TimePoint limit =
+      longer.valid_until + b.ttl() * 2 + b.subject().expiry_slack() * 2 + b.subject().patience();
+  for (;;) {
+    const auto lock = co_await b.get(other, "leader");
+    if (!lock) break;
+    expect(!lock->owner.empty(), "a read shows the lock without its session");
+    expect(b.now() <= limit, "a silent session's key is there after ttl and slack");
+    co_await b.sleep(milliseconds(20));
+  }
+}
+
 awaitable<void> unbinding(Bench& b) {
   Store& holder = b.client();
   co_await b.open_session(holder);
@@ -285,6 +305,11 @@ std::span<const Case> session_cases() noexcept {
            beside,
            {},
            rebinding},
+      Case{"lock_has_a_session",
+           "every read shows a lock with its session, until the lock has expired",
+           beside,
+           {},
+           lock_has_a_session},
       Case{"unbinding", "a permanent write takes a key out of its session", beside, {}, unbinding},
   };
   return list;
