@@ -29,6 +29,8 @@ spilo_store(sqlite PRIVATE SQLite::SQLite3)
 spilo_store(etcd SECTIONS etcd3 PUBLIC spilo_net PRIVATE resolv)
 spilo_store(consul PUBLIC spilo_net)
 spilo_store(zookeeper PRIVATE ZooKeeper::ZooKeeper)
+# spilo_config parses the YAML of a kubeconfig.
+spilo_store(kubernetes PUBLIC spilo_net PRIVATE spilo_config)
 
 # This library is not an adapter. It opens the store that the configuration selects.
 get_property(stores GLOBAL PROPERTY SPILO_STORES)

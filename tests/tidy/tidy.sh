@@ -30,8 +30,8 @@ rule "the pure layers touch no Asio, thread, clock, chance, file or environment"
 rule "ports include nothing of Asio but awaitable, any_io_executor and any_completion_handler" \
   'include <boost/asio/(awaitable_|[b-z]|any_[a-bd-h])' "${ports[@]}"
 rule "runtime names no adapter, no hands, no REST, no network" \
-  'include "spilo/(etcd|sqlite|zookeeper|consul|pg|rest|net|config|testing)/' "${runtime[@]}"
-rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|consul)/' "${core[@]}"
+  'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
+rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
 rule "no product includes the test doubles" 'include "spilo/testing/' "${installed[@]}"
 rule "no public header shows Beast, Boost.JSON, libpq, SQLite, yaml-cpp, OpenSSL or ZooKeeper" \
   'include <(boost/(beast|json)|libpq|sqlite3|yaml-cpp|openssl|zookeeper)' "${public[@]}"

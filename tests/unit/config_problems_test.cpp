@@ -36,15 +36,15 @@ TEST_CASE("config: each error has its cure") {
        "/var/lib/postgresql/15/main\n"},
       {replaced("sqlite: {path: /tmp/store.db}\n", ""),
        "error: no store is configured; add one section: sqlite (all nodes on this machine), etcd3, "
-       "consul or zookeeper\n"},
+       "consul, zookeeper or kubernetes\n"},
       {replaced("sqlite: {path: /tmp/store.db}",
                 "sqlite: {path: /tmp/store.db}\nconsul: {host: x}\nraft: {}"),
        "node.yml:6: error: consul: a second store beside sqlite: the nodes must agree on one; "
        "remove "
        "consul and raft\n"},
-      {replaced("sqlite: {path: /tmp/store.db}", "kubernetes: {}"),
-       "node.yml:5: error: kubernetes: is not supported; use one of sqlite, etcd3, consul or "
-       "zookeeper\n"},
+      {replaced("sqlite: {path: /tmp/store.db}", "raft: {}"),
+       "node.yml:5: error: raft: is not supported; use one of sqlite, etcd3, consul, zookeeper or "
+       "kubernetes\n"},
       {replaced("sqlite: {path: /tmp/store.db}", "sqlite: {}"),
        "node.yml:5: error: sqlite.path: is not set; give the file that all nodes of this machine "
        "share, "

@@ -264,6 +264,11 @@ TEST_CASE("settings: each variable that Patroni reads sets its key") {
       {"ZOOKEEPER_",
        "zookeeper.",
        "HOSTS USE_SSL CACERT CERT KEY KEY_PASSWORD KEY_PASSWORD_FILE VERIFY SET_ACLS AUTH_DATA"},
+      {"KUBERNETES_",
+       "kubernetes.",
+       "NAMESPACE LABELS SCOPE_LABEL ROLE_LABEL LEADER_LABEL_VALUE FOLLOWER_LABEL_VALUE "
+       "STANDBY_LEADER_LABEL_VALUE TMP_ROLE_LABEL BOOTSTRAP_LABELS USE_ENDPOINTS POD_IP PORTS "
+       "CACERT CONTEXT BYPASS_API_SERVICE RETRIABLE_HTTP_CODES"},
       {"SQLITE_", "sqlite.", "PATH"},
   };
   std::map<std::string, std::string> known;

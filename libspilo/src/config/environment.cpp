@@ -41,8 +41,7 @@ constexpr Group groups[] = {
 };
 constexpr std::array<std::pair<std::string_view, std::string_view>, 3> old_names = {
     {{"LOGLEVEL", "log.level"}, {"LOGFORMAT", "log.format"}, {"LOG_DATEFMT", "log.dateformat"}}};
-constexpr std::array<std::string_view, 4> not_supported = {
-    "KUBERNETES_", "RAFT_", "CITUS_", "EXHIBITOR_"};
+constexpr std::array<std::string_view, 3> not_supported = {"RAFT_", "CITUS_", "EXHIBITOR_"};
 
 std::string upper_case(std::string_view text) {
   std::string out(text);

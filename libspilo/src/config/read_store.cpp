@@ -13,7 +13,7 @@ namespace spilo::config {
 namespace {
 
 // Stores that Patroni supports, but libspilo does not.
-constexpr std::array<std::string_view, 3> foreign_stores = {"exhibitor", "kubernetes", "raft"};
+constexpr std::array<std::string_view, 2> foreign_stores = {"exhibitor", "raft"};
 
 const StoreSettings* store_named(std::string_view section) {
   for (const auto& store : store_settings())
@@ -156,7 +156,7 @@ Result<StoreOptions> parse_store_url(std::string_view url) {
   }
   const auto* store = store_named(scheme);
   if (store != nullptr && store->from_url != nullptr && store->port == 0) {
-    if (rest.empty())
+    if (rest.empty() && store->url_names_file)
       return refuse(fmt::format("names no file; for example {}:///var/lib/spilo/store.db", scheme));
     store->from_url(std::string(rest), out);
     return out;

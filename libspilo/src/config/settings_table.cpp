@@ -265,7 +265,6 @@ constexpr Key other_keys[] = {{"restapi", Kind::object, "", "", Use::unlisted, r
                               {"watchdog", Kind::object, "", "", Use::unlisted, watchdog},
                               {"log", Kind::object, "", "", Use::unlisted, log},
                               {"exhibitor", Kind::object, "", "", Use::unlisted},
-                              {"kubernetes", Kind::object, "", "", Use::unlisted},
                               {"raft", Kind::object, "", "", Use::unlisted},
                               {"citus", Kind::object, "", "", Use::not_yet},
                               {"thread_pool_size", Kind::integer, "", "", Use::ignored},

@@ -40,6 +40,8 @@ struct StoreSettings {
   int port = 0;  // the usual port of the servers
   // Checks the store's files on this machine. Null: the store has no files here.
   void (*validate)(const StoreOptions& options, Reporter& report) = nullptr;
+  // False: although the store has no `port`, `place` in its URL is no file, and can be empty.
+  bool url_names_file = true;
 };
 
 // All stores in this repository, in the order of backends/CMakeLists.txt.

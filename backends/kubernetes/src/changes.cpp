@@ -1,0 +1,131 @@
+// Waits for changes of the keys: follows one watch of the cluster's objects, and ends the sessions
+// that expire meanwhile. The watch stays open between the calls.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <boost/asio/as_tuple.hpp>
+#include <utility>
+
+#include "spilo/runtime/with_deadline.hpp"
+#include "store_impl.hpp"
+
+namespace spilo::kubernetes {
+namespace {
+
+constexpr Duration watch_request_limit = 10s;
+
+// Each renewal is an event, and sessions are renewed after half of their ttl at the latest. So a
+// watch without events has probably lost its server. Without sessions, the server sends a bookmark
+// about once a minute.
+Duration silence_limit(const State& state) {
+  Duration limit = 90s;
+  for (const auto& one : state.sessions) limit = std::min(limit, one.second.ttl * 2 / 3);
+  return limit;
+}
+
+Async<void> wait_for_step(asio::steady_timer& followed) {
+  co_await followed.async_wait(asio::as_tuple(asio::use_awaitable));
+  co_return Result<void>();
+}
+
+}  // namespace
+
+Async<void> KubernetesStore::Impl::open_watch(TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const auto listed = co_await list(deadline);
+  if (!listed) co_return listed.error();
+  const auto path = fmt::format("{}{}&watch=true&allowWatchBookmarks=true&resourceVersion={}",
+                                objects_path(),
+                                selector,
+                                (*listed)->position);
+  auto stream = co_await api.watch(path, deadline);
+  if (!stream) co_return stream.error();
+  watch = {std::move(*stream), *listed, clock.now()};
+  co_return Result<void>();
+}
+
+Result<void> KubernetesStore::Impl::take_event(const std::string& line) {
+  const auto event = json::parse(line);
+  const auto* document = event ? event->find("object") : nullptr;
+  const auto type = event ? event->get_string("type") : "";
+  watch.heard_at = clock.now();
+  if (type == "BOOKMARK") return {};
+  // ERROR is usually status 410: the server no longer has the events that follow. DELETED can also
+  // mean that an object has lost a label. In each case a new list shows the truth.
+  if (document == nullptr || (type != "ADDED" && type != "MODIFIED"))
+    return Error(errc::unavailable, "kubernetes: the watch has the event " + type);
+  auto object = object_in(*document);
+  for (const auto place : {lock_place, config_place, failover_place, sync_place}) {
+    if (object.name != name_of(place, options.scope.str(), options.use_endpoints)) continue;
+    auto objects = std::make_shared<Objects>(*watch.objects);
+    if (auto set = objects->set(place, std::move(object)); !set) return set;
+    watch.objects = std::move(objects);
+    accept(watch.objects, clock.now(), false);
+    break;
+  }
+  return {};
+}
+
+// Makes one step: opens the watch, ends an expired session, or takes one event.
+Async<void> KubernetesStore::Impl::follow(TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const auto request_deadline = std::min(deadline, clock.now() + watch_request_limit);
+  if (clock.now() >= expiry.next()) {
+    const auto settled = co_await settle(request_deadline);
+    if (!settled) co_return settled.error();
+    co_return Result<void>();
+  }
+  if (!watch.stream) {
+    const auto soon = std::min(request_deadline, std::max(expiry.next(), clock.now() + 2s));
+    co_return co_await open_watch(soon);
+  }
+  const auto silent_at = watch.heard_at + silence_limit(known->state);
+  const auto wake = std::min({deadline, silent_at, expiry.next()});
+  const auto line = co_await watch.stream->next_line(wake);
+  Result<void> taken;
+  if (line) {
+    taken = take_event(*line);
+  } else if (line.error().is(errc::timed_out)) {
+    if (clock.now() >= silent_at) watch = Watch();
+  } else if (!line.error().is(errc::cancelled)) {
+    taken = line.error();
+  }
+  if (!taken) watch = Watch();
+  co_return taken;
+}
+
+Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  net::Backoff pauses(random);
+  for (auto failed_at = clock.now();;) {
+    if (known) {
+      // The caller's read stores the changes of other programs.
+      auto draft = known->draft();
+      take_over_changes(*known, draft);
+      if (draft.changed != seen.value) co_return dcs::Index{draft.changed};
+    }
+    const auto state = co_await asio::this_coro::cancellation_state;
+    if (state.cancelled() != asio::cancellation_type::none)
+      co_return Error(errc::cancelled, "kubernetes: waiting for a change");
+    if (clock.now() >= deadline)
+      co_return Error(errc::timed_out, "kubernetes: no change before the deadline");
+    if (following) {
+      auto step = wait_for_step(followed);
+      const auto ignored = co_await with_deadline(clock, deadline, std::move(step));
+      static_cast<void>(ignored);
+      continue;
+    }
+    following = true;
+    const auto step = co_await follow(deadline);
+    following = false;
+    followed.cancel();
+    if (step) continue;
+    if (step.error().is(errc::denied) || step.error().is(errc::protocol)) co_return step.error();
+    if (step.error().is(errc::cancelled)) continue;
+    options.logger.debug("{}", step.error().text());
+    if (clock.now() > std::exchange(failed_at, clock.now()) + 30s) pauses.reset();
+    co_await sleep_until(clock, std::min(deadline, clock.now() + pauses.next()));
+  }
+}
+
+}  // namespace spilo::kubernetes

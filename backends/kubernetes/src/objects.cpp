@@ -1,0 +1,263 @@
+// Reads the objects of a cluster, and changes them with conditional writes.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "spilo/model/codec.hpp"
+#include "spilo/model/keys.hpp"
+#include "store_impl.hpp"
+
+namespace spilo::kubernetes {
+namespace {
+
+// A write that would let the annotations grow beyond their room is refused.
+Result<void> check_room(const Object& object, const Annotations& after) {
+  const auto old_size = size_of(object.annotations);
+  const auto size = size_of(after);
+  const auto room = size > old_size + 4096 ? room_for_large_values : room_for_small_values;
+  if (size <= room || size <= old_size) return {};
+  return Error(errc::invalid_argument,
+               fmt::format("kubernetes: the keys of the cluster would take {} bytes, and the limit "
+                           "is {}, because an object has room for 256 KiB of annotations; shorten "
+                           "the cluster's configuration, or set max_timelines_history",
+                           size,
+                           room));
+}
+
+// A read that fails in the course of a write leaves no doubt about that write.
+Error before_any_write(const Error& error) {
+  const bool unsure = error.is(errc::timed_out);
+  return unsure ? Error(errc::unavailable, error.detail()) : error;
+}
+
+}  // namespace
+
+std::string KubernetesStore::Impl::path_of(std::string_view resource) const {
+  return fmt::format("namespaces/{}/{}", net::escaped(options.name_space), resource);
+}
+
+std::string KubernetesStore::Impl::objects_path() const {
+  return path_of(options.use_endpoints ? "endpoints" : "configmaps");
+}
+
+void KubernetesStore::Impl::warn_rarely(const std::string& topic, const std::string& text) {
+  const auto [last, is_first] = warned_at.try_emplace(topic, clock.now());
+  if (!is_first && clock.now() < last->second + 1h) return;
+  last->second = clock.now();
+  options.logger.write(LogLevel::warning, text);
+}
+
+void KubernetesStore::Impl::note_lost_object(const State& state) {
+  for (const auto& one : state.sessions)
+    lost.leases_end = std::max(lost.leases_end, clock.now() + one.second.ttl * 101 / 100);
+  lost.own_keys.clear();
+  for (const auto& [name, key] : state.keys)
+    if (!key.owner.empty() && key.owner == session.name) lost.own_keys.insert(name);
+  lost.own_lease_end = session.valid_until;
+  options.logger.warning("kubernetes: the object {}, which holds the lock, was deleted",
+                         known->at[lock_place].name);
+}
+
+void KubernetesStore::Impl::accept(const Known& objects, TimePoint asked, bool is_newest) {
+  expiry.answered(asked, clock.now());
+  if (known && !is_newest && objects->position < known->position) return;
+  if (known && known->state.revision != 0 &&
+      known->at[lock_place].uid != objects->at[lock_place].uid)
+    note_lost_object(known->state);
+  known = objects;
+  expiry.observe(known->state, clock.now());
+  if (on_news) on_news();
+}
+
+// One list shows all four objects as of one moment.
+Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const auto asked = clock.now();
+  const auto known_before = known;
+  for (;;) {
+    const auto answer = co_await api.get(objects_path() + selector, deadline);
+    if (!answer) {
+      if (!answer.error().is(errc::cancelled)) expiry.unanswered();
+      co_return answer.error();
+    }
+    auto objects = std::make_shared<Objects>();
+    objects->position = number_in(object_in(*answer).version);
+    std::vector<Object> found;
+    if (const auto* items = answer->find("items"); items != nullptr && items->is_array())
+      for (const auto& item : *items->as_array()) found.push_back(object_in(item));
+    // An object that lacks our labels can still hold the lock. The next write adds them.
+    const auto lock_name = name_of(lock_place, options.scope.str(), options.use_endpoints);
+    if (std::ranges::count(found, lock_name, &Object::name) == 0) {
+      const auto by_name = co_await api.get(objects_path() + "/" + lock_name, deadline);
+      if (!by_name && !by_name.error().is(errc::not_found)) co_return by_name.error();
+      if (by_name) found.push_back(object_in(*by_name));
+      // The object was created after the list, so the list may lack its copies, too.
+      if (by_name && std::ranges::includes(found.back().labels, labels)) continue;
+    }
+    for (const auto place : {lock_place, config_place, failover_place, sync_place}) {
+      const auto object = std::ranges::find(
+          found, name_of(place, options.scope.str(), options.use_endpoints), &Object::name);
+      if (object == found.end()) continue;
+      if (const auto set = objects->set(place, *object); !set) co_return set.error();
+    }
+    // The versions go back if Kubernetes' etcd is restored.
+    accept(objects, asked, known == known_before);
+    co_return Known(std::move(objects));
+  }
+}
+
+Async<Known> KubernetesStore::Impl::write(
+    Known base, Place place, Annotations annotations, json::Value body, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const auto& object = base->at[place];
+  const auto name = name_of(place, options.scope.str(), options.use_endpoints);
+  auto metadata = json::Value::object().set("labels", difference({}, labels));
+  const auto only_labels = json::Value::object().set("metadata", metadata);
+  metadata.set("annotations", difference(object.annotations, annotations));
+  std::string method = "PATCH";
+  auto path = objects_path() + "/" + name;
+  if (object.exists()) {
+    metadata.set("resourceVersion", object.version);
+  } else {
+    metadata.set("name", name);
+    method = "POST";
+    path = objects_path();
+  }
+  body.set("metadata", std::move(metadata));
+  const auto asked = clock.now();
+  const auto answer = co_await api.call(method, path, std::move(body), deadline);
+  if (answer) {
+    auto objects = std::make_shared<Objects>(*base);
+    if (const auto set = objects->set(place, object_in(*answer)); !set) co_return set.error();
+    accept(objects, asked, false);
+    co_return Known(std::move(objects));
+  }
+  const auto error = answer.error();
+  if (error.is(errc::not_found))  // the object was deleted, or the namespace does not exist
+    co_return Error(object.exists() ? errc::conflict : errc::unavailable, error.detail());
+  if (error.is(errc::conflict) && !object.exists() && place != lock_place) {
+    // The object may exist without our labels. With them, the next list shows it.
+    const auto labelled = co_await api.call("PATCH", path + "/" + name, only_labels, deadline);
+    if (!labelled) co_return labelled.error();
+  }
+  if (!error.is(errc::conflict) && !error.is(errc::cancelled)) expiry.unanswered();
+  co_return error;
+}
+
+// With Endpoints, the lock object is also the address of the primary's Service. The write that
+// frees or takes the lock removes the old address. The new one follows when PostgreSQL is promoted.
+json::Value KubernetesStore::Impl::addresses_for(const State& draft) const {
+  auto body = json::Value::object();
+  const auto* lock = draft.find(keys::leader);
+  const bool is_ours = lock != nullptr && !session.name.empty() && lock->owner == session.name;
+  if (!options.use_endpoints || (lock != nullptr && !is_ours)) return body;
+  const auto* member = draft.find(keys::members + options.pod);
+  const auto role = member != nullptr ? codec::parse_member({}, member->value).role : "";
+  if (!is_ours || options.pod_ip.empty() || (role != "primary" && role != "standby_leader"))
+    return body.set("subsets", nullptr);
+  auto pod = json::Value::object();
+  pod.set("kind", "Pod").set("namespace", options.name_space).set("name", options.pod);
+  auto address = json::Value::object().set("ip", options.pod_ip).set("targetRef", std::move(pod));
+  auto ports = json::Value::array();
+  for (const auto& one : options.ports) {
+    auto port = json::Value::object().set("port", one.port).set("protocol", one.protocol);
+    if (!one.name.empty()) port.set("name", one.name);
+    ports.push(std::move(port));
+  }
+  auto subset = json::Value::object();
+  subset.set("addresses", json::Value::array().push(std::move(address))).set("ports", ports);
+  return body.set("subsets", json::Value::array().push(std::move(subset)));
+}
+
+Async<Known> KubernetesStore::Impl::update(Known base,
+                                           Edit edit,
+                                           std::string spared_session,
+                                           TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  net::Backoff pauses(random);
+  bool is_fresh = false;
+  for (;;) {
+    if (!base) {
+      auto listed = co_await list(deadline);
+      if (!listed) co_return before_any_write(listed.error());
+      base = std::move(*listed);
+      is_fresh = true;
+    }
+    const State unchanged = base->draft();
+    State settled = unchanged;
+    take_over_changes(*base, settled);
+    // After an outage only a read starts the sessions' time again, so an old copy ends no session.
+    if (is_fresh) expiry.end_expired(settled, spared_session, clock.now());
+    State draft = settled;
+    auto edited = edit(draft);
+    auto annotations = lock_annotations(*base, draft, clock.wall_now());
+    if (edited) edited = check_room(base->at[lock_place], annotations);
+    if (!is_fresh && (!edited || draft == unchanged)) {
+      base = nullptr;
+      continue;
+    }
+    if (!edited) {
+      // The reason of the refusal may be an expired session. That is a fact only once it is stored.
+      draft = std::move(settled);
+      annotations = lock_annotations(*base, draft, clock.wall_now());
+    }
+    if (draft != unchanged) {
+      // A new object is created empty, because its resourceVersion starts the count of revisions.
+      const bool exists = base->at[lock_place].exists();
+      auto body = json::Value::object();
+      if (exists) body = addresses_for(draft);
+      if (!exists) annotations.clear();
+      auto written =
+          co_await write(base, lock_place, std::move(annotations), std::move(body), deadline);
+      if (!written && !written.error().is(errc::conflict)) co_return written.error();
+      if (!written) {
+        // Clients that collide again and again take turns.
+        if (is_fresh) co_await sleep_until(clock, std::min(deadline, clock.now() + pauses.next()));
+        base = nullptr;
+        continue;
+      }
+      base = std::move(*written);
+      if (!exists) continue;
+    }
+    if (!edited) co_return edited.error();
+    co_return base;
+  }
+}
+
+Async<Known> KubernetesStore::Impl::settle(TimePoint deadline) {
+  return update(
+      nullptr, [](State&) { return Result<void>(); }, {}, deadline);
+}
+
+Async<Known> KubernetesStore::Impl::write_copies(Known base, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  for (const auto place : {sync_place, config_place, failover_place}) {
+    auto annotations = copy_annotations(*base, place);
+    if (!annotations) continue;
+    auto written =
+        co_await write(base, place, std::move(*annotations), json::Value::object(), deadline);
+    if (!written) co_return written.error();
+    base = std::move(*written);
+  }
+  co_return base;
+}
+
+Async<void> KubernetesStore::Impl::update_copies(Known base, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const bool must_succeed = is_mixed() && copy_annotations(*base, sync_place).has_value();
+  // No node of libspilo depends on the copies, so they must not delay an operation for long.
+  if (!must_succeed) deadline = std::min(deadline, clock.now() + 2s);
+  auto done = co_await write_copies(base, deadline);
+  for (int tries = 0; tries < 3 && !done && done.error().is(errc::conflict); ++tries) {
+    done = co_await settle(deadline);
+    if (done) done = co_await write_copies(*done, deadline);
+  }
+  if (done) co_return Result<void>();
+  if (must_succeed) co_return done.error().in("writing `sync` for Patroni's nodes");
+  if (done.error().is(errc::denied) || done.error().is(errc::invalid_argument))
+    warn_rarely("copies", "Patroni's tools show old values: " + done.error().detail());
+  co_return Result<void>();
+}
+
+}  // namespace spilo::kubernetes
