@@ -1,0 +1,77 @@
+# Sourced by scenario.sh: scenarios for the store in Kubernetes.
+
+kube() { kubectl --kubeconfig "$WORK/kubernetes/admin.conf" --cache-dir "$WORK/kubernetes/cache" "$@"; }
+lock_object() { if [ -n "${USE_ENDPOINTS:-}" ]; then echo endpoints/demo; else echo configmap/demo-leader; fi; }
+labels_follow() { # true if the Pods' labels, and the Endpoints, show the roles
+  local node expected=""
+  find_leader || return 1
+  for node in "${NODES[@]}"; do
+    if [ "$node" = "$LEADER" ]; then expected+="$node=primary "; elif node_runs "$node"; then expected+="$node=replica "; else expected+="$node= "; fi
+  done
+  [ "$(kube get pods -o 'jsonpath={range .items[*]}{.metadata.name}={.metadata.labels.role} {end}')" = "$expected" ] || return 1
+  [ -z "${USE_ENDPOINTS:-}" ] ||
+    [ "$(kube get endpoints/demo -o 'jsonpath={.subsets[*].addresses[*].ip} {.subsets[*].ports[*].name}' 2>/dev/null)" = "10.78.0.${LEADER#n} postgresql" ]
+}
+# Reads all changes of the Pods since a resourceVersion, and prints the highest number of Pods that had the leader's label at the same time.
+most_labelled() { # most_labelled VERSION FIRST_LEADER
+  kube get --raw "/api/v1/namespaces/default/pods?watch=true&timeoutSeconds=2&resourceVersion=$1" | python3 -c '
+import json, sys
+leaders, most = {sys.argv[1]}, 0
+for line in sys.stdin:
+    pod = json.loads(line)["object"]["metadata"]
+    (leaders.add if pod["labels"].get("role") == "primary" else leaders.discard)(pod["name"])
+    most = max(most, len(leaders))
+print(most)' "$2"
+}
+
+# A switchover and a failover. The dead leader can't remove its own label.
+scenario_traffic_follows() {
+  shared_cluster
+  local first=$OLD version
+  need "the labels show the roles" soon labels_follow
+  version=$(kube get --raw /api/v1/namespaces/default/pods | sed -E 's/^[^[]*"resourceVersion":"([0-9]+)".*/\1/')
+  check "spiloctl switches over, given only a URL" env KUBECONFIG="$WORK/kubernetes/node.conf" \
+    "$BIN/spiloctl" -d "kubernetes://default${USE_ENDPOINTS:+?use_endpoints=true}" switchover demo --force
+  need "another node leads" soon new_leader "$OLD"
+  need "the labels follow the switchover" soon labels_follow
+  settle
+  judge
+  lost_none
+  shared_cluster
+  kill_node "$OLD"
+  need "another node leads" soon new_leader "$OLD"
+  need "the labels follow the failover" soon labels_follow
+  node_start "$OLD"
+  settle
+  judge
+  lost_the_end
+  waited_for_lease
+  need "the old leader is labelled as a replica" soon labels_follow
+  check "never two Pods with the leader's label" test "$(most_labelled "$version" "$first")" = 1
+}
+
+scenario_lock_object_deleted() {
+  calm
+  need "the object is deleted" kube delete "$(lock_object)"
+  holds_again() { [ "$(kube get "$(lock_object)" -o 'jsonpath={.metadata.annotations.leader}' 2>/dev/null)" = "$OLD" ]; }
+  need "the primary has the lock again" soon holds_again
+  keeps_writing
+  check "the labels show the roles" soon labels_follow
+  stayed "the primary stays and takes the lock back"
+}
+
+scenario_api_server_killed() {
+  calm
+  store_stop
+  keeps_writing
+  store_start
+  all_listed() { [ "$(ctl list --format json 2>/dev/null | grep -o '"Member"' | wc -l)" = 3 ]; }
+  check "all members are listed" soon all_listed
+  keeps_writing
+  check "the labels show the roles" soon labels_follow
+  stayed "the primary stays"
+}
+
+scenario_mixed_cluster_is_logged() {
+  check "the log says that a mixed cluster is only as safe as Patroni" grep -q "only as safe as Patroni" "$WORK"/n?.log
+}

@@ -1,0 +1,20 @@
+# Tests of the store in Kubernetes, on a real API server without nodes.
+function(with_kubernetes name cost environment)
+  add_test(NAME kubernetes_${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/if_installed.sh ${ARGN})
+  set_tests_properties(kubernetes_${name} PROPERTIES LABELS kubernetes TIMEOUT 900 COST ${cost} SKIP_RETURN_CODE 77 ENVIRONMENT "${environment}")
+endfunction()
+
+# The cases of access_test.cpp need no API server. All other cases share one.
+spilo_test(kubernetes_tests SOURCES access_test.cpp conformance_test.cpp credentials_test.cpp layout_test.cpp store_test.cpp
+           LIBS spilo_open_store spilo_testing LABELS unit ARGS --source-file=*/access_test.cpp)
+target_compile_definitions(kubernetes_tests PRIVATE SPILO_KUBE_API_SERVER="${CMAKE_SOURCE_DIR}/examples/kube_api_server.sh")
+with_kubernetes(store 120 "" $<TARGET_FILE:kubernetes_tests> --source-file-exclude=*/access_test.cpp --test-case-exclude=*long*)
+with_kubernetes(store_long 200 "" $<TARGET_FILE:kubernetes_tests> --test-case=*long*)
+
+set(scenario ${CMAKE_CURRENT_SOURCE_DIR}/../integration/scenario.sh $<TARGET_FILE_DIR:spilod> kubernetes)
+with_kubernetes(cluster 80 "" ${scenario} traffic_follows lock_object_deleted)
+with_kubernetes(cluster_endpoints 150 "USE_ENDPOINTS=1" ${scenario} traffic_follows lock_object_deleted api_server_killed agent_frozen synchronous)
+# Patroni raises a ttl below 20 s to 20 s.
+with_kubernetes(patroni 200 "TTL=20" ${scenario} patronictl patroni_and_back mixed_cluster_is_logged)
+with_kubernetes(patroni_endpoints 200 "TTL=20;USE_ENDPOINTS=1" ${scenario} patronictl patroni_and_back)
+spilo_long(kubernetes_store_long kubernetes_cluster_endpoints kubernetes_patroni kubernetes_patroni_endpoints)

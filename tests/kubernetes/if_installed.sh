@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# if_installed.sh COMMAND…: runs the command with Kubernetes' programs in its PATH. Without them it ends with status 77, which ctest shows as skipped.
+set -euo pipefail
+source "$(dirname "$0")/../support/install.sh"
+export PATH=$PATH:$kubernetes_root/bin
+for program in kube-apiserver kubectl etcd; do
+  command -v "$program" >/dev/null || { echo "skipped: $program is not in the PATH, and tests/run.sh has not installed it"; exit 77; }
+done
+# No default may lead a test to another cluster.
+unset KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT
+KUBECONFIG=/dev/null exec "$@"
