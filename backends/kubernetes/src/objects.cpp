@@ -177,6 +177,8 @@ Async<Known> KubernetesStore::Impl::update(Known base,
   co_await asio::this_coro::throw_if_cancelled(false);
   net::Backoff pauses(random);
   bool is_fresh = false;
+  // After an outage, a read starts the sessions' time again. So only a read can end a session.
+  if (clock.now() >= expiry.next()) base = nullptr;
   for (;;) {
     if (!base) {
       auto listed = co_await list(deadline);
@@ -187,7 +189,6 @@ Async<Known> KubernetesStore::Impl::update(Known base,
     const State unchanged = base->draft();
     State settled = unchanged;
     take_over_changes(*base, settled);
-    // After an outage only a read starts the sessions' time again, so an old copy ends no session.
     if (is_fresh) expiry.end_expired(settled, spared_session, clock.now());
     State draft = settled;
     auto edited = edit(draft);

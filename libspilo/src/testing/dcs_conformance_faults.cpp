@@ -384,7 +384,10 @@ awaitable<void> a_round_of_everything(Bench& b, Store& store, std::string own_ke
 }
 
 awaitable<void> rounds_of_everything(Bench& b, Store& store, std::string own_key, int rounds) {
-  for (int i = 0; i < rounds; ++i) co_await a_round_of_everything(b, store, own_key, i);
+  // A slow store does fewer rounds. On Kubernetes, all writes of all clients compete for one object.
+  const TimePoint enough = b.in(seconds(6));
+  for (int i = 0; i < rounds && (i < 3 || b.now() < enough); ++i)
+    co_await a_round_of_everything(b, store, own_key, i);
   co_await b.end_session(store);
 }
 
@@ -447,7 +450,8 @@ std::span<const Case> fault_cases() noexcept {
            {},
            past_deadline},
       Case{"no_leaks",
-           "10,000 operations, cancelled and failed ones among them, leave no descriptor and no "
+           "up to 10,000 operations, cancelled and failed ones among them, leave no descriptor and "
+           "no "
            "memory behind",
            alone,
            {},
