@@ -465,8 +465,10 @@ int main(int argc, char** argv) {
       ->check(CLI::IsMember(row_ids()));
   app.add_flag("--keep", arguments.keep, "Keep logs and data directories");
   CLI11_PARSE(app, argc, argv);
-  if (std::ranges::find(arguments.stores, "all") != arguments.stores.end())
+  if (std::ranges::find(arguments.stores, "all") != arguments.stores.end()) {
     arguments.stores = store_names();
+    if (!has_kubernetes()) std::erase(arguments.stores, "kubernetes");
+  }
 
   struct sigaction stop {};
   stop.sa_handler = [](int) { stop_asked = 1; };

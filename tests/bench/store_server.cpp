@@ -4,10 +4,13 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <sstream>
 
+#include "../../libspilo/src/runtime/host_programs.hpp"
 #include "bench.hpp"
 #include "support/consul_server.hpp"
 #include "support/etcd_server.hpp"
+#include "support/kube_server.hpp"
 #include "support/zookeeper_server.hpp"
 
 namespace bench {
@@ -127,6 +130,45 @@ class Consul : public StoreServer {
       1, "1s", R"({"telemetry": {"prometheus_retention_time": "24h", "disable_hostname": true}})"};
 };
 
+// From the PATH, or where tests/support/install.sh has put it. Empty if there is none.
+std::string kubernetes_program(const std::string& name) {
+  return spilo::find_executable(name,
+                                spilo::own_search_path() + ":/var/cache/spilo/kubernetes/bin");
+}
+
+class Kubernetes : public StoreServer {
+ public:
+  std::string yaml() override {
+    return fmt::format("kubernetes: {{kubeconfig: '{}'}}", server_.file("node.conf"));
+  }
+  // Counts the answered requests for ConfigMaps and Pods. Each renewal of a session is a write.
+  std::optional<StoreCalls> calls(RestClient&) override {
+    std::filesystem::remove(server_.file("metrics"));
+    std::istringstream lines(spilo::test::run_command({kubernetes_program("kubectl"),
+                                                       "--kubeconfig=" + server_.file("admin.conf"),
+                                                       "get",
+                                                       "--raw=/metrics"},
+                                                      server_.file("metrics")));
+    StoreCalls out;
+    for (std::string line; std::getline(lines, line);) {
+      if (!line.starts_with("apiserver_request_total{")) continue;
+      const auto label = [&](const std::string& name) {
+        const auto at = line.find("," + name + "=\"") + name.size() + 3;
+        return line.substr(at, line.find('"', at) - at);
+      };
+      if (label("resource") != "configmaps" && label("resource") != "pods") continue;
+      const auto count = std::atoll(line.c_str() + line.rfind(' '));
+      out.by_method[label("verb") + " " + label("resource")] += count;
+      out.total += count;
+      if (label("verb") == "PATCH" || label("verb") == "POST") out.writes += count;
+    }
+    return out;
+  }
+
+ private:
+  spilo::test::KubeApiServer server_{"bench", {"n1", "n2", "n3"}};
+};
+
 }  // namespace
 
 StoreCalls operator-(StoreCalls later, const StoreCalls& earlier) {
@@ -138,11 +180,20 @@ StoreCalls operator-(StoreCalls later, const StoreCalls& earlier) {
 }
 
 const std::vector<std::string>& store_names() {
-  static const std::vector<std::string> names = {"etcd", "zookeeper", "consul", "sqlite"};
+  static const std::vector<std::string> names = {
+      "etcd", "zookeeper", "consul", "kubernetes", "sqlite"};
   return names;
 }
 
+bool has_kubernetes() {
+  return !kubernetes_program("kube-apiserver").empty() && !kubernetes_program("kubectl").empty();
+}
+
 void check_store(const std::string& name) {
+  if (name == "kubernetes" && !has_kubernetes())
+    throw Failure(
+        "kube-apiserver and kubectl are not in the PATH, and tests/support/install.sh "
+        "(install_kubernetes) has not fetched them");
   if (name == "etcd" && !spilo::test::have_etcd())
     throw Failure("etcd is not installed (package etcd-server)");
   if (name == "zookeeper" && !spilo::test::have_zookeeper())
@@ -163,6 +214,7 @@ std::unique_ptr<StoreServer> start_store(const std::string& name, const std::str
   if (name == "etcd") return std::make_unique<Etcd>();
   if (name == "zookeeper") return std::make_unique<Zookeeper>();
   if (name == "consul") return std::make_unique<Consul>();
+  if (name == "kubernetes") return std::make_unique<Kubernetes>();
   if (name == "sqlite") return std::make_unique<Sqlite>(directory);
   throw Failure("no store is named " + name);
 }

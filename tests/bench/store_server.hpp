@@ -30,6 +30,8 @@ class StoreServer {
 };
 
 const std::vector<std::string>& store_names();
+// Debian has no package of Kubernetes, so `--store all` includes it only if it is installed.
+bool has_kubernetes();
 // Throws Failure if the server of this store can't be started on this machine. The text says what
 // is missing.
 void check_store(const std::string& name);

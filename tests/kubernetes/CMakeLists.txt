@@ -14,7 +14,12 @@ with_kubernetes(store_long 200 "" $<TARGET_FILE:kubernetes_tests> --test-case=*l
 set(scenario ${CMAKE_CURRENT_SOURCE_DIR}/../integration/scenario.sh $<TARGET_FILE_DIR:spilod> kubernetes)
 with_kubernetes(cluster 80 "" ${scenario} traffic_follows lock_object_deleted)
 with_kubernetes(cluster_endpoints 150 "USE_ENDPOINTS=1" ${scenario} traffic_follows lock_object_deleted api_server_killed agent_frozen synchronous)
-# Patroni raises a ttl below 20 s to 20 s.
-with_kubernetes(patroni 200 "TTL=20" ${scenario} patronictl patroni_and_back mixed_cluster_is_logged)
-with_kubernetes(patroni_endpoints 200 "TTL=20;USE_ENDPOINTS=1" ${scenario} patronictl patroni_and_back)
-spilo_long(kubernetes_store_long kubernetes_cluster_endpoints kubernetes_patroni kubernetes_patroni_endpoints)
+spilo_long(kubernetes_store_long kubernetes_cluster_endpoints)
+# Patroni raises a ttl below 20 s to 20 s. Its nodes need a newer Patroni than Debian 12 has, because the scenarios ask whether they stream.
+set(configmaps "TTL=20")
+set(endpoints "TTL=20;USE_ENDPOINTS=1")
+foreach(kind configmaps endpoints)
+  with_kubernetes(patronictl_${kind} 100 "${${kind}}" ${scenario} patronictl)
+  with_kubernetes(patroni_${kind} 200 "${${kind}}" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} patroni_and_back mixed_failovers)
+  spilo_long(kubernetes_patronictl_${kind} kubernetes_patroni_${kind})
+endforeach()

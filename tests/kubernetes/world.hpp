@@ -13,21 +13,19 @@
 #include "spilo/core/json.hpp"
 #include "spilo/kubernetes/kubernetes_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
+#include "support/kube_server.hpp"
 #include "support/process.hpp"
 #include "support/run.hpp"
 
 namespace spilo::test {
 
-class KubeServer {
+class KubeServer : public KubeApiServer {
  public:
   static KubeServer& shared() {
     static KubeServer server;
     return server;
   }
 
-  Process& process() noexcept { return *process_; }
-  std::uint16_t port() const noexcept { return port_; }
-  std::string file(const std::string& name) const { return dir_ / name; }
   std::string text_of(const std::string& name) const {
     std::ifstream in(file(name));
     return std::string(std::istreambuf_iterator<char>(in), {});
@@ -40,14 +38,6 @@ class KubeServer {
     kubernetes::AccessSources sources;
     sources.kubeconfig = file(user + ".conf");
     return kubernetes::find_access(sources).value();
-  }
-
-  // The server's etcd ends a moment after the server, and must first give up its port.
-  void start_again() {
-    wait_until([&] { return !accepts_connections(etcd_port_); }, std::chrono::seconds(60));
-    std::filesystem::remove(file("ready"));
-    process_->start();
-    wait_ready();
   }
 
   // Sends a request as the administrator, and waits for the answer.
@@ -69,25 +59,8 @@ class KubeServer {
   }
 
  private:
-  KubeServer() {
-    std::vector<std::string> command = {SPILO_KUBE_API_SERVER, dir_.path()};
-    for (const auto port : {port_, etcd_port_, free_port()})
-      command.push_back(std::to_string(port));
-    process_ = std::make_unique<Process>(std::move(command), file("log"));
-    wait_ready();
-  }
+  KubeServer() = default;
   ~KubeServer() { something_failed = false; }  // the server's log says nothing about a test case
-
-  void wait_ready() {
-    const auto ready = [&] { return std::filesystem::exists(file("ready")); };
-    wait_until([&] { return ready() || !process_->running(); }, std::chrono::seconds(300));
-    if (!ready()) throw std::runtime_error("kube-apiserver did not start: " + process_->log());
-  }
-
-  TempDir dir_;
-  std::uint16_t port_ = free_port();
-  std::uint16_t etcd_port_ = free_port();
-  std::unique_ptr<Process> process_;
 };
 
 // A cluster with a name of its own, in the namespace `default`.

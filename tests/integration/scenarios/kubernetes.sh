@@ -72,6 +72,37 @@ scenario_api_server_killed() {
   stayed "the primary stays"
 }
 
-scenario_mixed_cluster_is_logged() {
-  check "the log says that a mixed cluster is only as safe as Patroni" grep -q "only as safe as Patroni" "$WORK"/n?.log
+# In synchronous mode, libspilo takes over from a dead leader of Patroni, and then Patroni from a dead leader of libspilo.
+scenario_mixed_failovers() {
+  [ -z "$WORK" ] || end_cluster
+  cluster_create n1 n2 n3
+  patroni_start n1
+  need "Patroni leads" soon leader_is n1
+  node_start n2
+  node_start n3
+  need "all replicas stream" soon replicas_stream
+  check "the log says that the cluster is only as safe as Patroni" grep -q "only as safe as Patroni" "$WORK/n2.log"
+  client_start
+  set_config '{"synchronous_mode": true}'
+  need "a synchronous standby" soon standby_ready sync
+  since
+  kill_node n1
+  need "that standby leads" soon leader_is "$STANDBY"
+  patroni_start n1
+  settle
+  judge
+  lost_none
+  need "the labels show the roles" soon labels_follow
+  replicas
+  node_kill "$OTHER" TERM
+  need "the other node of libspilo ends" node_gone "$OTHER"
+  need "Patroni's node is the synchronous standby" soon role_is n1 sync
+  since
+  kill_node "$LEADER"
+  need "Patroni leads again" soon leader_is n1
+  node_start n2
+  node_start n3
+  settle
+  judge
+  lost_none
 }
