@@ -40,6 +40,8 @@ class KubernetesSubject final : public ServerSubject {
   Duration ttl() const override { return 2s; }
   // A client that has not read the session before starts to count at its first attempt.
   Duration expiry_slack() const override { return 1s; }
+  // The cases run at the same time, and each request costs the server some milliseconds.
+  Duration patience() const override { return 80s; }
 
  private:
   struct Servers {

@@ -1,5 +1,6 @@
 // Patroni's layout: what other programs see of our keys, and what we see of theirs.
 #include "kubernetes/world.hpp"
+#include "spilo/runtime/call_set.hpp"
 
 using namespace spilo;
 using namespace spilo::test;
@@ -138,4 +139,65 @@ TEST_CASE("kubernetes: the Endpoints have the leader's address only while it is 
   REQUIRE(w.put(two, "members/n2", R"({"role":"primary"})").has_value());
   w.renew(one);
   CHECK(address() == "10.78.0.2");
+}
+
+TEST_CASE("kubernetes: a Pod's labels follow its node, and the leader's label needs the lock") {
+  KubeWorld w;
+  const std::string pods = "/api/v1/namespaces/default/pods";
+  const auto scope = w.options.scope.str();
+  const auto create_pod = [&](const char* name, const char* role) {
+    w.server.ask(
+        "POST",
+        pods,
+        fmt::format(R"({{"metadata":{{"name":"{}","labels":{{"cluster-name":"{}"{}}}}},)"
+                    R"("spec":{{"containers":[{{"name":"c","image":"localhost/none"}}]}}}})",
+                    name,
+                    scope,
+                    role));
+  };
+  const auto labels = [&](const char* pod) {
+    auto all = *w.server.ask("GET", pods + "/" + pod).find_path("metadata.labels");
+    all.erase("cluster-name");
+    return json::dump(all);
+  };
+  const auto gets = [&](const std::string& expected) {
+    const auto has_them = [&] {
+      w.io.run_for(50ms);
+      return labels("n1") == expected;
+    };
+    return run_until(w.io, has_them, 60s);
+  };
+  create_pod("n1", "");
+  create_pod("dead", R"(,"role":"master")");
+  w.options.pod = "n1";
+  w.options.leader_label_value = "master";
+  w.options.tmp_role_label = "tmp";
+  w.options.bootstrap_labels = {{"new", "yes"}};
+  auto& store = w.client();
+  const auto registry = store.label_pod();
+  const auto calls = std::make_shared<CallSet>(w.io.get_executor(), nullptr, nullptr);
+  calls->start(registry->run());
+  const auto show = [&](const char* role, const char* state) {
+    ServedNode node;
+    node.role = role;
+    node.state = state;
+    registry->show(node);
+  };
+
+  show("uninitialized", "creating replica");
+  CHECK(gets(R"({"new":"yes"})"));
+  show("replica", "running");
+  CHECK(gets(R"({"role":"replica","tmp":"replica"})"));
+  show("primary", "running");
+  CHECK(gets("{}"));
+  CHECK(labels("dead") == R"({"role":"master"})");
+  w.renew(store);
+  CHECK(w.lock(store, "n1").has_value());
+  CHECK(gets(R"({"role":"master","tmp":"primary"})"));
+  CHECK(labels("dead") == "{}");
+  calls->cancel_all();
+  CHECK(w.wait(registry->withdraw(w.soon())).has_value());
+  CHECK(labels("n1") == "{}");
+  CHECK(run_until(
+      w.io, [&] { return calls->idle(); }, 60s));
 }

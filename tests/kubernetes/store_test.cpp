@@ -146,6 +146,28 @@ TEST_CASE("kubernetes: a change is noticed although the watch has fallen silent"
   CHECK((*woken)->value() > seen);
 }
 
+TEST_CASE("kubernetes: status 500 leaves a write in doubt") {
+  KubeWorld w;
+  auto& store = w.client();
+  // The server asks a webhook about each change of this cluster, at a port without a listener.
+  w.server.ask(
+      "POST",
+      "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations",
+      fmt::format(R"({{"metadata":{{"name":"away"}},"webhooks":[{{"name":"away.spilo.test",)"
+                  R"("clientConfig":{{"url":"https://127.0.0.1:{}"}},"sideEffects":"None",)"
+                  R"("admissionReviewVersions":["v1"],)"
+                  R"("objectSelector":{{"matchLabels":{{"cluster-name":"{}"}}}},)"
+                  R"("rules":[{{"apiGroups":[""],"apiVersions":["v1"],"operations":["*"],)"
+                  R"("resources":["configmaps"]}}]}}]}})",
+                  free_port(),
+                  w.options.scope.str()));
+  Result<dcs::Committed> done;
+  const auto fails = [&] { return (done = w.put(store, "a", "1")).has_error(); };
+  REQUIRE(run_until(w.io, fails, 60s));
+  CHECK(done.error().is(errc::ambiguous));
+  CHECK(done.error().detail().find("status 500") != std::string::npos);
+}
+
 // A real server sends the statuses below only under load, or after minutes.
 TEST_CASE("kubernetes: status 429 is repeated after Retry-After") {
   KubeWorld w;

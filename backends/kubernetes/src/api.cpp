@@ -120,7 +120,9 @@ net::HttpRequest Api::request_for(const std::string& method,
   if (!prefix.ends_with('/')) prefix += '/';
   net::HttpRequest request(
       method, prefix + "api/v1/" + path, body.is_null() ? std::string() : json::dump(body));
-  if (!access_.token.empty()) request.header("Authorization", "Bearer " + access_.token);
+  // Like kubectl, never send a token without encryption.
+  if (!access_.token.empty() && access_.server.tls())
+    request.header("Authorization", "Bearer " + access_.token);
   if (!body.is_null())
     request.header("Content-Type",
                    method == "PATCH" ? "application/merge-patch+json" : "application/json");

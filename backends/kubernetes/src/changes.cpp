@@ -3,10 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <boost/asio/as_tuple.hpp>
 #include <utility>
 
-#include "spilo/runtime/with_deadline.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {
@@ -21,11 +19,6 @@ Duration silence_limit(const State& state) {
   Duration limit = 90s;
   for (const auto& one : state.sessions) limit = std::min(limit, one.second.ttl * 2 / 3);
   return limit;
-}
-
-Async<void> wait_for_step(asio::steady_timer& followed) {
-  co_await followed.async_wait(asio::as_tuple(asio::use_awaitable));
-  co_return Result<void>();
 }
 
 }  // namespace
@@ -109,16 +102,13 @@ Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoin
       co_return Error(errc::cancelled, "kubernetes: waiting for a change");
     if (clock.now() >= deadline)
       co_return Error(errc::timed_out, "kubernetes: no change before the deadline");
-    if (following) {
-      auto step = wait_for_step(followed);
-      const auto ignored = co_await with_deadline(clock, deadline, std::move(step));
-      static_cast<void>(ignored);
+    if (following.is_taken()) {
+      co_await following.wait(deadline);
       continue;
     }
-    following = true;
+    following.take(TimePoint::max());
     const auto step = co_await follow(deadline);
-    following = false;
-    followed.cancel();
+    following.end();
     if (step) continue;
     if (step.error().is(errc::denied) || step.error().is(errc::protocol)) co_return step.error();
     if (step.error().is(errc::cancelled)) continue;

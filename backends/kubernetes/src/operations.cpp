@@ -36,7 +36,8 @@ KubernetesStore::Impl::Impl(const asio::any_io_executor& on, Clock& time, Option
       labels(options.labels.begin(), options.labels.end()),
       api(on, time, options.access),
       random(options.seed),
-      followed(on, asio::steady_timer::time_point::max()) {
+      following(on, time),
+      committing(on, time) {
   labels[options.scope_label] = options.scope.str();
   std::vector<std::string> pairs;
   for (const auto& [name, value] : labels) pairs.push_back(name + "=" + value);
@@ -104,6 +105,23 @@ Result<void> KubernetesStore::Impl::apply(const dcs::Transaction& transaction,
   return {};
 }
 
+// A commit that hangs delays the next one by two seconds at most. Renewals never wait.
+Async<Known> KubernetesStore::Impl::commit_in_turn(Edit edit, bool has_copies, TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  while (committing.is_taken() && clock.now() < deadline) {
+    const bool waited = co_await committing.wait(deadline);
+    if (!waited) co_return Error(errc::cancelled, "kubernetes: waiting for another commit");
+  }
+  committing.take(clock.now() + 2s);
+  auto written = co_await update(known, std::move(edit), std::string(), deadline);
+  committing.end();
+  if (written && has_copies) {
+    const auto copied = co_await update_copies(*written, deadline);
+    if (!copied) co_return Error(errc::ambiguous, copied.error().detail());
+  }
+  co_return written;
+}
+
 Async<dcs::Committed> KubernetesStore::Impl::commit(dcs::Transaction transaction,
                                                     TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
@@ -121,12 +139,10 @@ Async<dcs::Committed> KubernetesStore::Impl::commit(dcs::Transaction transaction
   }
   const auto owner = session.name;
   const Edit edit = [&](State& draft) { return apply(transaction, owner, draft); };
-  const auto written = co_await update(known, edit, std::string(), deadline);
+  const bool has_copies =
+      std::ranges::any_of(changes, [](const auto& one) { return has_copy(one.key); });
+  const auto written = co_await commit_in_turn(edit, has_copies, deadline);
   if (!written) co_return written.error();
-  if (std::ranges::any_of(changes, [](const auto& one) { return has_copy(one.key); })) {
-    const auto copied = co_await update_copies(*written, deadline);
-    if (!copied) co_return Error(errc::ambiguous, copied.error().detail());
-  }
   std::vector<std::pair<std::string, dcs::Version>> versions;
   for (const auto& change : changes)
     if (const auto* key = (*written)->state.find(change.key))

@@ -2,7 +2,6 @@
 // pods.cpp.
 #pragma once
 
-#include <boost/asio/steady_timer.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <functional>
 #include <memory>
@@ -15,6 +14,7 @@
 #include "layout.hpp"
 #include "spilo/kubernetes/kubernetes_store.hpp"
 #include "spilo/net/server_choice.hpp"
+#include "turn.hpp"
 
 namespace spilo::kubernetes {
 
@@ -56,6 +56,7 @@ struct KubernetesStore::Impl {
   // ---- operations.cpp ----
   Async<dcs::Snapshot> read(TimePoint deadline);
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);
+  Async<Known> commit_in_turn(Edit edit, bool has_copies, TimePoint deadline);
   Result<void> apply(const dcs::Transaction& transaction, const std::string& owner, State& draft);
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline);
   Async<void> end_session(TimePoint deadline);
@@ -107,8 +108,8 @@ struct KubernetesStore::Impl {
     Known objects;  // after the stream's last event
     TimePoint heard_at{};
   } watch;
-  bool following = false;       // a call of changed_since() reads the watch
-  asio::steady_timer followed;  // never fires; cancelled when that call has made a step
+  Turn following;   // one call of changed_since() reads the watch
+  Turn committing;  // commits of this client would only make each other fail
 
   std::vector<Object> pods;
   TimePoint list_pods_at = TimePoint::min();
