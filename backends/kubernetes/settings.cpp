@@ -30,7 +30,7 @@ constexpr Key keys[] = {
     {"bootstrap_labels", Kind::object, "", "labels of a Pod while its data are created"},
     {"use_endpoints", Kind::boolean, "`false`", "Endpoints instead of ConfigMaps"},
     {"pod_ip", Kind::text, "", "address in the leader's Endpoints"},
-    {"ports", Kind::list, "5432", "their ports: `name`, `port`, `protocol`"},
+    {"ports", Kind::list, "only 5432", "their ports: `name`, `port`, `protocol`"},
     {"kubeconfig", Kind::text, "", "default: `KUBECONFIG`, the Pod's account, `~/.kube/config`"},
     {"context", Kind::text, "", "default: the current one"},
     {"cacert", Kind::text, "", "authority for the server's certificate"},
@@ -103,7 +103,9 @@ void read(const json::Value& document,
   auto out = json::Value::object();
   for (const Key& key : keys) {
     const auto* given = section.find(key.name);
-    out.set(std::string(key.name), given != nullptr ? *given : default_value(key.initial));
+    const auto usual = default_value(key.initial);
+    if (given != nullptr || !usual.empty())
+      out.set(std::string(key.name), given != nullptr ? *given : usual);
   }
   out.set("use_endpoints", section.flag("use_endpoints", false));
   auto name_space = section.text("namespace", "default");

@@ -127,3 +127,18 @@ TEST_CASE("kubernetes: a URL names the namespace and keys of the section") {
   CHECK(json::dump(config::parse_store_url("kubernetes://?labels=a=b,c=d")->own_settings) ==
         R"({"namespace":"","labels":{"a":"b","c":"d"}})");
 }
+
+TEST_CASE("kubernetes: a section without `kubeconfig` uses the variable KUBECONFIG") {
+  const TempDir dir;
+  std::ofstream(dir / "config") << two_contexts;
+  ::setenv("KUBECONFIG", (dir / "config").c_str(), 1);
+  boost::asio::io_context io(1);
+  SystemClock clock(io.get_executor());
+  StoreRequest request;
+  request.options = load_section("{scope: demo, kubernetes: {use_endpoints: true}}").config->store;
+  CHECK(open_store(io.get_executor(), clock, request).value().description ==
+        "kubernetes https://127.0.0.1:1, namespace default");
+  request.client = "n1";
+  CHECK(open_store(io.get_executor(), clock, request).error().detail().find("needs pod_ip") !=
+        std::string::npos);
+}

@@ -203,9 +203,9 @@ kubernetes_program() { # kubernetes_program NAME: prints its path; false when th
   command -v "$1" || { [ -x "$kubernetes_root/bin/$1" ] && echo "$kubernetes_root/bin/$1"; }
 }
 install_kubernetes() {
-  local name missing=0 work become=()
-  for name in kube-apiserver kubelet kubectl helm coredns; do kubernetes_program "$name" >/dev/null || missing=1; done
-  [ "$missing" = 1 ] && [ ! -d "$kubernetes_root" ] || return 0
+  local name absent=0 work become=()
+  for name in kube-apiserver kubelet kubectl helm coredns; do kubernetes_program "$name" >/dev/null || absent=1; done
+  [ "$absent" = 1 ] && [ ! -d "$kubernetes_root" ] || return 0
   if ! command -v micromamba >/dev/null; then
     echo "Kubernetes is not in the PATH, and there is no micromamba to install it with, so the tests with Kubernetes are skipped."
     return 0
