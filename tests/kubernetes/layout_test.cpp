@@ -201,3 +201,22 @@ TEST_CASE("kubernetes: a Pod's labels follow its node, and the leader's label ne
   CHECK(run_until(
       w.io, [&] { return calls->idle(); }, 60s));
 }
+
+TEST_CASE("kubernetes: a Pod that changes from libspilo to Patroni stays a member") {
+  KubeWorld w;
+  const std::string pods = "/api/v1/namespaces/default/pods";
+  w.server.ask("POST",
+               pods,
+               fmt::format(R"({{"metadata":{{"name":"p1","labels":{{"cluster-name":"{}"}}}},)"
+                           R"("spec":{{"containers":[{{"name":"c","image":"localhost/none"}}]}}}})",
+                           w.options.scope.str()));
+  auto& store = w.client();
+  REQUIRE(w.put(store, "members/p1", R"({"role":"replica"})").has_value());
+  REQUIRE(w.read(store).find("members/p1") != nullptr);
+  REQUIRE(w.put(store, "members/p1", R"({"left":true})").has_value());
+  const auto seen = w.read(store).index();
+  w.server.ask(
+      "PATCH", pods + "/p1", R"({"metadata":{"annotations":{"status":"{\"conn_url\":1}"}}})");
+  CHECK(w.wait(store.changed_since(seen, w.soon())).has_value());
+  CHECK(w.value(store, "members/p1") == R"({"conn_url":1})");
+}

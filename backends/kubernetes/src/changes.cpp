@@ -73,7 +73,7 @@ Async<void> KubernetesStore::Impl::follow(TimePoint deadline) {
     co_return co_await open_watch(soon);
   }
   const auto silent_at = watch.heard_at + silence_limit(known->state);
-  const auto wake = std::min({deadline, silent_at, expiry.next()});
+  const auto wake = std::min({deadline, silent_at, expiry.next(), pods_outdated_at()});
   const auto line = co_await watch.stream->next_line(wake);
   Result<void> taken;
   if (line) {
@@ -96,6 +96,10 @@ Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoin
       auto draft = known->draft();
       take_over_changes(*known, draft);
       if (draft.changed != seen.value) co_return dcs::Index{draft.changed};
+      if (clock.now() >= pods_outdated_at()) {
+        pods_asked_at = clock.now();
+        co_return seen;
+      }
     }
     const auto state = co_await asio::this_coro::cancellation_state;
     if (state.cancelled() != asio::cancellation_type::none)

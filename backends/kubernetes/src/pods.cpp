@@ -2,14 +2,21 @@
 #include <algorithm>
 #include <utility>
 
+#include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::kubernetes {
 namespace {
 
-// While all members run libspilo, the Pods are read only this often.
+// The Pods have no watch. They are read rarely while all of them run libspilo.
 constexpr Duration pods_period = 1min;
+constexpr Duration mixed_pods_period = 10s;
+
+bool runs_libspilo(const Object& pod, const State& state) {
+  const auto* key = state.find(keys::members + pod.name);
+  return key != nullptr && !codec::parse_member({}, key->value).left;
+}
 
 bool runs_patroni(const Object& pod) {
   const auto status = json::parse(value_of(pod.annotations, status_annotation));
@@ -18,13 +25,24 @@ bool runs_patroni(const Object& pod) {
 
 }  // namespace
 
+// A node that has changed to libspilo replaces the annotation only after its first member key.
+bool KubernetesStore::Impl::is_patronis(const Object& pod) const {
+  return pod.name != options.pod && runs_patroni(pod) && !runs_libspilo(pod, known->state);
+}
+
 bool KubernetesStore::Impl::is_mixed() const {
-  if (!known) return false;
-  // A node that has changed to libspilo replaces the annotation only after its first member key.
+  return patroni_leads(known->state) ||
+         std::ranges::any_of(pods, [&](const Object& pod) { return is_patronis(pod); });
+}
+
+bool KubernetesStore::Impl::may_be_mixed() const {
   return patroni_leads(known->state) || std::ranges::any_of(pods, [&](const Object& pod) {
-           return pod.name != options.pod && runs_patroni(pod) &&
-                  known->state.find(keys::members + pod.name) == nullptr;
+           return pod.name != options.pod && !runs_libspilo(pod, known->state);
          });
+}
+
+TimePoint KubernetesStore::Impl::pods_outdated_at() const {
+  return known && may_be_mixed() ? pods_asked_at + mixed_pods_period : TimePoint::max();
 }
 
 Async<void> KubernetesStore::Impl::list_pods(dcs::Freshness freshness, TimePoint deadline) {
@@ -44,7 +62,8 @@ Async<void> KubernetesStore::Impl::add_patronis_members(std::vector<dcs::Entry>&
                                                         TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   const bool needed = is_mixed() || list_pods_at == TimePoint::min();
-  if (needed || clock.now() >= list_pods_at) {
+  if (needed || may_be_mixed() || clock.now() >= list_pods_at) {
+    pods_asked_at = clock.now();
     const auto listed = co_await list_pods(dcs::Freshness::local_replica, deadline);
     if (listed && on_news) on_news();
     if (!listed && listed.error().is(errc::denied)) {
@@ -55,10 +74,9 @@ Async<void> KubernetesStore::Impl::add_patronis_members(std::vector<dcs::Entry>&
     }
   }
   for (const auto& pod : pods) {
+    if (!is_patronis(pod)) continue;
     const auto key = keys::members + pod.name;
-    if (pod.name == options.pod || !runs_patroni(pod) ||
-        std::ranges::count(entries, key, &dcs::Entry::key) > 0)
-      continue;
+    std::erase_if(entries, [&](const dcs::Entry& entry) { return entry.key == key; });
     entries.emplace_back(key,
                          value_of(pod.annotations, status_annotation),
                          dcs::Version{1, number_in(pod.version)},

@@ -73,7 +73,11 @@ struct KubernetesStore::Impl {
   Async<void> list_pods(dcs::Freshness freshness, TimePoint deadline);
   // Adds the members that run Patroni. Patroni writes them only to their Pods.
   Async<void> add_patronis_members(std::vector<dcs::Entry>& entries, TimePoint deadline);
+  bool is_patronis(const Object& pod) const;
   bool is_mixed() const;
+  bool may_be_mixed() const;  // a Pod does not run libspilo now, so it might run Patroni
+  // From this time on, changed_since() asks for a read, which shows changes of Patroni's members.
+  TimePoint pods_outdated_at() const;
 
   asio::any_io_executor executor;
   Clock& clock;
@@ -112,6 +116,7 @@ struct KubernetesStore::Impl {
   Turn committing;  // commits of this client would only make each other fail
 
   std::vector<Object> pods;
+  TimePoint pods_asked_at{};
   TimePoint list_pods_at = TimePoint::min();
 };
 
