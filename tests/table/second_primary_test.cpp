@@ -24,16 +24,7 @@ void promoted_in_pause(Case& c) {
 
 }  // namespace
 
-TEST_CASE("decide: a new machine with the last leader's name says nothing about the old server") {
-  const auto replaced = [](Case& c) {
-    all_answer(c);
-    c.answered("n2", 0).reachable = false;
-    c.facts.peers[NodeName("n2")].named = true;
-    c.cluster().term.conn_url = "postgres://10.0.0.2:5432/postgres";
-    auto& key = c.facts.known_members[NodeName("n2")];
-    key.conn_url = "postgres://10.0.0.9:5432/postgres";
-    key.role = "uninitialized";
-  };
+TEST_CASE("decide: a second primary keeps the lock free") {
   check({
       {"an old answer as a standby does not free the lock of a leader that was lost in pause",
        [&](Case& c) {
