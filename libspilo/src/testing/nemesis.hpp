@@ -115,7 +115,8 @@ class Nemesis {
   void mount_late();
   void promote_by_hand();
   void switch_by_hand();
-  // Ends all faults for a person's work. Returns a replica, or nothing if the cluster is not healthy.
+  bool heal_for_work();  // ends all faults for a person's work; false: the cluster is not healthy
+  // Like heal_for_work(), but returns a replica.
   std::optional<std::size_t> prepare_work();
   bool pause_and_wait();
   bool promote(std::size_t host);

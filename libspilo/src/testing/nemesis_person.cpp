@@ -12,8 +12,8 @@ namespace spilo::testing {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-std::optional<std::size_t> Nemesis::prepare_work() {
-  if (works_ == 2 || cluster_.size() < 2) return {};
+bool Nemesis::heal_for_work() {
+  if (works_ == 2) return false;
   ++works_;
   say("heals everything, before a person works by hand");
   // The later steps of earlier faults are dropped if they come due while `is_over_` is set.
@@ -25,7 +25,11 @@ std::optional<std::size_t> Nemesis::prepare_work() {
   is_over_ = false;
   cluster_.dcs().linger(plan_.linger_max);
   const auto view = parse_cluster(cluster_.dcs().snapshot(cluster_.scope()), TimePoint{});
-  if (!healthy || view.failover.requested() || cluster_.agent_stops()) return {};
+  return healthy && !view.failover.requested() && !cluster_.agent_stops();
+}
+
+std::optional<std::size_t> Nemesis::prepare_work() {
+  if (cluster_.size() < 2 || !heal_for_work()) return {};
   return (*cluster_.leader() + 1 + rng_.below(cluster_.size() - 1)) % cluster_.size();
 }
 
@@ -42,7 +46,7 @@ bool Nemesis::strikes_alone(Action action) const {
 }
 
 bool Nemesis::strike_alone(Action action) {
-  if (!prepare_work()) return true;
+  if (!heal_for_work()) return true;
   (this->*action)();
   world_.run_for(plan_.fault_length_max + ttl() * 2 + seconds(5));
   return cluster_.run_until_healthy(ttl() * 4);
