@@ -45,19 +45,6 @@ bool SimServer::can_follow(const SimServer& upstream) const {
   return ours.end() <= common_ancestor(ours, theirs);
 }
 
-bool SimServer::may_be_newer_than(const SimServer& other,
-                                  const std::vector<LogPosition>& losses) const {
-  const auto& theirs = other.data_;
-  if (data_.system_id != theirs.system_id || can_follow(other)) return false;
-  LogPosition parted;
-  parted.lsn = common_ancestor(data_, theirs);
-  for (std::size_t i = 0; i < data_.history.size() && i < theirs.history.size(); ++i)
-    if (data_.history[i] == theirs.history[i]) parted.timeline = data_.history[i].timeline;
-  const bool own_timeline =
-      std::ranges::count(theirs.history, data_.timeline(), &TimelineStart::timeline) == 0;
-  return may_be_newer(losses, parted, {data_.timeline(), data_.end()}, own_timeline);
-}
-
 void SimServer::install(SystemId system_id) {
   auto& data = place();
   data = SimDataDir{};

@@ -382,7 +382,8 @@ Async<void> SimPostgres::rejoin(ha::Task task) {
   if (source == nullptr)
     co_return Error(errc::invalid_argument, "simulated PostgreSQL: a rejoin without an upstream");
   if (server_.running() && !server_.out_of_sight() && server_.in_recovery() && !task.force &&
-      !server_.follows(*source) && server_.can_follow(*source)) {
+      !server_.follows(*source) && server_.can_follow(*source) &&
+      !server_.may_be_newer_than(*source, task.losses)) {
     server_.follow(source);
     co_return Result<void>();
   }

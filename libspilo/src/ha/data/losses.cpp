@@ -89,6 +89,12 @@ std::vector<LogPosition> losses_before_leader(const Situation& s) {
   if (s.cluster->history && s.standby == nullptr)
     for (const auto& line : *s.cluster->history)
       if (line.timeline == s.node->timeline) unite(losses, {{line.timeline, line.switch_lsn}});
+  // A leader that had no sign of the restore may have begun a timeline with our number, even at our
+  // position. With that position, a rejoin compares the WAL itself.
+  const auto& history = s.cluster->history;
+  const bool same_number = leader != nullptr && leader->timeline == s.node->timeline;
+  if (same_number && store::may_differ_after_restore(s) && history && !history->empty())
+    unite(losses, {{history->back().timeline, history->back().switch_lsn}});
   // A leader that was not promoted after the restore continues its old timeline, and its grant has
   // no new position. The store has forgotten our later timeline, wherever that has begun.
   constexpr Lsn anywhere{std::numeric_limits<std::int64_t>::max()};
