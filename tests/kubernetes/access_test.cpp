@@ -78,6 +78,30 @@ TEST_CASE("kubernetes: Patroni's variables set the section") {
   CHECK(settings.get_bool("use_endpoints"));
 }
 
+TEST_CASE("kubernetes: its variables do not take a node away from another store") {
+  const TempDir dir;
+  const auto problems = [&](const std::string& store, config::Environment variables) {
+    std::ofstream(dir / "node.yml") << "scope: demo\n" << store;
+    variables["PATRONI_KUBERNETES_PORTS"] = "[";
+    const auto loaded = config::load({dir / "node.yml"}, variables, {"mine"});
+    std::string out;
+    for (const auto& problem : loaded.problems)
+      if (problem.path == "PATRONI_KUBERNETES_PORTS") out += problem.message;
+    return out;
+  };
+  const std::string because = "has no effect, because the store is ";
+  CHECK(problems("sqlite: {path: /tmp/store.db}", {}) == because + "sqlite");
+  CHECK(problems("mine: {}", {}) == because + "mine");
+  CHECK(problems("", {{"PATRONI_ZOOKEEPER_HOSTS", "z1"}}) == because + "zookeeper");
+  CHECK(problems("zookeeper: {hosts: [z1]}\nkubernetes: {}", {}).starts_with("must be a list"));
+
+  const auto loaded = config::load_ctl(
+      {}, {{"PATRONI_ZOOKEEPER_HOSTS", "z1"}, {"PATRONI_KUBERNETES_NAMESPACE", "shop"}});
+  REQUIRE(loaded.config.has_value());
+  CHECK(loaded.config->store.own_section.empty());
+  CHECK(std::holds_alternative<config::ZookeeperSection>(loaded.config->store.section));
+}
+
 TEST_CASE("kubernetes: `namespace` at the top replaces that of the section, unless it is a path") {
   const auto name_space = [](const std::string& top) {
     const auto loaded = load_section("{namespace: " + top + ", kubernetes: {namespace: shop}}");

@@ -197,6 +197,20 @@ void report_unknown(const Environment& environment,
   }
 }
 
+// Returns the section of the store that is configured instead of Kubernetes. Empty: there is none.
+std::string store_instead_of_kubernetes(const json::Value& document,
+                                        std::vector<std::string> sections) {
+  const auto is_given = [&](const std::string& name) {
+    const auto* section = document.find(name);
+    return section != nullptr && !section->is_null();
+  };
+  if (is_given("kubernetes")) return {};
+  for (const auto& store : store_settings())
+    sections.insert(sections.end(), store.sections.begin(), store.sections.end());
+  const auto found = std::ranges::find_if(sections, is_given);
+  return found == sections.end() ? std::string() : *found;
+}
+
 }  // namespace
 
 std::vector<Variable> variables() {
@@ -212,11 +226,27 @@ std::vector<Variable> variables() {
   return out;
 }
 
-void apply_environment(json::Value& document, const Environment& environment, Reporter& report) {
+void apply_environment(json::Value& document,
+                       const Environment& environment,
+                       Reporter& report,
+                       const std::vector<std::string>& own_stores) {
   std::vector<std::string> known = {"CONFIGURATION"};
+  std::vector<Variable> of_kubernetes;
   for (const auto& variable : variables()) {
-    apply_one(document, environment, variable.name, variable.path, variable.kind, report);
     known.push_back(variable.name);
+    if (variable.path.starts_with("kubernetes."))
+      of_kubernetes.push_back(variable);
+    else
+      apply_one(document, environment, variable.name, variable.path, variable.kind, report);
+  }
+  // Manifests of Pods set these variables even if the cluster uses another store. A node that
+  // followed them would leave its cluster, and could become a second primary.
+  const auto other = store_instead_of_kubernetes(document, own_stores);
+  for (const auto& variable : of_kubernetes) {
+    if (other.empty())
+      apply_one(document, environment, variable.name, variable.path, variable.kind, report);
+    else if (const auto given = lookup(environment, variable.name))
+      report.warning(given->first, fmt::format("has no effect, because the store is {}", other));
   }
   report_unknown(environment, known, report);
 }

@@ -263,7 +263,7 @@ json::Value gather(const std::vector<std::string>& given,
     add_text(document, *whole, "the environment's CONFIGURATION", report);
   } else {
     for (const auto& path : paths) add_path(document, path, report);
-    apply_environment(document, environment, report);
+    apply_environment(document, environment, report, own_stores);
   }
   // Look for keys such as `password_file` only in the sections that can have secrets. Elsewhere a
   // user's own key might have such a name.

@@ -35,7 +35,10 @@ struct Variable {
 std::vector<Variable> variables();
 
 // Sets the values of the variables PATRONI_* and SPILO_* in the document.
-void apply_environment(json::Value& document, const Environment& environment, Reporter& report);
+void apply_environment(json::Value& document,
+                       const Environment& environment,
+                       Reporter& report,
+                       const std::vector<std::string>& own_stores = {});
 
 // Returns the value of SPILO_<name>, else of PATRONI_<name>. An empty variable counts as not set.
 const std::string* find_variable(const Environment& environment, std::string_view name);
