@@ -82,6 +82,7 @@ void set_store(Draft& draft) {
   std::map<std::string, std::string> original;
   for (const auto& [name, text] : draft.environment) {
     const auto prefix = name.substr(0, name.find('_'));
+    if (prefix == "KUBERNETES") continue;  // these variables do not choose the store
     if (std::ranges::count(store_sections(), lower_case(prefix)) == 0 || prefix == name ||
         text.empty() || is_service_link(name, text))
       continue;
@@ -102,6 +103,15 @@ void set_agent_variables(Draft& draft) {
     if ((name.starts_with("PATRONI_") || name.starts_with("SPILO_")) &&
         find_variable(name) == nullptr && name != "SPILO_PROVIDER" && name != "SPILO_GUARD_PATH")
       ours.emplace(name, text);
+  // Manifests of Pods set these variables even if the cluster uses another store.
+  if (draft.find("kubernetes") == nullptr)
+    std::erase_if(ours, [&](const auto& one) {
+      const auto& name = one.first;
+      if (!name.starts_with("PATRONI_KUBERNETES_") && !name.starts_with("SPILO_KUBERNETES_"))
+        return false;
+      draft.warning(name, "has no effect, because Kubernetes is not the store");
+      return true;
+    });
   add_variables(draft, ours, {});
 }
 

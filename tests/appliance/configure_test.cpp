@@ -326,6 +326,16 @@ TEST_CASE("appliance: a setting that no step reads is named") {
   }
 }
 
+TEST_CASE("appliance: variables for Kubernetes do not name a second store") {
+  for (const std::string name : {"KUBERNETES_ROLE_LABEL", "PATRONI_KUBERNETES_NAMESPACE"}) {
+    const auto result = configure(with({{name, "x"}}), machine());
+    CAPTURE(name);
+    CHECK(joined(result.errors) == "");
+    CHECK(joined(result.warnings).starts_with(name + ": has no effect"));
+    CHECK(result.document.find("kubernetes") == nullptr);
+  }
+}
+
 TEST_CASE("appliance: a small /dev/shm is named before PostgreSQL fails") {
   auto facts = machine();
   facts.shared_memory_mib = 256;
