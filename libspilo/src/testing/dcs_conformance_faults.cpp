@@ -451,8 +451,7 @@ std::span<const Case> fault_cases() noexcept {
            past_deadline},
       Case{"no_leaks",
            "up to 10,000 operations, cancelled and failed ones among them, leave no descriptor and "
-           "no "
-           "memory behind",
+           "no memory behind",
            alone,
            {},
            no_leaks},
