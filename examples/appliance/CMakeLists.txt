@@ -1,7 +1,7 @@
 # spilo-appliance runs as process 1 of the container. Most of its code is in a library, so that the tests can call it.
-add_library(spilo_appliance_core STATIC access.cpp backup.cpp backup_keeper.cpp catalog.cpp configure.cpp draft.cpp engine.cpp image_check.cpp log.cpp
-  machine.cpp new_cluster.cpp passed_on.cpp process.cpp repository.cpp restore.cpp schedule.cpp shown.cpp supervise.cpp tls.cpp tools.cpp variables.cpp
-  wal.cpp written.cpp)
+add_library(spilo_appliance_core STATIC access.cpp backup.cpp backup_keeper.cpp catalog.cpp configure.cpp draft.cpp engine.cpp image_check.cpp
+  kubernetes.cpp log.cpp machine.cpp new_cluster.cpp passed_on.cpp process.cpp repository.cpp restore.cpp schedule.cpp shown.cpp
+  supervise.cpp tls.cpp tools.cpp variables.cpp wal.cpp written.cpp)
 target_include_directories(spilo_appliance_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS) # of all stores, from backends/CMakeLists.txt
 list(JOIN sections "\", \"" sections)

@@ -137,6 +137,8 @@ void set_identity(Draft& draft) {
   for (const auto& row : variables())
     if (!row.place.empty() && row.type != Type::path && (draft.given(row.name) || is_literal(row)))
       draft.set(row.place, draft.value(row.name), draft.source(row.name));
+  // The agent has the same default. Written out, it would replace the namespace of Kubernetes.
+  if (draft.given("NAMESPACE") == nullptr) draft.out.document.erase("namespace");
   const auto* host_name = draft.given("HOSTNAME");
   draft.set("name",
             host_name != nullptr ? *host_name : draft.facts.host_name,
@@ -248,6 +250,8 @@ void set_jobs(Draft& draft) {
 }
 
 std::string first_source(const Draft& draft, const std::string& section) {
+  if (section == "kubernetes" && draft.flag("DCS_ENABLE_KUBERNETES_API"))
+    return "DCS_ENABLE_KUBERNETES_API";
   const auto found = draft.out.sources.lower_bound(section + ".");
   return found == draft.out.sources.end() ? section : found->second;
 }
@@ -273,8 +277,9 @@ void require_what_is_needed(Draft& draft) {
   if (stores.empty() && !draft.incomplete)
     draft.error(
         "ETCD3_HOSTS",
-        "is not set; name the store that all nodes of the cluster share, here or in CONSUL_HOST or "
-        "ZOOKEEPER_HOSTS. For a cluster of one node, set SPILO_SQLITE_PATH instead");
+        "is not set; name the store that all nodes of the cluster share, here or in CONSUL_HOST, "
+        "ZOOKEEPER_HOSTS or DCS_ENABLE_KUBERNETES_API. For a cluster of one node, set "
+        "SPILO_SQLITE_PATH instead");
   if (stores.size() > 1)
     draft.error(first_source(draft, stores[0]),
                 fmt::format("names one store, and {} another one; keep one of them",
@@ -315,7 +320,8 @@ void check_with_agent(Draft& draft) {
 }  // namespace
 
 Configuration configure(const config::Environment& environment, const Facts& facts) {
-  Draft draft(environment, facts);
+  const auto variables = with_pod_namespace(environment);
+  Draft draft(variables, facts);
   refuse_foreign(draft);
   check_switches(draft);
   check_hosts(draft);
@@ -324,6 +330,7 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   set_identity(draft);
   set_engine_defaults(draft);
   set_store(draft);
+  set_kubernetes(draft);
   set_agent_variables(draft);
   set_free_configuration(draft);
   // The following steps need all values that the user has set. The user can set the same value in

@@ -91,8 +91,8 @@ mkdir -p "$target/usr/libexec/spilo"
 cp "$programs"/usr/bin/{spilod,spiloctl,spilo-appliance} "$target/usr/bin/"
 cp "$programs"/usr/libexec/spilo/* "$target/usr/libexec/spilo/"
 ln -s spiloctl "$target/usr/bin/patronictl"
-# Commands for the agent, archive_command, callbacks and shell users. initdb runs `locale` to find the collations.
-for program in sh basename cat chmod cmp cp cut date dd df dirname du env false find grep gzip head hostname id kill less ln locale ls mkdir mktemp mv \
+# Commands for the agent, archive_command, callbacks and shell users. initdb runs `locale` to find the collations. The Zalando operator runs bash.
+for program in sh bash basename cat chmod cmp cp cut date dd df dirname du env false find grep gzip head hostname id kill less ln locale ls mkdir mktemp mv \
   nano ps rm rmdir sed sleep sort stat sync tail tar tee test touch tr true uname wc xargs; do
   found=$(command -v "/usr/bin/$program" || command -v "/bin/$program") || fail "the program $program is missing"
   cp -L --remove-destination "$found" "$target/usr/bin/$program"

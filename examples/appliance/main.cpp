@@ -58,11 +58,12 @@ spilo::config::Environment read_environment() {
 // PGPORT …) do not make them connect to another server.
 void clear_environment(const spilo::config::Environment& environment) {
   for (const auto& [name, value] : environment) {
-    const bool kept =
-        name == "PATH" || name == "HOME" || name == "TZ" || name == "LANG" ||
-        name.starts_with("LC_") || name == "SPILO_GUARD_PATH" || name == "LD_PRELOAD" ||
-        name == "LD_LIBRARY_PATH" || name.starts_with("AWS_") || name == "SSL_CERT_FILE" ||
-        name == "SSL_CERT_DIR" || name == "CREDENTIALS_DIRECTORY" || name.ends_with("_OPTIONS");
+    const bool kept = name == "PATH" || name == "HOME" || name == "TZ" || name == "LANG" ||
+                      name.starts_with("LC_") || name == "SPILO_GUARD_PATH" ||
+                      name == "LD_PRELOAD" || name == "LD_LIBRARY_PATH" ||
+                      name.starts_with("AWS_") || name == "SSL_CERT_FILE" ||
+                      name == "SSL_CERT_DIR" || name == "CREDENTIALS_DIRECTORY" ||
+                      name.starts_with("KUBERNETES_SERVICE_") || name.ends_with("_OPTIONS");
     if (kept)
       ::setenv(name.c_str(), value.c_str(), 1);  // the clean value, see written.hpp
     else

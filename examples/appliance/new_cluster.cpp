@@ -137,6 +137,10 @@ void set_roles(Draft& draft) {
   }
   if (draft.given("HUMAN_ROLE") != nullptr) {
     sql += create_role(draft.value("HUMAN_ROLE"), "");
+    // The Zalando operator always sets HUMAN_ROLE, and grants the roles that it creates to `admin`.
+    if (draft.flag("DCS_ENABLE_KUBERNETES_API"))
+      sql += create_role("admin", "CREATEDB") + create_role("cron_admin", "") +
+             "GRANT cron_admin TO admin;\n";
     if (wanted_by.empty()) wanted_by = "HUMAN_ROLE";
   }
   if (draft.given("PGPASSWORD_APP") != nullptr) {

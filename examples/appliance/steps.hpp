@@ -14,6 +14,10 @@ void set_store(Draft& draft);
 void set_agent_variables(Draft& draft);
 void set_free_configuration(Draft& draft);
 
+// kubernetes.cpp: the Kubernetes API as the store
+spilo::config::Environment with_pod_namespace(spilo::config::Environment environment);
+void set_kubernetes(Draft& draft);
+
 // engine.cpp: the version of PostgreSQL and its parameters
 void set_engine_defaults(Draft& draft);
 void choose_engine(Draft& draft);

@@ -248,7 +248,6 @@ TEST_CASE("appliance: what stops the start, in one sentence that begins with the
       {{{"SSL_CERTIFICATE_FILE", "/tls/x"}}, "SSL_PRIVATE_KEY_FILE"},
       {{{"SSL_PRIVATE_KEY", "x"}}, "SSL_CERTIFICATE_FILE"},
       {{{"SSL_CA", "x"}, {"SSL_CA_FILE", "x"}}, "SSL_CA_FILE"},
-      {{{"DCS_ENABLE_KUBERNETES_API", "true"}}, "DCS_ENABLE_KUBERNETES_API"},
   };
   for (const auto& row : rows) {
     const auto result = configure(with(row.given), machine());
