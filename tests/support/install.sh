@@ -4,10 +4,13 @@ source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 build_packages=(cmake ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server util-linux procps file dpkg-dev)
+# What examples/kubernetes/cluster.sh needs beside the programs of Kubernetes.
+pod_packages=(containerd runc containernetworking-plugins busybox-static iptables conntrack iproute2 jq openssl curl etcd-server)
 # The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves out the one for etcd.
 # So python3-etcd is in this list.
 test_packages=(clang libclang-rt-dev lld clang-format clang-tidy shellcheck mypy openssl iproute2 iptables e2fsprogs mount etcd-server haproxy locales pgbackrest patroni python3-etcd python3-consul python3-kazoo
-  python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian podman runc netavark aardvark-dns docker-compose mmdebstrap less nano)
+  python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian podman runc netavark aardvark-dns docker-compose mmdebstrap less nano
+  "${pod_packages[@]}")
 
 is_installed() {
   case "$1" in

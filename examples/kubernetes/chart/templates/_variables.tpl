@@ -1,0 +1,49 @@
+{{/* The variables of the image that the values `backups`, `clone` and `env` ask for, as JSON. */}}
+{{- define "spilo.variables" -}}
+{{- $backups := .Values.backups }}
+{{- $clone := .Values.clone }}
+{{- $out := dict "SCOPE" .Release.Name }}
+{{- $directory := printf "%s-%s" .Release.Namespace .Release.Name }}
+{{- $place := "" }}
+{{- $repository := trimSuffix "/" $backups.repository }}
+
+{{- if and $repository $backups.claim }}
+  {{- fail "backups.repository and backups.claim name two places for backups; keep one of them" }}
+{{- else if $repository }}
+  {{- $place = get (dict "s3" "WALG_S3_PREFIX" "gs" "WALG_GS_PREFIX" "azure" "WALG_AZ_PREFIX") (splitList ":" $repository | first) }}
+  {{- $_ := set $out $place (printf "%s/%s" $repository $directory) }}
+{{- else if $backups.claim }}
+  {{- $out = merge $out (dict "BACKUP_DIRECTORY" "/backups" "WAL_BUCKET_SCOPE_PREFIX" (printf "%s-" .Release.Namespace)) }}
+{{- end }}
+{{- if or $repository $backups.claim }}
+  {{- $out = merge $out (dict "BACKUP_SCHEDULE" $backups.schedule "BACKUP_NUM_TO_RETAIN" (toJson $backups.retain)) }}
+{{- end }}
+
+{{- if and $clone.release $clone.host }}
+  {{- fail "clone.release and clone.host name two sources; keep one of them" }}
+{{- else if $clone.release }}
+  {{- $namespace := $clone.namespace | default .Release.Namespace }}
+  {{- if eq (printf "%s-%s" $namespace $clone.release) $directory }}
+    {{- fail "clone.release names this release, whose backups the clone would write over; install the clone under another name" }}
+  {{- else if $repository }}
+    {{- $_ := set $out (printf "CLONE_%s" $place) (printf "%s/%s-%s" $repository $namespace $clone.release) }}
+  {{- else if $backups.claim }}
+    {{- $_ := set $out "CLONE_WAL_BUCKET_SCOPE_PREFIX" (printf "%s-" $namespace) }}
+  {{- else }}
+    {{- fail "clone.release needs the place of that release's backups; set backups.repository or backups.claim" }}
+  {{- end }}
+  {{- $out = merge $out (dict "CLONE_METHOD" "CLONE_WITH_PGBACKREST" "CLONE_SCOPE" $clone.release "CLONE_TARGET_TIME" $clone.time) }}
+{{- else if or $clone.time $clone.namespace }}
+  {{- fail "clone.time and clone.namespace have no effect without clone.release" }}
+{{- else if $clone.host }}
+  {{- $out = merge $out (dict "CLONE_METHOD" "CLONE_WITH_BASEBACKUP" "CLONE_HOST" $clone.host) }}
+{{- end }}
+
+{{- range $name, $value := .Values.env }}
+  {{- if or (hasKey $out $name) (eq $name "SPILO_CONFIGURATION") }}
+    {{- fail (printf "env.%s is set by the chart; use the values settings, parameters, backups and clone" $name) }}
+  {{- end }}
+  {{- $_ := set $out $name (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- toJson $out }}
+{{- end }}

@@ -1,0 +1,15 @@
+{{- $configuration := dict
+      "kubernetes" (include "spilo.store" . | fromJson)
+      "bootstrap" (dict "dcs" (include "spilo.settings" . | fromJson))
+      "postgresql" (dict "parameters" (include "spilo.parameters" . | fromJson).node) }}
+# The variables of the image. In the Pod's own `env`, Kubernetes would replace $(NAME) in their values.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-env
+  labels: {{- include "spilo.labels" . | nindent 4 }}
+data:
+  SPILO_CONFIGURATION: {{ toJson $configuration | quote }}
+  {{- range $name, $value := include "spilo.variables" . | fromJson }}
+  {{ quote $name }}: {{ quote $value }}
+  {{- end }}

@@ -1,0 +1,15 @@
+{{- if not .Values.passwordSecret }}
+{{- $name := printf "%s-passwords" .Release.Name }}
+{{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}
+  labels: {{- include "spilo.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep # the volumes outlive `helm uninstall`, and their data need these passwords
+data:
+  {{- range list "PGPASSWORD_SUPERUSER" "PGPASSWORD_STANDBY" "PGPASSWORD_APP" }}
+  {{ . }}: {{ get $old . | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- end }}
+{{- end }}
