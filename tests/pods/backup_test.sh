@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# backup_test.sh BUILD_DIR: the values `backups` and `clone` of the chart.
+set -euo pipefail
+# shellcheck source=checks.sh
+source "$(dirname "$0")/checks.sh"
+in_cluster 1
+install() { h install "$1" "$chart" --set "nodes=1,resources=null,$2" --wait --timeout 10m >/dev/null; }
+
+say "backups go to a claim"
+k create -f - <<<'{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "shared"},
+  "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}'
+install db backups.claim=shared
+has_backup() { k exec db-0 -- pgbackrest info | grep "full backup"; }
+await 300 has_backup
+query "CREATE TABLE precious AS SELECT generate_series(1, 1000) AS id"
+moment=$(query "SELECT clock_timestamp()")
+query "DELETE FROM precious WHERE id > 10"
+last=$(query "SELECT pg_walfile_name(pg_switch_wal())")
+await 120 answers "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver" t
+
+say "a clone shows an earlier moment"
+install rescue "backups.claim=shared,clone.release=db,clone.time=$moment"
+await 120 answers "SELECT count(*), pg_is_in_recovery() FROM precious" "1000|f" rescue
+
+say "a clone of the running server, with passwords of the user"
+k create secret generic source --from-literal CLONE_USER=standby \
+  --from-literal "CLONE_PASSWORD=$(field secret/db-passwords .data.PGPASSWORD_STANDBY | base64 -d)"
+k create secret generic own --from-literal PGPASSWORD_SUPERUSER=one --from-literal PGPASSWORD_STANDBY=two
+install copy "clone.host=db.$namespace.svc,envSecret=source,passwordSecret=own"
+copied() { [ "$(k exec db-0 -- env PGPASSWORD=one psql -h copy -XAtc "SELECT count(*) FROM precious")" = 10 ]; }
+await 120 copied
