@@ -95,6 +95,7 @@ class Session {
 
   void send(std::int64_t now) {
     bool sent = false;
+    answer_ = {};
     if (timeline_ == 0) {
       // Before the first row on this connection, ask whether the server accepts writes, and on
       // which timeline.
@@ -113,9 +114,7 @@ class Session {
   void receive(std::int64_t now) {
     if (PQconsumeInput(connection_.get()) == 0) return drop(now);
     if (PQisBusy(connection_.get()) != 0) return;
-    bool good = false;
-    int timeline = 0;
-    std::string state;
+    auto& [good, timeline, state] = answer_;
     while (PGresult* result = PQgetResult(connection_.get())) {
       const auto status = PQresultStatus(result);
       good = status == PGRES_COMMAND_OK || status == PGRES_TUPLES_OK;
@@ -184,6 +183,12 @@ class Session {
   State state_ = State::idle;
   int timeline_ = 0;  // the server's; 0: it takes no writes, or was not asked yet
   Ack row_;           // the row that was sent last
+  // The answer to the last query. Its result can arrive before its end, for example with TLS.
+  struct Answer {
+    bool good = false;
+    int timeline = 0;
+    std::string state;  // the SQLSTATE of an error
+  } answer_;
   std::int64_t wake_at_ = 0;
   std::int64_t connect_patience_ns_ = connect_patience_min_ns;
   std::int64_t unknown_ = 0;
