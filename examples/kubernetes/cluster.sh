@@ -169,7 +169,7 @@ become=()
 [ "$(id -u)" = 0 ] || become=(sudo -n)
 case ${1:-} in
   check | run) [[ ${2:-} =~ ^[0-9]$ ]] || refuse "cluster.sh: $1 needs a number of nodes from 0 to 9" ;;&
-  on | kill-node | start-node | kill-api | start-api) [ -d "${CLUSTER:-}" ] || refuse "cluster.sh: $1 works only inside of 'cluster.sh run'" ;;&
+  on | kill-node | start-node | kill-api | start-api) is_inside_cluster || refuse "cluster.sh: $1 works only inside of 'cluster.sh run'" ;;&
   check) check "$2" ;;
   run)
     [ "$(id -u)" = 0 ] || exec sudo env "PATH=$PATH" "TMPDIR=${TMPDIR:-/var/tmp}" "IMAGE_ROOT=${IMAGE_ROOT:-}" "$self" "$@"

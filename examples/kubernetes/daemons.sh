@@ -16,3 +16,6 @@ await() {
     sleep 0.5
   done
 }
+
+# True inside of `cluster.sh run`. CLUSTER alone does not tell: the caller may have a variable of this name for a real cluster.
+is_inside_cluster() { [ -n "${CLUSTER:-}" ] && [ "${KUBECONFIG:-}" = "$CLUSTER/admin.conf" ] && [ -e "$CLUSTER/cgroups" ]; }

@@ -27,7 +27,7 @@ in_own_cluster() {
 }
 case $* in
   "") in_own_cluster; exit ;;
-  --in-own-cluster) [ -d "${CLUSTER:-}" ] || refuse "unknown argument '$*'; see --help" ;;
+  --in-own-cluster) is_inside_cluster || refuse "unknown argument '$*'; see --help" ;;
   --current-context)
     for program in kubectl helm; do command -v "$program" >/dev/null || refuse "$program is missing; put it into the PATH"; done
     [ -n "${SPILO_IMAGE:-}" ] || refuse "set SPILO_IMAGE to the name by which the cluster finds the image of examples/appliance/build.sh"

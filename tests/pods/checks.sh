@@ -14,7 +14,7 @@ skip_without_cluster() {
 
 # in_cluster NODES: starts this test again inside of a new cluster. There it creates the namespace, with the policy `restricted`.
 in_cluster() {
-  if [ -z "${CLUSTER:-}" ]; then
+  if ! is_inside_cluster; then
     skip_without_cluster "$1"
     exec "$cluster" run "$1" "$0" "$build"
   fi
