@@ -38,11 +38,12 @@ make_cgroup() { # make_cgroup DIRECTORY
   [ ! -e "$1/cpuset.cpus" ] || { cat "$1/../cpuset.cpus" >"$1/cpuset.cpus"; cat "$1/../cpuset.mems" >"$1/cpuset.mems"; }
 }
 remove_cluster() {
-  local group
+  local group stuck=0
   trap '' INT TERM
   [ -z "$world" ] || { kill -KILL "$(pgrep -P "$world")" 2>/dev/null || true; wait "$world" 2>/dev/null || true; }
-  while read -r group; do await 60 find "$group" -depth -type d -delete; done <"$CLUSTER/cgroups"
+  while read -r group; do await 60 find "$group" -depth -type d -delete || stuck=1; done <"$CLUSTER/cgroups"
   rm -rf --one-file-system "$CLUSTER" "$CLUSTER_DATA"
+  [ "$stuck" = 0 ] || exit 1
 }
 run() { # run NODES COMMAND…
   local controller own
