@@ -30,6 +30,8 @@ passwords() { field "secret/$1-passwords" .data | jq -r '.[]'; }
 first=$(passwords db)
 h upgrade db "$chart" --reset-values >/dev/null
 same "after an upgrade" "$(passwords db)" "$first"
+said=$(h template db "$chart" --show-only templates/passwords.yaml | k apply -f - 2>&1) && die "helm template has replaced the passwords"
+[[ $said = *immutable* ]] || die "$said"
 h uninstall db >/dev/null
 h install db "$chart" >/dev/null
 same "after an uninstall" "$(passwords db)" "$first"

@@ -8,6 +8,7 @@ metadata:
   labels: {{- include "spilo.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep # the volumes outlive `helm uninstall`, and their data need these passwords
+immutable: true # `helm template` generates other passwords each time; the API server must refuse them
 data:
   {{- range list "PGPASSWORD_SUPERUSER" "PGPASSWORD_STANDBY" "PGPASSWORD_APP" }}
   {{ . }}: {{ get $old . | default (randAlphaNum 32 | b64enc) | quote }}
