@@ -1,6 +1,9 @@
 {{- if not .Values.passwordSecret }}
 {{- $name := printf "%s-passwords" .Release.Name }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+{{- if and (not $old) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" .Release.Name)) }}
+  {{- fail (printf "the volume data-%s-0 exists, but the Secret %s does not, and new passwords would not fit its data; set passwordSecret to a Secret with the old passwords" .Release.Name $name) }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
