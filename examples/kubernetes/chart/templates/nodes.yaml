@@ -1,5 +1,9 @@
 {{- $labels := include "spilo.labels" . | fromYaml }}
 {{- $selector := dict "matchLabels" $labels | toJson }}
+{{- $leader := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-leader" .Release.Name) | dig "metadata" "annotations" "leader" "" }}
+{{- if ge (splitList "-" $leader | last | atoi) (int .Values.nodes) }}
+  {{- fail (printf "nodes=%d would remove the leader %s, and the other nodes may lack its commits; keep the number of nodes, or first run `spiloctl switchover --candidate %s-0`" (int .Values.nodes) $leader .Release.Name) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
