@@ -1,13 +1,15 @@
 {{- $settings := include "spilo.settings" . }}
 {{- if ne $settings "{}" }}
 {{- $configuration := dict "scope" .Release.Name "kubernetes" (include "spilo.store" . | fromJson) }}
+{{- $exists := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-leader" .Release.Name) }}
 # Writes the settings into a cluster that exists. It runs first, so that restarted Pods use the new parameters.
+# An install over the state of an uninstalled release runs it last, because the Pod needs the release's rights.
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ .Release.Name }}-settings
   annotations:
-    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook: pre-upgrade,pre-rollback{{ if $exists }},post-install{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     argocd.argoproj.io/hook: PostSync # Argo CD would also run pre-upgrade before the first install
 spec:
