@@ -36,6 +36,8 @@ refused clone.release=old,clone.host=old "keep one of them"
 refused backups.claim=shared,clone.release=db "under another name"
 refused "clone.time=2026-05-06 07:08:00+00" "without clone.release"
 refused env.SCOPE=other "is set by the chart"
+refused env.AWS_SECRET_ACCESS_KEY=key envSecret
+refused env.PGPASSWORD_SUPERUSER=word passwordSecret
 refused nodes=3 "begin it with a letter" 1db
 
 # has VALUES LINE…: the variables of the image have these lines.
@@ -46,5 +48,6 @@ has() {
 }
 has backups.repository=s3://b/p/,backups.retain=0 '"WALG_S3_PREFIX": "s3://b/p/shop-db"' '"BACKUP_NUM_TO_RETAIN": "0"'
 has backups.repository=azure://c,clone.release=db,clone.namespace=old '"CLONE_WALG_AZ_PREFIX": "azure://c/old-db"'
+has env.AWS_WEB_IDENTITY_TOKEN_FILE=/token '"AWS_WEB_IDENTITY_TOKEN_FILE": "/token"'
 has synchronousMode=false '\"synchronous_mode\":false'
 has nodes=3 '\"dcs\":{}'

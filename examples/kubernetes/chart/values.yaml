@@ -54,6 +54,6 @@ clone:
   time: "" # such as "2026-05-06 07:08:00+00"; empty: the end of the archive
   host: "" # copy this running server; CLONE_USER and CLONE_PASSWORD go into `envSecret`
 
-# Further variables of the image, such as {AWS_REGION: eu-central-1}, and the name of a Secret with more of them.
+# Further variables of the image, such as {AWS_REGION: eu-central-1}, and the name of a Secret with passwords and keys.
 env: {}
 envSecret: ""

@@ -43,6 +43,9 @@
   {{- if or (hasKey $out $name) (eq $name "SPILO_CONFIGURATION") }}
     {{- fail (printf "env.%s is set by the chart; use the values settings, parameters, backups and clone" $name) }}
   {{- end }}
+  {{- if and (regexMatch "PASSWORD|PASSPHRASE|SECRET|TOKEN|_KEY$" $name) (not (hasSuffix "_FILE" $name)) }}
+    {{- fail (printf "env.%s would put a secret into a ConfigMap; put it into the Secret that envSecret or passwordSecret names" $name) }}
+  {{- end }}
   {{- $_ := set $out $name (kindIs "string" $value | ternary $value (toJson $value)) }}
 {{- end }}
 {{- toJson $out }}
