@@ -10,7 +10,7 @@ await 300 is_whole 3
 query "CREATE TABLE spilo_writes (n bigint PRIMARY KEY, node int)"
 
 # Each node gives its Pods the addresses from 2 on. The writer also tries those of later Pods.
-addresses=(10.78.{1,2,3}.{2,3,4}) acks=$CLUSTER/acks writer=$build/bin/spilo-writer servers=()
+addresses=(10.78.{1,2,3}.{2,3,4}) acks=${CLUSTER:?}/acks writer=$build/bin/spilo-writer servers=()
 for address in "${addresses[@]}"; do servers+=(--node "host=$address user=postgres tcp_user_timeout=1000"); done
 PGPASSWORD=$(field secret/db-passwords .data.PGPASSWORD_SUPERUSER | base64 -d) daemon "$CLUSTER/writer" \
   "$writer" run --file "$acks" --pause-us 10000 --probe-us 100000 "${servers[@]}"
