@@ -51,8 +51,6 @@ void note_writer_beside(const Situation& s, Memory& memory);
 // Call this when no writer is left. Returns the time from which WAL positions count in an election.
 TimePoint quiet_since(const Situation& s, Memory& memory);
 
-// ---- last_leader.cpp
-
 // ---- old_lease.cpp
 // No lease that an emptied or restored store has lost lasts beyond this time. Zero: there is no
 // sign of a reset.
