@@ -282,6 +282,7 @@ constexpr Key other_keys[] = {{"restapi", Kind::object, "", "", Use::unlisted, r
                               {"synchronous_mode", Kind::any, "", "", Use::cluster_wide},
                               {"synchronous_mode_strict", Kind::any, "", "", Use::cluster_wide},
                               {"synchronous_node_count", Kind::any, "", "", Use::cluster_wide},
+                              {"fast_failover", Kind::any, "", "", Use::cluster_wide},
                               {"failsafe_mode", Kind::any, "", "", Use::cluster_wide},
                               {"check_timeline", Kind::any, "", "", Use::cluster_wide},
                               {"member_slots_ttl", Kind::any, "", "", Use::cluster_wide},

@@ -186,6 +186,7 @@ void add(Update& u, PostgresObserved& event) {
   lease::note_observation(u, view);
   data::note_observation(u, view);
   writers::note_observation(u, view);
+  writers::note_lost_stream(u, view);
   sync::note_observation(u, view);
   note_lost_copies(u, view);
   // A reload removes a person's value from postgresql.auto.conf. Otherwise the promotion would

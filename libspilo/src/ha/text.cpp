@@ -61,6 +61,7 @@ struct Text {
     const auto& task = e.task;
     auto text = fmt::format("start-task {}", to_text(task.kind));
     if (!task.upstream.name.empty()) text += " upstream=" + task.upstream.name.str();
+    if (task.fences != 0) text += fmt::format(" fence={}", task.fences);
     if (task.mode == StopMode::immediate) text += " immediate";
     if (task.as_primary) text += " as-primary";
     if (task.recovers_backup) text += " recovers-backup";

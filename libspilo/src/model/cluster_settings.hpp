@@ -47,6 +47,10 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "`synchronous_node_count` of all standbys"},
     {"synchronous_mode_strict", "`false`", "commits keep waiting while there is no standby"},
     {"synchronous_node_count", "1", "standbys that a commit waits for", "nodes", 1},
+    {"fast_failover",
+     "`true`",
+     "in a synchronous mode, a leader whose server and agent both refuse connections is replaced "
+     "at once, not after `ttl`"},
     {"maximum_lag_on_syncnode",
      "-1",
      "commits do not wait for a standby that is more bytes than this behind the best one; -1: no "

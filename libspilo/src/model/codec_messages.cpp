@@ -16,6 +16,14 @@ UnrecordedPositions unrecorded_in(const json::Value& object) {
   return {.term = static_cast<std::uint64_t>(term), .replayed = replayed_in(*field)};
 }
 
+Ballot ballot_in(const json::Value& own) {
+  Ballot out;
+  out.fenced_in =
+      static_cast<std::uint64_t>(std::max<std::int64_t>(0, own.get_int("fenced_in").value_or(0)));
+  if (own.find("reaches_leader") != nullptr) out.reaches_leader = own.get_bool("reaches_leader");
+  return out;
+}
+
 // True if the answer proves that the node does not lead. The role "demoted" proves it only while
 // the server is down and no task works on it, because a leader that can't reach the store may be
 // restarting its server. As long as it relies on failsafe promises, it may also restart a server that
@@ -102,6 +110,7 @@ PeerStatus parse_peer_status(NodeName node, std::string_view body, const Scope& 
     out.from_backup = own->get_bool("from_backup");
     out.read_failed = own->get_bool("read_failed");
     out.unrecorded = unrecorded_in(*own);
+    out.ballot = ballot_in(*own);
   }
   const auto* wal = parsed->find("wal");
   if (wal == nullptr || empty_object(*wal)) wal = parsed->find("xlog");

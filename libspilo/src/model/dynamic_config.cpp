@@ -214,6 +214,7 @@ std::optional<DynamicConfig> parse_dynamic_config(const json::Value& document) {
   // be read.
   if (const auto* failsafe = document.find("failsafe_mode"))
     out.failsafe_mode = parse_switch(*failsafe).value_or(false);
+  out.fast_failover = flag(document, "fast_failover", out.fast_failover);
   out.check_timeline = flag(document, "check_timeline", out.check_timeline);
   out.standby_cluster = standby_cluster_of(document);
   if (const auto* mode = present(document, "synchronous_mode")) {

@@ -102,7 +102,7 @@ void check_numbers(Checker& check, const DynamicConfig& counts) {
 }
 
 void check_flags(Checker& check) {
-  for (const char* key : {"check_timeline", "pause", "synchronous_mode_strict"})
+  for (const char* key : {"check_timeline", "fast_failover", "pause", "synchronous_mode_strict"})
     if (check.filled(key) != nullptr) check.boolean(key);
   check.boolean("failsafe_mode");  // an empty text would switch it off
   const auto* mode = check.filled("synchronous_mode");

@@ -400,6 +400,11 @@ Async<std::unique_ptr<Connection>> Connector::connect_to(Url endpoint, tcp::endp
   co_return std::unique_ptr<Connection>(std::move(secured));
 }
 
+bool is_refusal(const Error& error) {
+  const error_code refused = asio::error::connection_refused;
+  return error.is(errc::unavailable) && error.detail().ends_with(": connect: " + refused.message());
+}
+
 void Connector::leave(const Url& endpoint) {
   const auto choice = choices_.find(endpoint.authority());
   if (choice != choices_.end()) choice->second.left = choice->second.used;

@@ -6,6 +6,8 @@ namespace spilo {
 
 void add_election_facts(json::Value& out, const PublicStatus& status) {
   if (status.read_failed) out.set("read_failed", true);
+  if (status.ballot.fenced_in != 0) out.set("fenced_in", status.ballot.fenced_in);
+  if (status.ballot.reaches_leader) out.set("reaches_leader", *status.ballot.reaches_leader);
   if (!status.node) return;
   const auto& node = *status.node;
   if (node.running() && node.replays_own_log)

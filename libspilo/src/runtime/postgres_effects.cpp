@@ -61,36 +61,36 @@ void PostgresEffects::perform(const ha::AskLastPrimary& e) {
   start(ask_last_primary(e));
 }
 awaitable<void> PostgresEffects::ask_last_primary(ha::AskLastPrimary question) {
-  auto answer = co_await ask_role(
-      question.member, question.conn_url, within(question.patience), question.outside);
+  auto answer = co_await ask_role(question);
   const auto may_lead = [](const ha::LastPrimaryAnswered& one) {
     return one.leads == true || !one.refusal.empty();
   };
   // The wait for a frozen server ends, so that server must not hide a primary at the other address.
   const bool frozen = answer.refusal == ha::LastPrimaryAnswered::frozen;
   if (question.followed && (frozen || !may_lead(answer))) {
-    auto other = co_await ask_role(NodeName(), std::string(), within(question.patience), false);
+    ha::AskLastPrimary upstream;
+    upstream.patience = question.patience;
+    auto other = co_await ask_role(upstream);
     if (may_lead(other)) answer = std::move(other);
   }
   if (question.after_pause) answer.after_pause = question.member;
   post(std::move(answer));
 }
-awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(NodeName member,
-                                                             std::string conn_url,
-                                                             TimePoint soon,
-                                                             bool outside) {
+awaitable<ha::LastPrimaryAnswered> PostgresEffects::ask_role(ha::AskLastPrimary question) {
+  const auto soon = within(question.patience);
   ha::LastPrimaryAnswered event;
-  event.outside = outside;
-  const auto there = co_await ports.postgres.listens(conn_url, soon);
+  event.outside = question.outside;
+  const auto there = co_await ports.postgres.listens(question.conn_url, soon);
   const bool can_tell = there.has_value() || !there.error().is(errc::unsupported);
   if (there.has_value() && !*there) {
     event.leads = false;
-    event.instead = "its address refuses the connection";
+    event.instead = ha::LastPrimaryAnswered::refused;
   }
   if (!can_tell || (there.has_value() && *there)) {
-    const auto deadline = outside ? within(5s) : can_tell ? within(2s) : soon;
+    const Duration silence = question.silence > Duration{} ? question.silence : 2s;
+    const auto deadline = question.outside ? within(5s) : can_tell ? within(silence) : soon;
     const auto answer =
-        co_await ports.postgres.member_leads(std::move(member), std::move(conn_url), deadline);
+        co_await ports.postgres.member_leads(question.member, question.conn_url, deadline);
     const auto error = answer.has_error() ? answer.error() : Error();
     if (answer.has_value()) {
       event.leads = *answer;

@@ -26,10 +26,7 @@ class PostgresEffects : SupervisorContext {
   void tell_problem(const NodeView& view);
   boost::asio::awaitable<void> ask_last_primary(ha::AskLastPrimary question);
   // Asks a server whether it is a primary.
-  boost::asio::awaitable<ha::LastPrimaryAnswered> ask_role(NodeName member,
-                                                           std::string conn_url,
-                                                           TimePoint soon,
-                                                           bool outside);
+  boost::asio::awaitable<ha::LastPrimaryAnswered> ask_role(ha::AskLastPrimary question);
   boost::asio::awaitable<void> run_task(ha::TaskId id, ha::Task task);
   boost::asio::awaitable<void> sync_slots(SlotPlan plan, TimePoint deadline);
   boost::asio::awaitable<void> set_sync_names(SyncNames names, TimePoint deadline);

@@ -52,6 +52,7 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->sync_problem = memory.sync_problem;
   status->disk_problem = ha::disk_problem(identity, facts, memory);
   status->watchdog_failed = !facts.guard_ready && facts.guard_lost_at != TimePoint{};
+  status->ballot = ha::ballot(facts, memory);
   status->hands_over = memory.handover.has_value();
   if (facts.task) {
     status->task = std::string(ha::to_text(facts.task->task.kind));

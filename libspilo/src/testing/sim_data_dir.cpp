@@ -93,6 +93,7 @@ void SimServer::receive(const SimDataDir& source, std::uint64_t copy) {
   data.copy = copy;
   data.config = std::move(config);
   data.memory = {};
+  data.fenced_in = 0;
   data.standby = true;
   data.torn = data.being_created = data.from_backup = false;
   data.control_state = "in archive recovery";

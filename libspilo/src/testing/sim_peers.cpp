@@ -7,6 +7,9 @@
 #include <utility>
 
 namespace spilo::testing {
+namespace {
+constexpr const char* sim_refusal = "simulated network: connection refused";
+}  // namespace
 
 std::string machine_in(const std::string& api_url) {
   const auto begin = api_url.find("//") + 2;
@@ -24,7 +27,7 @@ boost::asio::awaitable<T> SimPeers::ask(
   auto answer = std::make_shared<SimAnswer<T>>(world_, node_);
   T refused;
   refused.node = name;
-  refused.problem = "simulated network: connection refused";
+  refused.problem = sim_refusal;
   // The closures below do not capture `this`, because the asking agent can crash while its message
   // is on the way. The crash destroys this object.
   const auto reply = [&world = world_, &network = network_, host = host_, answer](std::size_t from,
@@ -77,6 +80,7 @@ Async<PeerStatus> SimPeers::probe(NodeName node, std::string api_url, TimePoint 
   book_.note_answer(asker, machine_in(api_url), !status.problem.starts_with("simulated network"));
   status.node = node;
   status.asked_at = asked;
+  status.refused = status.problem == sim_refusal;
   co_return status;
 }
 

@@ -227,6 +227,10 @@ Async<void> SimPostgres::perform(ha::Task task) {
 Async<void> SimPostgres::perform_unguarded(ha::Task task) {
   if (server_.faults.volume_missing)
     co_return Error(errc::unavailable, "simulated PostgreSQL: the volume is not mounted");
+  if (task.fences != 0 && (server_.faults.disk_full || server_.faults.disk_hangs))
+    co_return Error(errc::command_failed, "simulated PostgreSQL: the fence can't be written");
+  if (task.fences != 0 || !task.upstream.conn_url.empty() || task.kind == ha::TaskKind::promote)
+    server_.note_fence(task.fences);
   switch (task.kind) {
     case ha::TaskKind::bootstrap: {
       auto made = co_await bootstrap();

@@ -28,6 +28,7 @@ bool SimServer::refuses_to_tell(const SimServer& asker) const noexcept {
 
 NodeView SimServer::view() const {
   NodeView v;
+  v.can_fence = true;
   v.volume_missing = faults.volume_missing;
   if (v.volume_missing) return v;
   const auto& data = directory();
@@ -38,6 +39,7 @@ NodeView SimServer::view() const {
   v.disk_full = v.disk_low = faults.disk_full;
   if (!data.initialized) return v;
   v.remembered = data.memory;
+  v.fenced_in = data.fenced_in;
   if (!data.config.is_null()) v.saved_config = json::dump(data.config);
   v.system_id = data.system_id;
   v.home = fmt::format("{}@{}", data.copy, host_);

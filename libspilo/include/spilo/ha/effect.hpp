@@ -46,6 +46,8 @@ struct AskLastPrimary {
   NodeName member = {};      // the member whose server is asked; empty: any server may answer
   bool followed = false;     // also ask the server that ours follows, if it is another one
   bool after_pause = false;  // `member` is not the last leader, but a person may have promoted it
+  // How long a server that accepts the connection may be silent. Zero: two seconds.
+  Duration silence{};
   bool operator==(const AskLastPrimary&) const = default;
 };
 struct ProbePeer {

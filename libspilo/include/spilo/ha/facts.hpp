@@ -1,6 +1,6 @@
 // The input of each decision: what is known about the node and its cluster (Facts), and what
-// earlier decisions have noted (Memory). Both are plain values without pointers, callbacks or a
-// clock, so they can be copied, printed and compared.
+// earlier decisions have noted (Memory). Both are plain values without callbacks or a clock, so
+// they can be copied, printed and compared.
 //
 // The fields are the private state of src/ha, where one folder writes each of them: see
 // libspilo/README.md. Their names stay, but their meaning can change with each release. Programs
@@ -8,6 +8,7 @@
 #pragma once
 
 #include <map>
+#include <memory>
 #include <optional>
 #include <set>
 #include <string>
@@ -85,6 +86,7 @@ struct Identity {
     bool no_failsafe_positions = false;  // Deprecated: unused.
     bool no_list_check = false;          // Deprecated: unused.
     bool no_voter_positions = false;     // writes no positions into `sync`
+    int mistake = 0;  // the number of a mistake in the model of the fence; 0: none
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the
@@ -113,6 +115,7 @@ enum class InFlight {
   guard,
   ask_last_primary,
   ask_outside,
+  revoke,
 };
 
 struct RunningTask {
@@ -714,6 +717,29 @@ struct StandbyTrustMemory {
   bool operator==(const StandbyTrustMemory&) const = default;
 };
 
+// A value whose type only src/ha defines, so that a release can change it.
+template <class T>
+class Hidden {
+ public:
+  const T& operator*() const noexcept {
+    static const T initial{};
+    return value_ ? *value_ : initial;
+  }
+  void set(T value) {
+    value_ = std::make_shared<const T>(std::move(value));
+    equal_ = [](const T& one, const T& other) { return one == other; };
+  }
+  bool operator==(const Hidden& other) const {
+    return value_ == other.value_ || (value_ && other.value_ && equal_(*value_, *other.value_));
+  }
+
+ private:
+  std::shared_ptr<const T> value_;
+  bool (*equal_)(const T&, const T&) = nullptr;
+};
+
+struct Suspicion;
+
 struct Memory : LockMemory,
                 LockDoubtMemory,
                 FailsafeMemory,
@@ -735,6 +761,7 @@ struct Memory : LockMemory,
   // its own old one.
   bool was_cut_off = false;
   TaskId last_task_id{};
+  Hidden<Suspicion> suspicion{};
 
   bool operator==(const Memory&) const = default;
 };

@@ -82,6 +82,8 @@ const ClusterMemory* memory_to_store(const Facts& facts, const Memory& memory) n
 // "creating replica" and so on. Roles are "primary", "replica", "demoted" and so on.
 std::string member_state(const Identity& identity, const Facts& facts, const Memory& memory);
 std::string member_role(const Identity& identity, const Facts& facts, const Memory& memory);
+// What this node tells the other members together with the WAL position in `facts.node`.
+Ballot ballot(const Facts& facts, const Memory& memory) noexcept;
 // As Member::disk_problem. Empty: no commit waits for a disk that hangs.
 std::string disk_problem(const Identity& identity, const Facts& facts, const Memory& memory);
 // The address at which other nodes reach this node's server. If the port or the listen addresses

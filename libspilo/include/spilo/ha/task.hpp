@@ -136,6 +136,11 @@ struct Task {
   bool keeps_newer_timeline = false;
   // For clone: the data directory was empty at the decision. The task fails if data have come since.
   bool expects_empty = false;
+  // For follow without an upstream, and only if NodeView::can_fence is set: the number of the grant
+  // against which this standby fences itself. After a success, NodeView::fenced_in has this number
+  // durably, the server has no WAL receiver, and it starts none before a task names an upstream.
+  // Zero: no fence.
+  std::uint64_t fences = 0;
   bool operator==(const Task&) const = default;
 };
 

@@ -94,6 +94,7 @@ struct Member {
   // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
   // WAL. Such a member does not take the lock. libspilo only.
   bool branched_early = false;
+  bool can_fence = false;  // as NodeView::can_fence; libspilo only
   bool operator==(const Member&) const = default;
 };
 

@@ -82,6 +82,8 @@ struct DynamicConfig {
   // Physical slots with `cluster_type: primary`, while `standby_cluster` is set. Every node keeps them
   // until the cluster follows the external server.
   std::vector<std::string> slots_until_demotion;
+  // In a synchronous mode, a standby revokes the lock of a leader whose processes are gone.
+  bool fast_failover = true;
   bool operator==(const DynamicConfig&) const = default;
 };
 

@@ -169,6 +169,10 @@ struct NodeView {
   // Replica that does not answer, or replays without a stream: the newest timeline of its WAL files.
   // `timeline` can be older until the replay has reached these files. Zero: unknown.
   TimelineId wal_timeline{};
+  bool can_fence = false;  // the adapter carries out Task::fences
+  // Task::fences of the last fence that was begun. It outlasts a restart of the agent and a loss of
+  // power. Zero: there was none, or a later task has named an upstream or promoted the server.
+  std::uint64_t fenced_in = 0;
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <map>
+#include <optional>
 #include <string>
 
 #include "spilo/core/ids.hpp"
@@ -27,6 +28,17 @@ struct UnrecordedPositions {
     other.raise(replayed, term);
   }
   bool operator==(const UnrecordedPositions&) const = default;
+};
+
+// What a standby tells the other members about a lost leader.
+struct Ballot {
+  // The number of the grant whose leader gets no confirmation from this standby any more. The WAL
+  // position in the same answer was read after this fence. Zero: no fence.
+  std::uint64_t fenced_in = 0;
+  // False: the leader's server and agent both refuse this standby's connections. True: the standby
+  // has just lost its stream, and has not found that yet. No value: it has not checked.
+  std::optional<bool> reaches_leader = {};
+  bool operator==(const Ballot&) const = default;
 };
 
 struct PeerStatus {
@@ -70,6 +82,8 @@ struct PeerStatus {
   bool starts_if_named = false;      // its server is down until an operator names this member
   Lsn wal_end{};                     // with `has_more`: the end of its WAL files; zero: unknown
   TimelineId wal_timeline{};         // as NodeView::wal_timeline
+  bool refused = false;              // its address has refused the connection
+  Ballot ballot{};
   bool operator==(const PeerStatus&) const = default;
 };
 

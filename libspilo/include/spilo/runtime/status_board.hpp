@@ -74,6 +74,7 @@ struct PublicStatus {
   // As in Member. Without the store, the member key in `cluster` is outdated.
   std::string sync_problem;
   std::string disk_problem;
+  Ballot ballot{};
 };
 
 // Use it from one strand only.

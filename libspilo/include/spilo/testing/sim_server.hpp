@@ -78,7 +78,8 @@ struct SimDataDir {
   // The cluster's configuration that an agent has stored here for the next agent; null if there is
   // none.
   json::Value config;
-  ClusterMemory memory;  // belongs to this directory only; a copy does not have it
+  ClusterMemory memory;         // belongs to this directory only; a copy does not have it
+  std::uint64_t fenced_in = 0;  // as NodeView::fenced_in
 
   Lsn end() const noexcept { return wal.empty() ? Lsn{0x1000000} : wal.back().end; }
   TimelineId timeline() const noexcept {
@@ -147,6 +148,7 @@ class SimServer {
   const json::Value& kept_config() const noexcept { return directory().config; }
   void keep_config(json::Value document) { place().config = std::move(document); }
   void remember(ClusterMemory memory) { place().memory = std::move(memory); }
+  void note_fence(std::uint64_t grant) { place().fenced_in = grant; }
   NodeView::Process process() const noexcept { return hung_ ? NodeView::Process::hung : process_; }
   bool down() const noexcept {
     return process_ == NodeView::Process::stopped || process_ == NodeView::Process::crashed;

@@ -164,6 +164,9 @@ void request_grant(Plan& plan, const Basis& basis) {
   if (cluster.leader) order.rebind = cluster.leader->version;
   if (std::holds_alternative<Elected>(basis) || std::holds_alternative<Named>(basis))
     order.request = plan.mem.served_request;
+  // With `synchronous_mode: off`, the last leader acknowledges commits despite the fence.
+  if (std::holds_alternative<Elected>(basis) && data::elects_with_fence(plan))
+    order.config_version = cluster.config_version;
   settle_with_grant(plan);
   order.losses = data::losses_with_our_grant(plan);
   const auto* amended = std::get_if<Amended>(&basis);

@@ -54,6 +54,8 @@ TimelineId timeline_of_data(const Situation& s, const PeerStatus& peer);
 // Repeats the question to each member that has answered, or only to the member `only`. The time
 // from one question to the next is at least `pace`.
 void ask_again(Inquiry& s, const NodeName& only, Duration pace);
+// The pace for ask_again() if an answer is expected at any moment, and has been for `waited`.
+Duration growing_pause(Duration waited) noexcept;
 // Whether this run of the agent has seen a leader, or has led.
 bool saw_leader(const Situation& s);
 // The length of a round of questions to the other members. It is longer than the time limit of a

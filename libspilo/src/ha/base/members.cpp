@@ -86,6 +86,10 @@ void ask_again(Inquiry& s, const NodeName& only, Duration pace) {
   }
 }
 
+Duration growing_pause(Duration waited) noexcept {
+  return std::clamp<Duration>(waited / 3, 3ms, 1s);
+}
+
 bool saw_leader(const Situation& s) {
   return !s.mem.last_leader.empty() || s.mem.last_term.has_grant();
 }

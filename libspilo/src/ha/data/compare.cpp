@@ -51,6 +51,10 @@ std::string why_no_votes(const Situation& s, const Probes& probes, const Probes&
           " The answer of {} does not count: its data have been replaced, or its WAL is "
           "incomplete.",
           peer->node.str());
+    if (peer->reachable && lacks_fence(s, *peer))
+      silent += fmt::format(
+          " {0} has not stopped receiving WAL. `spiloctl why` shows what {0} waits for.",
+          peer->node.str());
     if (peer->has_more)
       silent += fmt::format(
           " {} still replays its own WAL, and may have more commits. End the queries there that "
@@ -63,6 +67,19 @@ std::string why_no_votes(const Situation& s, const Probes& probes, const Probes&
           peer->node.str());
   }
   return silent;
+}
+
+// Asks the voters again that have answered before their fence. A fence takes some milliseconds, so
+// the pause is short at first. Returns such a voter during the first second; otherwise null.
+const PeerStatus* await_fences(Inquiry& s, const Probes& probes) {
+  const auto waited = s.now - std::max(s.mem.unlocked_since, s.mem.compared_since);
+  const PeerStatus* awaited = nullptr;
+  for (const auto* peer : probes.answers) {
+    if (!peer->answered || !lacks_fence(s, *peer)) continue;
+    ask_again(s, peer->node, growing_pause(waited));
+    if (waited < 1s) awaited = peer;
+  }
+  return awaited;
 }
 
 }  // namespace
@@ -91,16 +108,20 @@ bool has_newer_log(const Situation& s, const PeerStatus& peer) {
 
 bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless) {
   const auto& sync = s.cluster->sync;
-  if (!s.synchronous || sync.quorum == 0 || s.id.plant.no_sync_check) return false;
+  if (!s.synchronous || s.id.plant.no_sync_check) return false;
+  const bool unfenced = owes_fence(s);
+  if (sync.quorum == 0 && !unfenced) return false;
   // A synchronous standby that is not ahead of this node votes for it, even if it can't lead.
   const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
-    return peer->reachable && may_vote(s, *peer) && is_behind(s, *peer);
+    return peer->reachable && may_vote(s, *peer) && !lacks_fence(s, *peer) && is_behind(s, *peer);
   });
   const bool has_own = has_its_commits(s, s.id.node, s.node->home, end_of_own_files(s));
   const bool knows_all =
       (sync.leader == s.id.node && has_own) || (has_whole_log(s) && !on_old_timeline(s));
-  const int needed = sync.quorum + (sync.names(s.id.node) && has_own ? 0 : 1);
+  const int needed = sync.quorum + (sync.names(s.id.node) && has_own && !unfenced ? 0 : 1);
   if (knows_all || behind_us >= needed) return false;
+  if (const auto* peer = await_fences(s, probes))
+    return s.ask("no node leads; waiting until {} has stopped receiving WAL", peer->node.str());
   return s.say(
       "not taking the lock: this node may lack commits, because too few other synchronous standbys "
       "of {} vote for it: {} of {}.{} If the others are gone for good, let this node lead: "

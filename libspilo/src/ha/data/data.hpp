@@ -1,8 +1,9 @@
 // Does this copy have the commits that it must have?
 //
-// Invariant: in a synchronous mode, a node that gets a Complete has every acknowledged commit. In
-// asynchronous mode it lacks at most maximum_lag_on_failover of the last leader's recorded log. A
-// name alone proves nothing: data are known by their `home`, their timeline and their position.
+// Invariant: in a synchronous mode, a node that gets a Complete has every acknowledged commit,
+// even those that the last leader acknowledges later. In asynchronous mode it lacks at most
+// maximum_lag_on_failover of the last leader's recorded log. A name alone proves nothing: data are
+// known by their `home`, their timeline and their position.
 #pragma once
 
 #include "lease/lease.hpp"
@@ -90,6 +91,20 @@ Finding judge(Doubt doubt, const Situation& situation);
 Verdict<Complete> prove_complete(const Situation& situation,
                                  const Probes& probes,
                                  const Probes& of_keyless);
+
+// ---- fence.cpp
+// Whether the voters fence themselves before they elect a successor of the last leader.
+bool elects_with_fence(const Situation& s);
+// Whether the last leader can acknowledge no commit after the next grant, whatever its clock, its
+// agent and its guard do. That server may still run.
+bool fence_protects(const Situation& s);
+// As Ballot::fenced_in.
+std::uint64_t completed_fence(const ServerFacts& facts) noexcept;
+// Whether this voter must fence itself before its WAL position counts in this election.
+bool owes_fence(const Situation& s);
+// Whether this standby may have voted against the leader of the grant `number`. It must then never
+// follow that leader again before a later grant.
+bool has_left_grant(const Situation& s, std::uint64_t number);
 
 // ---- lineage.cpp
 // The highest timeline on which a primary has run, as far as the store and the member keys tell.

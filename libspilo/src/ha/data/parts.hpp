@@ -6,7 +6,7 @@
 namespace spilo::ha::data {
 
 // ---- compare.cpp
-// With quorum commit, waits until enough votes show that this node has every acknowledged commit.
+// In a synchronous mode, waits until the votes show that this node has every acknowledged commit.
 bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless);
 
 // ---- completeness.cpp
@@ -24,6 +24,10 @@ bool relies_on_votes(const Situation& s);
 // Whether `peer` is a synchronous standby whose position shows all commits that it has confirmed.
 // This is not so if its data were replaced, or while it still reads its own WAL after a crash.
 bool may_vote(const Situation& s, const PeerStatus& peer);
+
+// ---- fence.cpp
+// Whether `peer` may still confirm commits of the last leader, so that its position is no vote yet.
+bool lacks_fence(const Situation& s, const PeerStatus& peer);
 
 // ---- lineage.cpp
 // Whether this replica has missed the promotion of its site, and has followed the external server

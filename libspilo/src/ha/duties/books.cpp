@@ -122,6 +122,16 @@ void tell_losses(Plan& plan) {
                           .fence = plan.cluster->leader});
 }
 
+// The member key of a revoked leader says "running" until its session expires. Commits would wait
+// for that member to return: see standbys_return().
+void erase_revoked_member(Plan& plan) {
+  if (const auto* gone = writers::key_of_revoked_leader(plan))
+    plan.emit_once(
+        InFlight::revoke,
+        EraseKey{
+            .kind = InFlight::revoke, .key = keys::member(gone->name), .at = gone->key_version});
+}
+
 void tell_circle(Plan& plan) {
   const bool opens =
       plan.leader_other && server::opens_circle(*plan.cluster, plan.id.node, plan.id.tags);
@@ -145,6 +155,7 @@ void keep_books(Plan& plan) {
   tell_losses(plan);
   tell_circle(plan);
   if (!plan.lock_held || !plan.f.store_answers || !plan.may_write_again()) return;
+  erase_revoked_member(plan);
   const bool pause_noted = note_pause(plan);
   if (is_transient(plan)) return;
   // Write `initialize` even while the leader's server hangs. Until this key has the system

@@ -72,6 +72,7 @@ void describe_own_server(const Situation& s, Member& me) {
   me.data_unusable = !s.id.plant.no_volume_check &&
                      (node.data_dir == NodeView::DataDir::unusable || node.volume_missing);
   me.disk_low = node.disk_low;
+  me.can_fence = node.can_fence;
   if (s.leads_standby) me.outside_end = node.upstream_end;
   me.backup = node.backup;
   if (node.has_started()) {

@@ -14,6 +14,7 @@ bool follow_without_lock(Plan& plan, const NodeName& leader, const FailsafePromi
   if (upstream.conn_url.empty() || plan.cluster->term.holder != leader || plan.restored ||
       plan.paused || plan.standby != nullptr || plan.id.tags.nostream)
     return false;
+  if (data::has_left_grant(plan, plan.cluster->term.number)) return false;
   // The task compares the histories, and needs the end of this server's log for that.
   if (!plan.is_replica() || !plan.server_answers() || plan.node->replays) return false;
   // A synchronous standby ignores its tag replicatefrom: the leader can't choose another one now.
@@ -128,6 +129,11 @@ constexpr std::array race_table = {
     RuleEntry{"race-promised",
               "A node that has promised a leader not to take the lock keeps this promise.",
               race_promised},
+    RuleEntry{"fence",
+              "A synchronous standby stops receiving WAL before it votes, so that the last leader "
+              "can acknowledge no further commit.",
+              fence_standby,
+              Outcome::varies},
     RuleEntry{
         "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
     RuleEntry{"race-synchronous",
@@ -140,7 +146,8 @@ constexpr std::array race_table = {
         waits_for_danger<Danger::unknown_promise>},
     RuleEntry{"race-outlived",
               "No replica is promoted while the last leader's PostgreSQL still runs as a primary "
-              "without agent and guard. A server that seems frozen gets one ttl to answer.",
+              "without agent and guard. Without the fence, a server that seems frozen gets one ttl "
+              "to answer.",
               while_it_may_write<Danger::outlived>,
               Outcome::needs_operator},
     RuleEntry{"race-unknown",
@@ -148,7 +155,8 @@ constexpr std::array race_table = {
               "valid, and other members may have more data.",
               race_unknown},
     RuleEntry{"race-deleted",
-              "A lock that was deleted by hand is free once its leader's lease has expired.",
+              "A lock that was deleted is free once its leader's lease has expired, or in a "
+              "synchronous mode once that leader's processes are gone.",
               while_it_may_write<Danger::deleted_key>},
     RuleEntry{
         "race-paused",

@@ -497,6 +497,10 @@ bool own_history(Plan& plan) {
 }
 
 constexpr std::array replica_table = {
+    RuleEntry{"revoke-lock",
+              "A synchronous standby deletes the leader key if the leader's server and agent both "
+              "refuse connections, and no member reaches them.",
+              revoke_lock},
     RuleEntry{"note-standby",
               "The leader of a standby cluster records in the store that the cluster follows an "
               "external server.",

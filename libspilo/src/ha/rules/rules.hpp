@@ -58,6 +58,10 @@ bool acquire_lock(Plan& plan);
 // ---- exclusions.cpp
 bool race_excluded(Plan& plan);
 
+// ---- fence.cpp
+bool revoke_lock(Plan& plan);
+bool fence_standby(Plan& plan);
+
 // ---- handover.cpp
 bool handover_release(Plan& plan);
 bool release_shut_down(Plan& plan);

@@ -18,8 +18,8 @@ bool seems_frozen(const Situation& s) {
          s.f.last_primary_led_at >= s.mem.unlocked_since;
 }
 
-// A server that is only slow gets one ttl to answer. After that it counts like a silent machine: if
-// it wakes up, its guard wakes up too, and ends it.
+// Without the fence, a server that is only slow gets one ttl to answer. After that it counts like a
+// silent machine: if it wakes up, its guard wakes up too, and ends it.
 TimePoint frozen_wait_ends(const Situation& s) {
   return s.f.last_primary_led_at + s.t.ttl;
 }
@@ -36,13 +36,7 @@ bool last_primary_counts(Inquiry& s) {
   if (led_at == TimePoint{} || led_at < s.mem.unlocked_since) return false;
   s.wake_at(answer_expires(s));
   if (!seems_frozen(s)) return true;
-  return s.waits_until(frozen_wait_ends(s)) && !s.named_in_failover();
-}
-
-// Returns the last leader's member key, even if it has expired. Null: this node has seen none.
-const Member* key_of_last_leader(const Situation& s) {
-  const auto known = s.f.known_members.find(last_leader(s));
-  return known == s.f.known_members.end() ? nullptr : &known->second;
+  return !data::fence_protects(s) && s.waits_until(frozen_wait_ends(s)) && !s.named_in_failover();
 }
 
 // Whether the last leader's server answers as a standby, although its promotion may have begun.
@@ -122,6 +116,11 @@ std::optional<AskLastPrimary> last_primary(const Situation& s) {
 
 }  // namespace
 
+const Member* key_of_last_leader(const Situation& s) {
+  const auto known = s.f.known_members.find(last_leader(s));
+  return known == s.f.known_members.end() ? nullptr : &known->second;
+}
+
 const PeerStatus* agents_denial(Inquiry& s) {
   const auto* last = key_of_last_leader(s);
   if (last == nullptr || last->api_url.empty()) return nullptr;
@@ -154,6 +153,7 @@ bool server_has_outlived(Inquiry& s) {
   // Ask the last leader's server now. Its answer then arrives while this node also waits for the
   // other members. If our replica still streams, that server might only be slow, so wait longer.
   question->patience = s.node->streaming ? 300ms : 200ms;
+  if (data::fence_protects(s)) question->silence = 500ms;
   if (!last_primary_asked(s)) s.ask_server(*question);
   if (may_become_primary(s)) {
     s.wake_at(answer_expires(s));

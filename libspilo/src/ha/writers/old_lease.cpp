@@ -48,6 +48,8 @@ bool key_was_deleted(Inquiry& s) {
   const auto until = s.mem.lease_may_last;
   if (s.id.plant.no_expiry_wait) return false;
   if (!s.unlocked || s.now >= until || s.standby != nullptr) return false;
+  const auto free_at = revoked_lock_free_at(s);
+  if (!s.waits_until(free_at)) return false;
   const auto* denial = agents_denial(s);
   const bool standby = (denial != nullptr && denial->reachable) ||
                        s.f.last_primary_denied_at >= s.mem.unlocked_since;
@@ -63,6 +65,8 @@ bool key_was_deleted(Inquiry& s) {
   s.wake_at(until);
   if (runs_patroni && !answered)
     return s.ask("no node leads; asking the last leader's PostgreSQL whether it takes writes");
+  if (free_at != TimePoint::max() || is_suspicious(s))
+    return s.ask("no node leads; checking whether {} is gone", last_leader(s).str());
   s.interim = awaits_next_denial(s);
   return s.say(
       "not taking the lock: the lock of {} was deleted before its lease expired, by its agent or "

@@ -9,7 +9,16 @@ namespace spilo::ha::writers {
 bool awaits_roles_after_pause(Inquiry& s);
 bool member_was_promoted(Inquiry& s);
 
+// ---- gone.cpp
+// When a lock that was deleted early is free, because its holder is gone. TimePoint::max(): this
+// node has not found that.
+TimePoint revoked_lock_free_at(const Situation& s);
+// Whether this node is finding out just now whether the last leader is gone.
+bool is_suspicious(const Situation& s);
+
 // ---- last_leader.cpp
+// Returns the last leader's member key, even if it has expired. Null: this node has seen none.
+const Member* key_of_last_leader(const Situation& s);
 // Returns the answer of the last leader's agent if it says that its server is no primary; otherwise
 // null. The agent's answer is needed because a server that is starting does not tell its role. The
 // answer can be relied on, because the agent does not promote the server without the lock.
@@ -34,7 +43,8 @@ bool creator_may_write(Inquiry& s);
 // Handles a leader key that was deleted before the lease expired. The leader may still rely on its
 // lease, so wait for the end of the lease. Do not wait if the leader's server or agent answers that
 // the server runs as a standby. A server that is down is not enough: until its agent has read that
-// the key is gone, it may start this server as the primary again.
+// the key is gone, it may start this server as the primary again. Nor wait if both are gone: see
+// gone.cpp.
 bool key_was_deleted(Inquiry& s);
 // Waits until lost_leases_end(). Meanwhile the members write their keys again.
 bool may_have_lost_lease(Inquiry& s);

@@ -43,7 +43,8 @@ bool overrides_failsafe(const Situation& s) {
 // answered that it does not lead.
 bool may_lead_elsewhere(Inquiry& s) {
   if (!s.unlocked || s.standby != nullptr || !s.is_replica()) return false;
-  if (s.id.tags.nofailover || !failsafe_counts(s)) return false;
+  // A node that must not lead asks, too, if its fence would block such a leader.
+  if ((s.id.tags.nofailover && !data::owes_fence(s)) || !failsafe_counts(s)) return false;
   const bool listed = s.cluster->failsafe->contains(s.id.node);
   if (overrides_failsafe(s) && s.request.candidate == s.id.node) return false;
   const auto remembers = s.forgotten_promises_end();
@@ -137,6 +138,7 @@ std::string give_promise(const Situation& s, Memory& memory, const FailsafeQuest
       (question.term <= s.cluster->term.number || s.now < safe_until(s.id, s.f, s.mem));
   if (s.writable || lock_mine || s.busy(InFlight::acquire)) return "Running as a leader";
   if (const auto next = successor(s, question); !next.empty()) return next.str() + " has led since";
+  if (data::has_left_grant(s, question.term)) return "This standby has voted for a new leader";
   auto& promise = memory.promises[question.leader];
   promise.given = s.now;
   // The leader relies on the ttl in its question, which can be longer than the one that this node

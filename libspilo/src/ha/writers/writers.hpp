@@ -2,7 +2,8 @@
 //
 // Invariant: a node gets a NoOtherWriter only if each possible writer was ruled out: by time, by
 // its own word, or by an operator. WAL positions from before that moment do not count in an
-// election.
+// election. A leader that seems gone or frozen is also ruled out by data::fence_protects(). That
+// proves only that it can't acknowledge a commit, and only together with a data::Complete.
 #pragma once
 
 #include "data/data.hpp"
@@ -50,6 +51,18 @@ void note_possible_writer(Memory& memory);
 void note_writer_beside(const Situation& s, Memory& memory);
 // Call this when no writer is left. Returns the time from which WAL positions count in an election.
 TimePoint quiet_since(const Situation& s, Memory& memory);
+
+// ---- gone.cpp
+// Begins to suspect the leader if our replica has lost its stream.
+void note_lost_stream(Update& u, const NodeView& view);
+// Finds out whether the processes of a suspected leader are gone.
+void check_suspicion(Inquiry& s, Memory& memory);
+// Whether the holder of the last grant is gone, and the fence lets this node end its lease early.
+bool may_revoke(const Situation& s);
+// Says how this node has found that out.
+std::string evidence_for_revocation(const Situation& s);
+// Returns the member key that a revoked leader has left behind. Null: there is none.
+const Member* key_of_revoked_leader(const Situation& s);
 
 // ---- old_lease.cpp
 // No lease that an emptied or restored store has lost lasts beyond this time. Zero: there is no

@@ -1,0 +1,40 @@
+// The two steps before an election in a synchronous mode: a voter revokes the lock of a leader that
+// is gone, and each voter fences itself.
+#include "rules/rules.hpp"
+#include "spilo/model/keys.hpp"
+
+namespace spilo::ha {
+
+// A living leader takes its key again with a new grant, which ends the suspicion. The leader's
+// member key stays until the next grant: without it, an agent would take the lease for expired.
+bool revoke_lock(Plan& plan) {
+  if (!plan.leader_other || !plan.is_voter() || !writers::may_revoke(plan)) return false;
+  const auto& leader = *plan.cluster->leader;
+  if (leader.holder != plan.cluster->term.holder) return false;
+  if (plan.may_write_again())
+    plan.emit_once(InFlight::revoke,
+                   EraseKey{.kind = InFlight::revoke, .key = keys::leader, .at = leader.version});
+  return plan.say(
+      "revoking the lock of {}: {}", leader.holder.str(), writers::evidence_for_revocation(plan));
+}
+
+// A voter that must not lead fences itself, too. So this rule comes before those that exclude it.
+bool fence_standby(Plan& plan) {
+  if (!plan.unlocked || !plan.is_replica() || !data::owes_fence(plan)) return false;
+  // A fence would block the commits of a leader that goes on. A later rule names the reason.
+  if (plan.heeds(writers::rule_out(plan))) return false;
+  const auto& term = plan.cluster->term;
+  const auto* last = plan.last_task(TaskKind::follow);
+  if (last && last->task.fences == term.number && plan.waits_until(last->finished + 1s))
+    return last->failure && !plan.named_in_failover() &&
+           plan.say("this standby gives no vote, because it can't stop receiving WAL: {}",
+                    last->failure->text());
+  plan.start(Task{.kind = TaskKind::follow,
+                  .reason = "a standby stops receiving WAL before it votes",
+                  .fences = term.number});
+  return plan.say("fencing: this standby confirms no further commit of {}, the leader of term {}",
+                  term.holder.str(),
+                  term.number);
+}
+
+}  // namespace spilo::ha
