@@ -16,7 +16,10 @@ int main(int argc, char** argv) {
 
   writer::Options options;
   auto* run = app.add_subcommand("run", "Write until SIGTERM or SIGINT");
-  run->add_option("--node", options.nodes, "Connection string of a node; one for each")->required();
+  run->add_option("--node",
+                  options.nodes,
+                  "Connection string of a node; one for each, or one with all hosts")
+      ->required();
   run->add_option("--file", options.file, "Where to note the acknowledged rows")->required();
   run->add_option("--pause-us", options.pause_us, "Pause between two rows")->capture_default_str();
   run->add_option("--timeout-ms", options.timeout_ms, "Drop a connection that does not answer")

@@ -13,6 +13,7 @@
 #include <cstring>
 #include <ctime>
 #include <memory>
+#include <sstream>
 
 namespace writer {
 namespace {
@@ -33,6 +34,25 @@ constexpr const char* ask_timeline =
 struct Finish {
   void operator()(PGconn* connection) const noexcept { PQfinish(connection); }
 };
+
+// Returns the place of the connected server among the hosts of a connection string.
+int place_of_host(PGconn* connection) {
+  const std::unique_ptr<PQconninfoOption, void (*)(PQconninfoOption*)> options(
+      PQconninfo(connection), PQconninfoFree);
+  std::istringstream hosts;
+  std::istringstream ports;
+  for (const auto* one = options.get(); one != nullptr && one->keyword != nullptr; ++one) {
+    if (one->val != nullptr && std::strcmp(one->keyword, "host") == 0) hosts.str(one->val);
+    if (one->val != nullptr && std::strcmp(one->keyword, "port") == 0) ports.str(one->val);
+  }
+  std::string host;
+  std::string port;
+  for (int place = 0; std::getline(hosts, host, ','); ++place) {
+    if (!ports.eof()) std::getline(ports, port, ',');  // a single port applies to all hosts
+    if (host == PQhost(connection) && port == PQport(connection)) return place;
+  }
+  return 0;
+}
 
 // The connection to one node. A session connects, asks whether the server accepts writes, and then
 // writes rows. If the connection fails, the session connects again.
@@ -87,6 +107,7 @@ class Session {
     poll_ = PQconnectPoll(connection_.get());
     if (poll_ == PGRES_POLLING_FAILED) return drop(now);
     if (poll_ != PGRES_POLLING_OK) return;
+    if (options_.nodes.size() == 1) index_ = place_of_host(connection_.get());
     PQsetnonblocking(connection_.get(), 1);
     PQsetNoticeProcessor(
         connection_.get(), [](void*, const char*) {}, nullptr);

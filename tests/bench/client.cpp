@@ -1,6 +1,7 @@
 #include "client.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <fstream>
@@ -11,17 +12,33 @@
 namespace bench {
 
 namespace {
+
 constexpr std::size_t enough_rows = 50;
+
+// Joins connection strings that differ only in their ports. In a string, a later value wins.
+std::string with_all_hosts(const std::vector<std::string>& nodes) {
+  std::vector<std::string> ports;
+  for (const auto& node : nodes)
+    ports.push_back(std::to_string(std::stoi(node.substr(node.find("port=") + 5))));
+  return fmt::format("{} host={} port={} target_session_attrs=read-write",
+                     nodes.front(),
+                     fmt::join(std::vector(nodes.size(), std::string("127.0.0.1")), ","),
+                     fmt::join(ports, ","));
 }
+
+}  // namespace
 
 Client::Client(const std::string& program,
                const std::string& directory,
-               std::vector<std::string> nodes)
+               std::vector<std::string> nodes,
+               Connections connections)
     : nodes_(std::move(nodes)) {
   static int count = 0;
   file_ = fmt::format("{}/acks-{}", directory, ++count);
   std::vector<std::string> command = {program, "run", "--file", file_};
-  for (const auto& node : nodes_) {
+  const auto wanted =
+      connections == Connections::one ? std::vector{with_all_hosts(nodes_)} : nodes_;
+  for (const auto& node : wanted) {
     command.emplace_back("--node");
     command.push_back(node);
   }

@@ -17,11 +17,18 @@ struct Outage {
   std::size_t lost = 0;   // acknowledged rows that the new primary lacks
 };
 
+// `one`: the client gives all hosts to libpq, as an application does. `each`: it keeps a connection
+// to each node. It then notices two primaries, and a frozen node does not delay it.
+enum class Connections { one, each };
+
 // The client writes rows from the construction of this object to its destruction.
 class Client {
  public:
   // `program` is the path of spilo-writer, and `nodes` are connection strings.
-  Client(const std::string& program, const std::string& directory, std::vector<std::string> nodes);
+  Client(const std::string& program,
+         const std::string& directory,
+         std::vector<std::string> nodes,
+         Connections connections = Connections::one);
 
   // Waits until one node has accepted some more rows of the client, and returns that node.
   int primary();

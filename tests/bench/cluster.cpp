@@ -41,8 +41,8 @@ std::vector<pid_t> guards_of(const std::string& data_dir) {
 Cluster::Cluster(const std::string& programs,
                  const std::string& directory,
                  const std::string& store,
-                 Timing timing)
-    : programs_(programs), directory_(directory), timing_(timing) {
+                 Settings settings)
+    : programs_(programs), directory_(directory), settings_(settings) {
   std::filesystem::create_directories(directory_);
   store_ = start_store(store, directory_);
   for (std::size_t n = 0; n < nodes_.size(); ++n) {
@@ -64,7 +64,7 @@ Cluster::Cluster(const std::string& programs,
     settle();
     // For one ttl after its start, an agent needs more time to take the lock. Wait until this time
     // is over; see repair().
-    rest(std::chrono::seconds(timing_.ttl));
+    rest(std::chrono::seconds(settings_.ttl));
   } catch (const Failure& failure) {
     const auto text = std::string(failure.what()) + "\n" + logs();
     for (auto& node : nodes_) end(node);
@@ -97,6 +97,8 @@ bootstrap:
     loop_wait: {loop_wait}
     retry_timeout: {retry_timeout}
     primary_start_timeout: 0
+    synchronous_mode: '{mode}'
+    synchronous_mode_strict: {strict}
     postgresql:
       use_pg_rewind: true
       parameters: {{max_connections: 50}}
@@ -118,10 +120,12 @@ postgresql:
       fmt::arg("name", node.name),
       fmt::arg("rest", node.rest_port),
       fmt::arg("store", store_->yaml()),
-      fmt::arg("ttl", timing_.ttl),
-      fmt::arg("loop_wait", timing_.loop_wait),
-      fmt::arg("retry_timeout", timing_.retry_timeout),
-      fmt::arg("autovacuum", timing_.autovacuum ? "on" : "off"),
+      fmt::arg("mode", settings_.mode == "strict" ? "on" : settings_.mode),
+      fmt::arg("strict", settings_.mode == "strict"),
+      fmt::arg("ttl", settings_.ttl),
+      fmt::arg("loop_wait", settings_.loop_wait),
+      fmt::arg("retry_timeout", settings_.retry_timeout),
+      fmt::arg("autovacuum", settings_.autovacuum ? "on" : "off"),
       fmt::arg("pg", node.pg_port),
       fmt::arg("data", node.data_dir),
       fmt::arg("bin", spilo::test::programs_directory()),
@@ -178,7 +182,15 @@ void Cluster::settle() {
     }
     return leaders == 1 && streaming == 2;
   });
-  sql(conninfo(leader()), "checkpoint");
+  const int primary = leader();
+  const int voters = settings_.mode == "off" ? 0 : settings_.mode == "quorum" ? 2 : 1;
+  await("the synchronous standbys are chosen", 180s, [&] {
+    return voters == std::ranges::count_if(nodes_, [&](const Node& node) {
+             const auto status = rest_.get(node.rest_port, "/patroni");
+             return status.get_bool("sync_standby") || status.get_bool("quorum_standby");
+           });
+  });
+  sql(conninfo(primary), "checkpoint");
 }
 
 void Cluster::switch_over(int leader) {
@@ -214,18 +226,18 @@ void Cluster::signal_agent(int node, int signal) const {
   at(node).agent->signal(signal);
 }
 
-void Cluster::kill_node(int node) const {
+void Cluster::signal_node(int node, int signal) const {
   const auto postmaster = postmaster_of(at(node).data_dir);
   const auto companions = agent_and_guard(node);
   const auto server = processes_in(at(node).data_dir);
-  if (postmaster > 0) ::kill(postmaster, SIGKILL);
-  for (const auto pid : companions) ::kill(pid, SIGKILL);
-  for (const auto pid : server) ::kill(pid, SIGKILL);
+  for (const auto pid : companions) ::kill(pid, signal);
+  if (postmaster > 0) ::kill(postmaster, signal);
+  for (const auto pid : server) ::kill(pid, signal);
 }
 
 void Cluster::repair(int node, bool ended) {
   auto& agent = *nodes_[static_cast<std::size_t>(node)].agent;
-  agent.signal(SIGCONT);
+  if (!ended) signal_node(node, SIGCONT);
   if (ended) {
     await("the agent of " + at(node).name + " ends", 60s, [&] { return !agent.running(); });
     agent.start();
@@ -234,7 +246,7 @@ void Cluster::repair(int node, bool ended) {
   // An agent that has just started might have forgotten a failsafe promise. So for one ttl it asks
   // all members before it takes the lock. Wait until this is over, because it would make the next
   // failover slower.
-  if (ended) rest(std::chrono::seconds(timing_.ttl));
+  if (ended) rest(std::chrono::seconds(settings_.ttl));
 }
 
 std::vector<pid_t> Cluster::agent_and_guard(int node) const {

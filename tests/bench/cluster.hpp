@@ -4,6 +4,7 @@
 #include <array>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "rest_client.hpp"
@@ -12,11 +13,13 @@
 
 namespace bench {
 
-struct Timing {
+struct Settings {
+  std::string_view mode = "off";  // synchronous_mode, or "strict" for `on` in strict mode
   int ttl = 10;
   int loop_wait = 2;
   int retry_timeout = 4;
   bool autovacuum = true;  // off: no WAL is written without a client
+  bool operator==(const Settings&) const = default;
 };
 
 class Cluster {
@@ -26,21 +29,22 @@ class Cluster {
   Cluster(const std::string& programs,
           const std::string& directory,
           const std::string& store,
-          Timing timing);
+          Settings settings);
   ~Cluster();
 
   std::vector<std::string> conninfos() const;  // for a client, in the order of the nodes
   int leader();                                // waits until a node leads
-  // Waits until two replicas stream from the leader, then makes a checkpoint there.
+  // Waits until two replicas stream from the leader, and are its voters as far as the mode says.
+  // Then makes a checkpoint there.
   void settle();
 
   // ---- faults -----------------------------------------------------------------------------------
   void switch_over(int leader);  // returns when the REST interface has answered
   void kill_postmaster(int node) const;
   void signal_agent(int node, int signal) const;
-  void kill_node(int node) const;  // agent, guard and server at the same time
+  void signal_node(int node, int signal) const;  // agent, guard and server at the same time
   // If `ended` is true, waits until the agent has ended, and starts it again. Otherwise continues
-  // the frozen agent. Returns when the cluster is healthy and this agent can take the lock as
+  // the frozen processes. Returns when the cluster is healthy and this agent can take the lock as
   // quickly as the others.
   void repair(int node, bool ended);
 
@@ -67,7 +71,7 @@ class Cluster {
 
   std::string programs_;
   std::string directory_;
-  Timing timing_;
+  Settings settings_;
   std::unique_ptr<StoreServer> store_;
   std::array<Node, 3> nodes_;
   RestClient rest_;

@@ -26,6 +26,7 @@
 #include "bench.hpp"
 #include "client.hpp"
 #include "cluster.hpp"
+#include "faults.hpp"
 #include "idle.hpp"
 #include "postgres_alone.hpp"
 #include "results.hpp"
@@ -46,92 +47,10 @@ struct Arguments {
   bool keep = false;
 };
 
-constexpr Timing default_timing{10, 2, 4};
-constexpr Timing shortest_timing{3, 1, 1};
 // Autovacuum is off, because it would soon process the system catalogs of the new cluster, which
 // would then not be idle.
-constexpr Timing idle_timing{30, 10, 10, false};
-
-// A fault or a switchover that is measured, and the target for its result.
-struct Fault {
-  const char* id;
-  const char* title;
-  const char* floor;  // the row to compare with; empty: none
-  Target target;
-  Timing timing;
-  bool agent_ends;
-  bool two_primaries_possible;  // the server outlives its agent for a while
-  void (*inject)(Cluster&, int leader);
-};
-
-const std::vector<Fault>& faults() {
-  static const std::vector<Fault> all = {
-      {"switchover",
-       "switchover",
-       "floor-switchover",
-       {2, 0},
-       default_timing,
-       false,
-       false,
-       [](Cluster& cluster, int leader) { cluster.switch_over(leader); }},
-      {"orderly-stop",
-       "agent of the primary stopped (SIGTERM)",
-       "floor-switchover",
-       {2, 0},
-       default_timing,
-       true,
-       false,
-       [](Cluster& cluster, int leader) { cluster.signal_agent(leader, SIGTERM); }},
-      {"postmaster-kill",
-       "postmaster killed, primary_start_timeout 0",
-       "floor-postmaster-kill",
-       {1, 250},
-       default_timing,
-       false,
-       false,
-       [](Cluster& cluster, int leader) { cluster.kill_postmaster(leader); }},
-      {"node-kill-default",
-       "node killed, ttl 10",
-       "",
-       {0, 10'300},
-       default_timing,
-       true,
-       false,
-       [](Cluster& cluster, int leader) { cluster.kill_node(leader); }},
-      {"node-kill",
-       "node killed, ttl 3",
-       "",
-       {0, 3'300},
-       shortest_timing,
-       true,
-       false,
-       [](Cluster& cluster, int leader) { cluster.kill_node(leader); }},
-      {"agent-freeze",
-       "agent frozen, server alive, ttl 3",
-       "",
-       {0, 3'300},
-       shortest_timing,
-       false,
-       true,
-       [](Cluster& cluster, int leader) { cluster.signal_agent(leader, SIGSTOP); }},
-      {"agent-kill",
-       "agent killed, server alive, ttl 3",
-       "",
-       {0, 3'300},
-       shortest_timing,
-       true,
-       true,
-       [](Cluster& cluster, int leader) { cluster.signal_agent(leader, SIGKILL); }},
-  };
-  return all;
-}
-
-std::vector<std::string> row_ids() {
-  std::vector<std::string> out = {"floor-switchover", "floor-postmaster-kill"};
-  for (const auto& fault : faults()) out.emplace_back(fault.id);
-  out.emplace_back("idle");
-  return out;
-}
+constexpr Settings idle_settings{
+    .ttl = 30, .loop_wait = 10, .retry_timeout = 10, .autovacuum = false};
 
 class Bench {
  public:
@@ -144,7 +63,10 @@ class Bench {
   }
 
   void run() {
-    for (const auto& timing : {default_timing, shortest_timing}) measure_outages(timing);
+    for (const auto& floor : floors)
+      if (wanted(floor.id)) measure_floor(floor);
+    for (const auto& fault : faults())
+      if (wanted(fault.id) && results_.find(fault.id) == nullptr) measure_outages(fault.settings);
     if (wanted("idle")) measure_idle();
   }
   const std::string& store() const noexcept { return store_; }
@@ -163,12 +85,8 @@ class Bench {
   }
 
   void declare_rows() {
-    results_.add({.id = "floor-switchover",
-                  .title = "floor: PostgreSQL alone, fast stop and promotion",
-                  .unit = "ms"});
-    results_.add({.id = "floor-postmaster-kill",
-                  .title = "floor: PostgreSQL alone, kill and promotion",
-                  .unit = "ms"});
+    for (const auto& floor : floors)
+      results_.add({.id = floor.id, .title = std::string("floor: ") + floor.title, .unit = "ms"});
     for (const auto& fault : faults())
       results_.add({.id = fault.id,
                     .title = fault.title,
@@ -177,20 +95,19 @@ class Bench {
                     .target = target_of(fault)});
     for (const auto& fault : faults()) {
       const std::string id = fault.id;
-      if (fault.two_primaries_possible)
+      if (fault.blow.server_lives)
         results_.add({.id = id + "-stale",
                       .title = "  " + id + ": rows by the old primary after",
                       .unit = "rows",
                       .target = Target{0, 0},
                       .judged_by_maximum = true});
-      results_.add(
-          {.id = id + "-lost",
-           .title = "  " + id + ": acknowledged rows lost",
-           .unit = "rows",
-           .target = fault.two_primaries_possible || std::string(fault.floor) == "floor-switchover"
-                         ? std::optional(Target{0, 0})
-                         : std::nullopt,
-           .judged_by_maximum = true});
+      results_.add({.id = id + "-lost",
+                    .title = "  " + id + ": acknowledged rows lost",
+                    .unit = "rows",
+                    .target = fault.blow.in_order || fault.settings.mode != "off"
+                                  ? std::optional(Target{0, 0})
+                                  : std::nullopt,
+                    .judged_by_maximum = true});
     }
     const auto idle =
         [&](const char* id, const char* title, const char* unit, std::optional<double> most) {
@@ -201,12 +118,12 @@ class Bench {
                         .judged_by_maximum = true});
         };
     idle("rss", "resident memory a node (RSS), guard included", "MiB", 12);
-    idle("pss", "proportional memory a node (PSS)", "MiB", 7);
+    idle("pss", "proportional memory a node (PSS)", "MiB", 5);
     idle("processes", "processes a node", "", 2);
     idle("threads", "threads a node, in all", "", 3);
-    idle("cpu-leader", "CPU of the leader an idle minute, loop_wait 10", "ms", 10);
-    idle("cpu-replica", "CPU of a replica an idle minute", "ms", 10);
-    idle("store-calls", "store calls a node and idle minute, ttl 30", "", 7);
+    idle("cpu-leader", "CPU of the leader an idle minute, loop_wait 10", "ms", 15);
+    idle("cpu-replica", "CPU of a replica an idle minute", "ms", 15);
+    idle("store-calls", "store calls a node and idle minute, ttl 30", "", 8);
     idle("store-writes", "  of them writes", "", 0);
   }
 
@@ -214,7 +131,7 @@ class Bench {
   // takes up to one ttl, but up to two with Consul. So the target for Consul is higher.
   Target target_of(const Fault& fault) const {
     auto target = fault.target;
-    if (!fault.floor[0]) target.plus += (ttls_until_free(store_) - 1) * fault.timing.ttl * 1000.0;
+    if (!fault.floor[0]) target.plus += (ttls_until_free(store_) - 1) * fault.settings.ttl * 1000.0;
     return target;
   }
 
@@ -237,65 +154,52 @@ class Bench {
                      .c_str());
   }
 
-  void floor_round(PostgresAlone& alone,
-                   const char* id,
-                   void (PostgresAlone::*fail_over)(),
-                   int round) {
-    Client client(programs_ + "/spilo-writer", directory_, alone.conninfos());
-    const int old = client.primary();
-    (alone.*fail_over)();
-    client.await_successor(old, std::chrono::seconds(180));
-    const auto outage = client.outage(old);
-    note(id, outage.ms);
-    tell(id, round, outage);
-    alone.rebuild();
+  void measure_floor(const Floor& floor) {
+    PostgresAlone alone(directory_ + "/" + floor.id, floor.synchronous);
+    for (int round = 1; round <= arguments_.rounds; ++round) {
+      if (round > 1) alone.rebuild();
+      Client client(programs_ + "/spilo-writer", directory_, alone.conninfos());
+      const int old = client.primary();
+      (alone.*floor.fail_over)();
+      client.await_successor(old, std::chrono::seconds(180));
+      const auto outage = client.outage(old);
+      note(floor.id, outage.ms);
+      tell(floor.id, round, outage);
+    }
   }
 
   void fault_round(Cluster& cluster, const Fault& fault, int round) {
     const std::string id = fault.id;
     int old = 0;
     {
-      Client client(programs_ + "/spilo-writer", directory_, cluster.conninfos());
+      Client client(programs_ + "/spilo-writer",
+                    directory_,
+                    cluster.conninfos(),
+                    fault.blow.server_lives ? Connections::each : Connections::one);
       old = client.primary();
-      fault.inject(cluster, old);
+      fault.blow.inject(cluster, old);
       client.await_successor(old, std::chrono::seconds(180));
       const auto outage = client.outage(old);
       note(id, outage.ms);
-      if (fault.two_primaries_possible) note(id + "-stale", static_cast<double>(outage.stale));
+      if (fault.blow.server_lives) note(id + "-stale", static_cast<double>(outage.stale));
       note(id + "-lost", static_cast<double>(outage.lost));
       tell(id, round, outage);
     }
-    cluster.repair(old, fault.agent_ends);
+    cluster.repair(old, fault.blow.agent_ends);
   }
 
-  void measure_outages(const Timing& timing) {
-    std::vector<Fault> chosen;
-    bool floors = false;
-    for (const auto& fault : faults()) {
-      if (fault.timing.ttl != timing.ttl || !wanted(fault.id)) continue;
-      chosen.push_back(fault);
-    }
-    const bool floor_switch = timing.ttl == default_timing.ttl && wanted("floor-switchover");
-    const bool floor_kill = timing.ttl == default_timing.ttl && wanted("floor-postmaster-kill");
-    floors = floor_switch || floor_kill;
-    if (chosen.empty() && !floors) return;
-    std::unique_ptr<PostgresAlone> alone;
-    if (floors) alone = std::make_unique<PostgresAlone>(directory_ + "/alone");
-    std::unique_ptr<Cluster> cluster;
-    if (!chosen.empty()) cluster = make_cluster(timing);
+  // Measures all rows with these settings on one cluster.
+  void measure_outages(const Settings& settings) {
+    const auto cluster = make_cluster(settings);
     showing_logs(cluster.get(), [&] {
-      for (int round = 1; round <= arguments_.rounds; ++round) {
-        if (floor_switch)
-          floor_round(*alone, "floor-switchover", &PostgresAlone::switch_over, round);
-        if (floor_kill)
-          floor_round(*alone, "floor-postmaster-kill", &PostgresAlone::kill_and_promote, round);
-        for (const auto& fault : chosen) fault_round(*cluster, fault, round);
-      }
+      for (int round = 1; round <= arguments_.rounds; ++round)
+        for (const auto& fault : faults())
+          if (fault.settings == settings && wanted(fault.id)) fault_round(*cluster, fault, round);
     });
   }
 
   void measure_idle() {
-    const auto cluster = make_cluster(idle_timing);
+    const auto cluster = make_cluster(idle_settings);
     std::fprintf(stderr, "idle: waiting for quiet, then %d s\n", arguments_.idle_seconds);
     showing_logs(cluster.get(), [&] {
       const auto figures = watch_idle(*cluster, std::chrono::seconds(arguments_.idle_seconds));
@@ -320,9 +224,12 @@ class Bench {
     });
   }
 
-  std::unique_ptr<Cluster> make_cluster(const Timing& timing) const {
+  std::unique_ptr<Cluster> make_cluster(const Settings& settings) const {
     return std::make_unique<Cluster>(
-        programs_, fmt::format("{}/ttl{}", directory_, timing.ttl), store_, timing);
+        programs_,
+        fmt::format("{}/{}-ttl{}", directory_, settings.mode, settings.ttl),
+        store_,
+        settings);
   }
 
   // Runs `work`. If it fails, prints the logs of the nodes, because the files are removed

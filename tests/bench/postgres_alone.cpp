@@ -1,7 +1,6 @@
 #include "postgres_alone.hpp"
 
 #include <fmt/format.h>
-#include <libpq-fe.h>
 #include <poll.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -16,8 +15,36 @@ namespace bench {
 
 using namespace std::chrono_literals;
 
-PostgresAlone::PostgresAlone(const std::string& directory) : directory_(directory) {
+namespace {
+
+constexpr const char* password = "seKret-of-postgres";
+
+using Connection = std::unique_ptr<PGconn, void (*)(PGconn*)>;
+
+Connection connect_to(const std::string& conninfo) {
+  Connection connection(PQconnectdb(conninfo.c_str()), PQfinish);
+  if (PQstatus(connection.get()) != CONNECTION_OK) throw Failure(PQerrorMessage(connection.get()));
+  return connection;
+}
+
+// Returns the first value of the result. Empty: there is none.
+std::string ask(PGconn* connection, const std::string& statement) {
+  const std::unique_ptr<PGresult, void (*)(PGresult*)> answer(PQexec(connection, statement.c_str()),
+                                                              PQclear);
+  return PQntuples(answer.get()) == 1 ? PQgetvalue(answer.get(), 0, 0) : "";
+}
+
+void set_upstream(PGconn* connection, const std::string& conninfo) {
+  ask(connection, fmt::format("alter system set primary_conninfo = '{}'", conninfo));
+  ask(connection, "select pg_reload_conf()");
+}
+
+}  // namespace
+
+PostgresAlone::PostgresAlone(const std::string& directory, bool synchronous)
+    : directory_(directory), synchronous_(synchronous) {
   std::filesystem::create_directories(directory_);
+  std::ofstream(directory_ + "/password") << password;
   for (std::size_t n = 0; n < servers_.size(); ++n) {
     servers_[n].data_dir = fmt::format("{}/pg{}", directory_, n + 1);
     servers_[n].port = spilo::test::free_port();
@@ -33,7 +60,8 @@ PostgresAlone::PostgresAlone(const std::string& directory) : directory_(director
                "--locale=C",
                "--data-checksums",
                "-A",
-               "trust"},
+               "scram-sha-256",
+               "--pwfile=" + directory_ + "/password"},
               directory_ + "/initdb.log");
   configure(first);
   start(first);
@@ -46,8 +74,9 @@ PostgresAlone::~PostgresAlone() {
 }
 
 std::string PostgresAlone::conninfo(int node) const {
-  return fmt::format("host=127.0.0.1 port={} user=postgres dbname=postgres",
-                     servers_[static_cast<std::size_t>(node)].port);
+  return fmt::format("host=127.0.0.1 port={} user=postgres password={} dbname=postgres",
+                     servers_[static_cast<std::size_t>(node)].port,
+                     password);
 }
 
 std::vector<std::string> PostgresAlone::conninfos() const {
@@ -62,7 +91,8 @@ void PostgresAlone::configure(const Server& server) const {
       << "listen_addresses = '127.0.0.1'\nport = " << server.port
       << "\nunix_socket_directories = ''\nshared_buffers = 16MB\nmax_connections = 50\n"
          "wal_level = replica\nwal_log_hints = on\nhot_standby = on\nmax_wal_senders = 10\n"
-         "wal_keep_size = 128MB\nwal_retrieve_retry_interval = 500ms\n";
+         "wal_keep_size = 128MB\nwal_retrieve_retry_interval = 500ms\n"
+      << (synchronous_ ? "synchronous_standby_names = 'ANY 1 (*)'\n" : "");
 }
 
 void PostgresAlone::start(Server& server) {
@@ -121,9 +151,7 @@ void PostgresAlone::promote_after(int signal, bool wait_for_end) {
   const int candidate = (primary_ + 1) % 3;
   auto& old = servers_[static_cast<std::size_t>(primary_)];
   sql(conninfo(primary_), "checkpoint");
-  const std::unique_ptr<PGconn, void (*)(PGconn*)> standby(PQconnectdb(conninfo(candidate).c_str()),
-                                                           PQfinish);
-  if (PQstatus(standby.get()) != CONNECTION_OK) throw Failure(PQerrorMessage(standby.get()));
+  const auto standby = connect_to(conninfo(candidate));
   const int ended = static_cast<int>(::syscall(SYS_pidfd_open, old.process->pid(), 0));
   old.process->signal(signal);
   // A fast shutdown ends only when each connected standby has confirmed all WAL.
@@ -131,19 +159,42 @@ void PostgresAlone::promote_after(int signal, bool wait_for_end) {
   const bool good = !wait_for_end || ::poll(&waiting, 1, 60'000) == 1;
   ::close(ended);
   if (!good) throw Failure("PostgreSQL did not stop within a minute");
-  PQclear(PQexec(standby.get(), "select pg_promote(false)"));
+  promote(candidate, standby.get());
+}
+
+void PostgresAlone::promote(int node, PGconn* connection) {
+  ask(connection, "select pg_promote(false)");
   // A standby that has just lost its connection sleeps for wal_retrieve_retry_interval, and might
   // notice the promotion only afterwards. A reload wakes it up, so that the measured time does not
   // include this pause.
-  const auto& server = servers_[static_cast<std::size_t>(candidate)];
   await("the standby is promoted", 180s, [&] {
-    const std::unique_ptr<PGresult, void (*)(PGresult*)> answer(
-        PQexec(standby.get(), "select pg_is_in_recovery()"), PQclear);
-    if (PQntuples(answer.get()) == 1 && *PQgetvalue(answer.get(), 0, 0) == 'f') return true;
-    server.process->signal(SIGHUP);
+    if (ask(connection, "select pg_is_in_recovery()") == "f") return true;
+    servers_[static_cast<std::size_t>(node)].process->signal(SIGHUP);
     return false;
   });
-  primary_ = candidate;
+  primary_ = node;
+}
+
+void PostgresAlone::kill_fence_and_promote() {
+  const std::array nodes = {(primary_ + 1) % 3, (primary_ + 2) % 3};
+  sql(conninfo(primary_), "checkpoint");
+  const std::array standbys = {connect_to(conninfo(nodes[0])), connect_to(conninfo(nodes[1]))};
+  for (const auto pid : processes_in(servers_[static_cast<std::size_t>(primary_)].data_dir))
+    ::kill(pid, SIGKILL);
+  for (const auto& standby : standbys) set_upstream(standby.get(), "");
+  std::array<std::uint64_t, 2> ends{};
+  for (std::size_t n = 0; n < 2; ++n)
+    await("the standby receives no WAL", 180s, [&] {
+      const auto end = ask(standbys[n].get(),
+                           "select pg_last_wal_receive_lsn() - '0/0' from pg_stat_activity "
+                           "where wait_event = 'RecoveryRetrieveRetryInterval' "
+                           "and current_setting('primary_conninfo') = ''");
+      ends[n] = std::strtoull(end.c_str(), nullptr, 10);
+      return !end.empty();
+    });
+  const std::size_t best = ends[1] > ends[0] ? 1 : 0;
+  promote(nodes[best], standbys[best].get());
+  set_upstream(standbys[1 - best].get(), conninfo(primary_));
 }
 
 void PostgresAlone::switch_over() {

@@ -3,6 +3,8 @@
 // without an agent. The steps are those of an operator who immediately knows what has happened.
 #pragma once
 
+#include <libpq-fe.h>
+
 #include <array>
 #include <memory>
 #include <string>
@@ -14,8 +16,8 @@ namespace bench {
 
 class PostgresAlone {
  public:
-  // All files are below `directory`.
-  explicit PostgresAlone(const std::string& directory);
+  // All files are below `directory`. `synchronous`: each commit waits for one of the standbys.
+  PostgresAlone(const std::string& directory, bool synchronous);
   ~PostgresAlone();
 
   std::vector<std::string> conninfos() const;  // for a client, in the order of the nodes
@@ -26,6 +28,9 @@ class PostgresAlone {
   void switch_over();
   // Kills the postmaster of the primary with SIGKILL, and immediately promotes a standby.
   void kill_and_promote();
+  // Kills all processes of the primary, stops both standbys from receiving, promotes the one with
+  // more WAL, and lets the other one follow it.
+  void kill_fence_and_promote();
   // Replaces the other two servers by new standbys of the current primary.
   void rebuild();
 
@@ -41,8 +46,10 @@ class PostgresAlone {
   void await_answers(int node);
   void end(Server& server);
   void promote_after(int signal, bool wait_for_end);
+  void promote(int node, PGconn* connection);
 
   std::string directory_;
+  bool synchronous_;
   std::array<Server, 3> servers_;
   int primary_ = 0;
 };
