@@ -20,8 +20,12 @@ Duration look_again_after(const Situation& s) {
   if (s.task_running(TaskKind::stop) && s.lock_mine)
     return std::min(s.t.loop_wait, times::observe_stop);
   if (!s.config.synchronous_mode || !s.lock_mine || !s.writable) return s.t.loop_wait;
-  return std::min(s.t.loop_wait,
-                  s.mem.sync_unsettled ? times::observe_changes : times::observe_standbys);
+  const auto usual = s.mem.sync_unsettled ? times::observe_changes : times::observe_standbys;
+  // In strict mode, the first commit of a new primary waits until this agent has seen a standby.
+  const auto* promoted = s.mem.sync_alone ? s.last_task(TaskKind::promote) : nullptr;
+  const auto soon =
+      promoted ? growing_pause((s.node->observed_at - promoted->finished) / 2) : usual;
+  return std::min({s.t.loop_wait, usual, soon});
 }
 
 }  // namespace

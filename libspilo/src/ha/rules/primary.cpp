@@ -207,6 +207,20 @@ bool give_back(Plan& plan) {
                   to_int(data::cluster_timeline(plan)));
 }
 
+// Whether a reader with WAL that this server lacks may connect without a comparison of histories.
+// A logical reader would skip commits, and a standby of Patroni would confirm them. Only libspilo's
+// members have a `home`.
+bool has_unchecked_readers(const Situation& s) {
+  if (!s.config.logical_slots.empty()) return true;
+  if (!s.config.synchronous_mode) return false;
+  const auto& sync = s.cluster->sync;
+  const auto has_home = [&](const NodeName& voter) { return sync.homes.contains(voter); };
+  return !s.node->logical_slots.empty() || !std::ranges::all_of(sync.voters, has_home) ||
+         std::ranges::any_of(s.cluster->members, [](const Member& member) {
+           return has_data(member) && member.home.empty();
+         });
+}
+
 bool promote(Plan& plan) {
   if (!plan.lock_held || plan.leads_standby || !plan.is_replica()) return false;
   if (!plan.f.guard_ready)
@@ -242,12 +256,10 @@ bool promote(Plan& plan) {
   }
   // PostgreSQL chooses the new timeline's number. Set a minimum only if a higher one is reserved.
   const bool raised = to_int(term.reserved) > to_int(node.timeline) + 1;
-  // A logical reader may have WAL that this server lacks, and skips commits before its position.
-  const bool has_readers = plan.config.synchronous_mode || !plan.config.logical_slots.empty();
   Task task{.kind = TaskKind::promote,
             .timeline_min = raised ? term.reserved : TimelineId{},
             .reason = "we hold the lock",
-            .others_may_be_ahead = has_readers && !plan.mem.had_whole_log};
+            .others_may_be_ahead = has_unchecked_readers(plan) && !plan.mem.had_whole_log};
   // An operator may have stopped the replay on purpose, to rescue old rows.
   task.removes_target = !plan.named_in_failover() && !node.recovers_backup && !term.follows_outside;
   // A site that may have commits of its own must not connect to the external server. But it still

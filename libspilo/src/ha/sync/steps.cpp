@@ -131,7 +131,7 @@ bool streams_its_data(Plan& plan, const Member& member) {
 }
 
 // True if a standby that commits wait for is about to reconnect, because this server has just begun
-// to accept writes.
+// to accept writes. The last leader needs a restart first, even if its member key is not updated yet.
 bool standbys_return(const Situation& s, const std::vector<Standby>& standbys) {
   // An adapter for an earlier version does not set `just_opened`.
   const auto& last = s.f.last_task;
@@ -141,7 +141,7 @@ bool standbys_return(const Situation& s, const std::vector<Standby>& standbys) {
     const bool there = std::ranges::any_of(
         standbys, [&](const auto& one) { return data::same_name(name, one.member->name.str()); });
     const auto* member = s.cluster->member(name);
-    return !there && member != nullptr && member->state == "running";
+    return !there && member != nullptr && member->state == "running" && member->role != "primary";
   });
 }
 
