@@ -131,6 +131,8 @@ Async<void> PgController::Impl::reload(bool asked) {
 }
 
 Async<void> PgController::Impl::dispatch(ha::Task task) {
+  if (!task.upstream.conn_url.empty() || task.kind == ha::TaskKind::promote || task.as_primary)
+    lift_fence();
   const bool starts = task.kind == ha::TaskKind::start || task.kind == ha::TaskKind::restart ||
                       task.kind == ha::TaskKind::rejoin || task.kind == ha::TaskKind::clone ||
                       task.kind == ha::TaskKind::bootstrap;
@@ -193,6 +195,7 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
     case ha::TaskKind::promote:
       co_return co_await promote(task);
     case ha::TaskKind::follow:
+      if (task.fences != 0) co_return co_await fence(task);
       co_return co_await follow(task);
     case ha::TaskKind::rejoin:
       co_return co_await rejoin(task);

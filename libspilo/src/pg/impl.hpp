@@ -236,6 +236,16 @@ struct PgController::Impl {
   std::optional<Following> followed_now() const;     // also for a server that was adopted
   bool follows(const ha::Upstream& upstream) const;  // by the last answer of a running standby
 
+  // ---- upstream/fence.cpp ----
+  Async<void> fence(ha::Task task);
+  Async<void> end_receiver(pid_t server, Following alone, std::uint64_t grant);
+  Async<void> announce_files(pid_t server);
+  boost::asio::awaitable<void> interrupt_replay_wait(pid_t server, TimePoint deadline);
+  Async<void> restart_without_upstream(ha::Task task, Following alone);
+  void lift_fence();
+  // This postmaster was fenced or was started without an upstream, and has got none since.
+  pid_t fenced_server = 0;
+
   // ---- tasks/start_task.cpp ----
   Async<void> start(ha::Task task);
   Async<void> recover_for_standby();

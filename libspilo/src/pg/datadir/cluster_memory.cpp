@@ -2,6 +2,8 @@
 
 #include <unistd.h>
 
+#include <cstdlib>
+
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -10,6 +12,10 @@ namespace {
 
 std::string file_in(const std::string& data_dir) {
   return data_dir + "/spilo.cluster.json";
+}
+
+std::string fence_note_in(const std::string& data_dir) {
+  return data_dir + '/' + std::string(fence_note_name);
 }
 
 std::set<NodeName> read_node_names(const json::Value* list) {
@@ -80,6 +86,22 @@ bool has_copied_memory(const std::string& data_dir) {
 
 void forget_cluster_memory(const std::string& data_dir) {
   ::unlink(file_in(data_dir).c_str());
+  remove_fence_note(data_dir);
+}
+
+NewFile fence_note(const std::string& data_dir, std::uint64_t grant) {
+  return {fence_note_in(data_dir), std::to_string(grant) + ' ' + identity_of(data_dir) + '\n'};
+}
+
+std::uint64_t read_fence_note(const std::string& data_dir) {
+  const auto text = read_file(fence_note_in(data_dir));
+  if (text.has_error()) return 0;
+  const std::uint64_t grant = std::strtoull(text->c_str(), nullptr, 10);
+  return *text == fence_note(data_dir, grant).content ? grant : 0;
+}
+
+void remove_fence_note(const std::string& data_dir) {
+  ::unlink(fence_note_in(data_dir).c_str());
 }
 
 NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memory) {

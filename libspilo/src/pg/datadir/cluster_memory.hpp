@@ -15,8 +15,16 @@ ClusterMemory read_cluster_memory(const PgOptions& options);
 NewFile cluster_memory_file(const PgOptions& options, const ClusterMemory& memory);
 // Whether the file exists, but was written for another data directory.
 bool has_copied_memory(const std::string& data_dir);
-// Removes the file. Call this for each new copy of the data, also for one from a backup: it can have the
-// file from the time of the backup.
+// Removes the file, and the note of a fence. Call this for each new copy of the data, also for one from a
+// backup: it can have these files from the time of the backup.
 void forget_cluster_memory(const std::string& data_dir);
+
+// The note of a fence has NodeView::fenced_in. While it exists, the agent writes no upstream into the
+// server's configuration.
+inline constexpr std::string_view fence_note_name = "spilo.fence";
+NewFile fence_note(const std::string& data_dir, std::uint64_t grant);
+// Zero: there is no note, or it was written for another data directory.
+std::uint64_t read_fence_note(const std::string& data_dir);
+void remove_fence_note(const std::string& data_dir);
 
 }  // namespace spilo::pg

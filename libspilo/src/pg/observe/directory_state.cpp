@@ -24,7 +24,8 @@ bool is_own_file(const std::string& directory, std::string_view name) {
   const bool begun = name.ends_with(".tmp");
   const auto final_name = name.substr(0, name.size() - (begun ? 4 : 0));
   if (final_name.starts_with("spilo.accepted.") || final_name == "spilo.cluster.json" ||
-      final_name == "patroni.dynamic.json" || final_name == "standby.signal")
+      final_name == fence_note_name || final_name == "patroni.dynamic.json" ||
+      final_name == "standby.signal")
     return true;
   if (!final_name.ends_with(".conf")) return false;
   const auto text = read_file(fmt::format("{}/{}", directory, name));
@@ -293,6 +294,7 @@ bool PgController::Impl::look_at_data(NodeView& view, const Result<void>& ready)
 // Reads what the agent has saved about the cluster.
 void PgController::Impl::look_at_notes(NodeView& view) {
   view.remembered = read_cluster_memory(options);
+  view.fenced_in = read_fence_note(options.data_dir);
   view.unfinished_first_copy = has_unfinished_first_copy();
   if (auto saved = read_file(configuration.dynamic_config_path()); saved.has_value())
     view.saved_config = std::move(*saved);

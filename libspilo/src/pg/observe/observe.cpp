@@ -262,6 +262,7 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
   // disk only hangs.
   if (seen) co_return answers.error();
   view.observed_at = began;
+  view.can_fence = true;
   view.data_dir = NodeView::DataDir::unusable;
   view.process = NodeView::Process::hung;
   view.role = NodeView::Role::primary;
@@ -274,6 +275,7 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   // A node that seems to have no data would not count in an election.
   if (copier.keeps_data_aside()) view = before_copy;
   view.observed_at = clock.now();
+  view.can_fence = true;
   if (copier.keeps_data_aside()) co_return view;
   auto ready = co_await ensure_programs();
   if (!task_running) {

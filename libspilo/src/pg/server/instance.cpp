@@ -43,6 +43,8 @@ Result<pid_t> PgController::Impl::spawn_postmaster(bool as_primary, std::vector<
   const int out = server_log.open();
   auto started = postmaster.start(command, out);
   ::close(out);
+  const auto& followed = configuration.following();
+  fenced_server = started.has_value() && followed && followed->conninfo.empty() ? *started : 0;
   return started;
 }
 

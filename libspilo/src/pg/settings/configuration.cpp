@@ -15,6 +15,7 @@
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
 #include "copy/method_files.hpp"
+#include "datadir/cluster_memory.hpp"
 #include "settings/conf_lines.hpp"
 #include "spilo/model/spelling.hpp"
 #include "spilo/pg/command.hpp"
@@ -163,12 +164,16 @@ Async<void> Configuration::write_beside(std::optional<Following> following,
                                         Settings* instead) {
   DiskWriter::Files files = [this, &following, instead] {
     ++writes_;
+    // The caller may have chosen its upstream before the fence.
+    if (following && !following->conninfo.empty() && read_fence_note(places_.data_dir()) != 0)
+      following = Following{.had_upstream = true};
     if (instead != nullptr) swap(*instead);
     auto out = files_for(following);
     if (instead != nullptr) swap(*instead);
     return out;
   };
   auto written = co_await writer_.write(std::move(files), deadline);
+  if (following) following->mark.clear();
   if (written.has_value()) following_ = following;
   co_return written;
 }
@@ -229,7 +234,7 @@ std::string Configuration::guarded_restore_command(std::string value,
   const auto control = read_control_file(options_.data_dir);
   // The upstream of a standby leader may be lost. Then only the archive has the rest of the WAL.
   const bool may_hide = control.has_value() && site_restore_command_.empty();
-  if (following.conninfo.empty()) {
+  if (following.conninfo.empty() && !following.had_upstream) {
     value = checked_restore_command(value);
     // This standby can get the next timeline's history from the archive, or from exclude_left_segments().
     // Without synchronous mode, the archive may have the only copy of the last commits before that timeline.

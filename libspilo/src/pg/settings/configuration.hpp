@@ -56,7 +56,7 @@ class Configuration {
   bool knows_sync_names() const noexcept { return sync_names_known_; }
 
   // Writes all files, while another thread waits for the disk. `instead`: settings to write in place
-  // of the present ones.
+  // of the present ones. A fenced standby gets no upstream, whatever `following` says.
   Async<void> write_beside(std::optional<Following> following,
                            TimePoint deadline,
                            Settings* instead = nullptr);

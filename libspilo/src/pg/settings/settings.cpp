@@ -388,6 +388,7 @@ std::string render_postgresql_conf(const Settings& settings,
   for (const auto& [name, value] : standby_targets()) recovery[name] = value;
   recovery["primary_conninfo"] = following->conninfo;
   recovery["primary_slot_name"] = following->slot;
+  if (!following->mark.empty()) recovery["application_name"] = following->mark;
   for (const auto& [name, value] : recovery) line(name, value);
   return out;
 }

@@ -60,6 +60,9 @@ Settings effective_settings(const PgOptions& options,
 struct Following {
   std::string conninfo;  // primary_conninfo; empty: none
   std::string slot;      // primary_slot_name; empty: none
+  // A fence has removed the upstream. The standby uses the archive as it did with that upstream.
+  bool had_upstream = false;
+  std::string mark;  // application_name, for one write only: see upstream/fence.cpp
   bool operator==(const Following&) const = default;
 };
 

@@ -13,6 +13,7 @@ using namespace std::chrono_literals;
 Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answers) {
   Following out;
   if (upstream.conn_url.empty()) co_return out;
+  lift_fence();  // again, because this task may have run pg_rewind or started the server meanwhile
   if (!upstream.remote && configuration.drop_site_restore_command()) apply_settings("replica");
   if (!parse_conninfo(upstream.conn_url))
     co_return Error(
