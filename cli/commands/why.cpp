@@ -65,6 +65,21 @@ void print_story(App& app, const std::vector<Decision>& decisions, bool extended
   }
 }
 
+// Says if members keep `fast_failover` from working. Only a read of the store shows this.
+void tell_missing_fence(App& app, const ClusterView& view) {
+  const auto& config = view.config;
+  if (!config || !config->synchronous_mode || !config->fast_failover) return;
+  std::vector<std::string> older;
+  for (const auto& member : view.members)
+    if (!member.can_fence && member.key_version != dcs::Version{})
+      older.push_back(member.name.str());
+  if (older.empty() || config->standby_cluster) return;
+  app.note(fmt::format(
+      "fast_failover is off, so a failover waits for the lease. These members run Patroni or an "
+      "older libspilo, and can't fence: {}",
+      fmt::join(older, ", ")));
+}
+
 }  // namespace
 
 Exit why(App& app, const VerbOptions& options) {
@@ -119,6 +134,7 @@ Exit why(App& app, const VerbOptions& options) {
   } else {
     app.terminal().err(overview.outage());
   }
+  tell_missing_fence(app, picture.view);
   if (story.empty() && silent.empty()) app.note("No decision is recorded in that time.");
   for (const auto& line : silent) app.note("No answer from " + line);
   return silent.size() == members.size() ? Exit::error : Exit::done;

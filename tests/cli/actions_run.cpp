@@ -430,6 +430,10 @@ TEST_CASE(
               R"([{"time": "2026-05-06T07:08:09.100000+00:00", "node": "n2", "rule": "acquire-lock", )"));
   CHECK(world.ctl({"why", "demo", "n3"}).code == 1);
   CHECK(world.ctl({"why", "--since", "whenever"}).code == 2);
+  CHECK_FALSE(has(ran.err, "fast_failover"));
+  world.put("config", R"({"synchronous_mode": "quorum"})");
+  world.put("members/n3", R"({"state": "running", "role": "replica", "can_fence": true})");
+  CHECK(has(world.ctl({"why"}).err, "and can't fence: n1, n2\n"));
 }
 
 TEST_CASE("--node reads the cluster through one node, without a store") {
