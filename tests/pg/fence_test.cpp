@@ -124,9 +124,9 @@ struct SynchronousPair {
 
 TEST_CASE_FIXTURE(SynchronousPair, "a fence lasts until a task names an upstream or promotes") {
   CHECK(b.observe().fenced_in == 0);
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
   check_commit_waits();
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
 
   REQUIRE_OK(b.perform(ha::TaskKind::reload));
   REQUIRE_OK(b.perform(ha::TaskKind::restart));
@@ -136,7 +136,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence lasts until a task names an upstream
   CHECK(b.observe().fenced_in == term);
   REQUIRE_OK(b.perform(ha::TaskKind::reload));
   check_commit_waits();
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
 
   REQUIRE_OK(b.stop(ha::StopMode::immediate));
   b.agent();
@@ -146,7 +146,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence lasts until a task names an upstream
   follow_again();
 
   // An agent has written the note, and has ended before it changed the configuration.
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
   const auto text = slurp(note());
   check_commit_waits();
   follow_again();
@@ -157,7 +157,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence lasts until a task names an upstream
   check_commit_waits();
   follow_again();
 
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
   REQUIRE_OK(b.perform(ha::TaskKind::promote));
   CHECK(b.observe().fenced_in == 0);
 }
@@ -169,7 +169,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
     commit("INSERT INTO t VALUES (2)");
     REQUIRE(startup_process_waits_for("RecoveryPause"));
     commit("INSERT INTO t SELECT generate_series(1, 50000)");
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     CHECK(b.observe().replay_paused);
     CHECK(shows(b, "SHOW application_name", ""));
     REQUIRE_OK(b.sql("SELECT pg_wal_replay_resume()"));
@@ -183,7 +183,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
         run(bench.io, reader->query("BEGIN; LOCK t IN ACCESS SHARE MODE", TimePoint::max())));
     commit("TRUNCATE t");
     REQUIRE(startup_process_waits_for("relation"));
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     check_commit_waits();
     follow_again();
   }
@@ -196,7 +196,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
     std::ofstream{hangs};
     REQUIRE(::kill(receiver(), SIGTERM) == 0);
     REQUIRE(b.observe_until([&](const NodeView&) { return !std::filesystem::exists(hangs); }));
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     check_commit_waits();
     follow_again();
   }
@@ -205,7 +205,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
     set_on_standby("recovery_min_apply_delay", "1h");
     commit("INSERT INTO t VALUES (3)");
     REQUIRE(startup_process_waits_for("RecoveryApplyDelay"));
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     set_on_standby("recovery_min_apply_delay", "0");
     check_commit_waits();
     follow_again();
@@ -218,7 +218,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence ends a receiver that hangs or has an
     INFO("postgresql.auto.conf");
     REQUIRE_OK(b.sql("ALTER SYSTEM SET primary_conninfo = " + pg::sql_literal(conninfo)));
     REQUIRE_OK(b.sql("SELECT pg_reload_conf()"));
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     check_commit_waits();
     follow_again();
   }
@@ -233,7 +233,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence ends a receiver that hangs or has an
                 "SELECT wait_event ~* 'connect' FROM pg_stat_activity "
                 "WHERE backend_type = 'walreceiver'",
                 "t"));
-    CHECK_FALSE(fence());
+    REQUIRE_FALSE(fence());
     REQUIRE(::kill(primary, SIGCONT) == 0);
     check_commit_waits();
     follow_again();
@@ -243,7 +243,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence ends a receiver that hangs or has an
     INFO("the receiver is stopped");
     commit("INSERT INTO t VALUES (2)");
     REQUIRE(::kill(receiver(), SIGSTOP) == 0);
-    CHECK(fence());
+    REQUIRE(fence());
     check_commit_waits();
     follow_again();
   }
@@ -260,7 +260,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence ends a receiver that hangs or has an
                     b.options.log_file);
     REQUIRE(std::system(command.c_str()) == 0);
     REQUIRE(b.observe_until([](const NodeView& view) { return view.running() && view.streaming; }));
-    CHECK(fence());
+    REQUIRE(fence());
     check_commit_waits();
     follow_again();
   }
@@ -283,11 +283,13 @@ TEST_CASE_FIXTURE(SynchronousPair, "a standby that accepts no connections is fen
   commit("INSERT INTO t VALUES (3)");
   lose_patience();
   REQUIRE_OK(try_fence(2s));
-  REQUIRE(b.observe_until([](const NodeView& view) { return view.has_started(); }));
-  CHECK(b.last.waits_for_primary);
+  // Before version 15, pg_waldump does not tell the position of such a standby.
+  const bool tells = a.observe().server_version >= 150000;
+  REQUIRE(b.observe_until(
+      [&](const NodeView& view) { return view.waits_for_primary && view.has_started() == tells; }));
   CHECK(b.last.fenced_in == term);
   CHECK(b.last.upstream.empty());
-  CHECK(b.last.last_lsn() > confirmed);
+  if (tells) CHECK(b.last.last_lsn() > confirmed);
   CHECK(shows(a, "SELECT count(*) FROM pg_stat_replication", "0"));
   const auto before = postmaster();
   REQUIRE_OK(try_fence());
@@ -310,7 +312,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs its note, and the note belongs
   std::ofstream(b.options.data_dir + "/postgresql.auto.conf") << "include '" << included << "'\n";
   CHECK(refuses("sets primary_conninfo"));
   std::ofstream{included};
-  CHECK_FALSE(fence());
+  REQUIRE_FALSE(fence());
 
   ha::Task task{.kind = ha::TaskKind::follow};
   task.fences = term;

@@ -128,7 +128,8 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
       }
       help_at = clock.now() + 100ms;
     }
-    const auto pause = std::clamp<Duration>((clock.now() - began) / 20, 500us, 20ms);
+    auto pause = std::clamp<Duration>((clock.now() - began) / 20, 500us, 20ms);
+    if (answer.has_error()) pause *= 10;  // the server logs each refused login
     if (!co_await sleep_until(clock, clock.now() + pause)) done = Error(errc::cancelled);
     if (clock.now() < deadline) continue;
     done = Error(errc::timed_out,
