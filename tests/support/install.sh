@@ -198,6 +198,17 @@ unpack_s3() {
   PYTHONPATH=$PWD/root/usr/lib/python3/dist-packages /usr/bin/python3 -c 'import moto.server'
 }
 
+# install_postgres_major MAJOR: installs this version of PostgreSQL from conda-forge into $majors_root/MAJOR, unless it is there already. Says
+# why if it fails. The programs contain their own path, so they are installed in place.
+majors_root=$consul_cache/majors
+install_postgres_major() {
+  local target=$majors_root/$1
+  [ ! -e "$target/complete" ] || return 0
+  command -v micromamba >/dev/null || { echo "there is no micromamba to install PostgreSQL $1 with"; return 1; }
+  mkdir -p "$majors_root" 2>/dev/null || sudo install -d -o "$(id -u)" "$majors_root" || return 1
+  micromamba create -y -q -p "$target" -c conda-forge "postgresql=$1" && chmod -R a+rX "$target" && touch "$target/complete"
+}
+
 # Kubernetes for the tests: kube-apiserver, kubelet and the other servers, kubectl, helm and coredns. Debian has no current packages of them, so
 # they come from conda-forge if micromamba is installed. Programs in the PATH come first. Without the programs, the tests that need them are
 # skipped, so install_kubernetes never fails.

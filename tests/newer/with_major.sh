@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# with_major.sh MAJOR COMMAND…: runs a test with this version of PostgreSQL, which it installs first. If the version can't be had, the
+# exit status is 77, which ctest shows as skipped.
+set -eu
+source "$(dirname "$0")/../support/install.sh"
+install_postgres_major "$1" || { echo "skipped: PostgreSQL $1 could not be installed, see above"; exit 77; }
+export SPILO_TEST_PG_BIN=$majors_root/$1/bin
+exec "${@:2}"
