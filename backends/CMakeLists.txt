@@ -1,12 +1,12 @@
 # Each adapter implements the port dcs::Store and depends on no other adapter.
-function(spilo_backend name)
+function(spilo_backend name folder)
   cmake_parse_arguments(ARG "" "" "PUBLIC;PRIVATE" ${ARGN})
-  file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${name}/src/*.cpp)
+  file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${folder}/src/*.cpp)
   add_library(spilo_${name} ${sources})
   add_library(spilo::${name} ALIAS spilo_${name})
   set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name} VERSION ${PROJECT_VERSION} SOVERSION 0 DEFINE_SYMBOL "")
   target_include_directories(spilo_${name} PUBLIC
-    $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/${name}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+    $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/${folder}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   target_link_libraries(spilo_${name}
     PUBLIC spilo_runtime ${ARG_PUBLIC}
     PRIVATE $<BUILD_INTERFACE:spilo_warnings> $<BUILD_INTERFACE:spilo_sanitizers> ${ARG_PRIVATE})
@@ -19,7 +19,15 @@ endfunction()
 # SECTIONS: other names of this section, besides the name of the store.
 function(spilo_store name)
   cmake_parse_arguments(ARG "" "" "SECTIONS;PUBLIC;PRIVATE" ${ARGN})
-  spilo_backend(${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
+  spilo_backend(${name} ${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
+  target_sources(spilo_${name} PRIVATE ${name}/open.cpp)
+  set_source_files_properties(${name}/open.cpp PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_CURRENT_SOURCE_DIR}/open_store/include)
+  # open_store() has only a weak reference to a store, for which the linker would leave the library out.
+  if(BUILD_SHARED_LIBS)
+    target_link_libraries(spilo_${name} INTERFACE "-Wl,--push-state,--no-as-needed,$<TARGET_FILE:$<TARGET_NAME:spilo_${name}>>,--pop-state")
+  else()
+    target_link_libraries(spilo_${name} INTERFACE -Wl,-u,spilo_store_${name})
+  endif()
   set_property(GLOBAL APPEND PROPERTY SPILO_STORES ${name})
   set_property(GLOBAL APPEND PROPERTY SPILO_SECTIONS ${name} ${ARG_SECTIONS})
 endfunction()
@@ -32,15 +40,17 @@ spilo_store(zookeeper PRIVATE ZooKeeper::ZooKeeper)
 # spilo_config parses the YAML of a kubeconfig.
 spilo_store(kubernetes PUBLIC spilo_net PRIVATE spilo_config)
 
-# This library is not an adapter. It opens the store that the configuration selects.
+# This library is not an adapter. It opens the store that the configuration selects, if the program has linked that store.
+spilo_backend(stores open_store PUBLIC spilo_config)
+# The same with all stores.
 get_property(stores GLOBAL PROPERTY SPILO_STORES)
 list(TRANSFORM stores PREPEND spilo_ OUTPUT_VARIABLE adapters)
-spilo_backend(open_store PUBLIC ${adapters} spilo_config)
+spilo_bundle(open_store spilo_stores ${adapters})
 # Passes the list of all stores to the C++ code, as a macro.
 list(TRANSFORM stores REPLACE "(.+)" "SPILO_STORE(\\1)" OUTPUT_VARIABLE list)
 list(JOIN list "" list)
 target_compile_definitions(spilo_config PRIVATE "SPILO_STORES=${list}")
-target_compile_definitions(spilo_open_store PRIVATE "SPILO_STORES=${list}")
+target_compile_definitions(spilo_stores PRIVATE "SPILO_STORES=${list}")
 # Passes the names of all stores' sections to the C++ code. If a setting is in the wrong place, the error message can then name the right section.
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS)
 list(TRANSFORM sections REPLACE "(.+)" "SPILO_SECTION(\\1)" OUTPUT_VARIABLE list)
@@ -48,5 +58,4 @@ list(JOIN list "" list)
 target_compile_definitions(spilo_core PRIVATE "SPILO_SECTIONS=${list}")
 foreach(store IN LISTS stores)
   target_sources(spilo_config PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/${store}/settings.cpp)
-  target_sources(spilo_open_store PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/${store}/open.cpp)
 endforeach()

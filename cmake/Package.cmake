@@ -3,6 +3,7 @@
 include(CMakePackageConfigHelpers)
 
 get_property(components GLOBAL PROPERTY SPILO_COMPONENTS)
+get_property(spilo_stores GLOBAL PROPERTY SPILO_STORES)
 
 # Finds the external libraries (Boost::json, SQLite::SQLite3, …) that a component links, directly or through other components, and stores them in
 # SPILO_EXTERNALS_<target>. Also appends the component to SPILO_LINK_ORDER, after all components that it links.
@@ -13,6 +14,9 @@ function(spilo_collect target)
   endif()
   set(externals "")
   get_target_property(links ${target} LINK_LIBRARIES)
+  if(NOT links)  # a bundle
+    get_target_property(links ${target} INTERFACE_LINK_LIBRARIES)
+  endif()
   foreach(link IN LISTS links)
     if(link IN_LIST components)
       spilo_collect(${link})
@@ -91,8 +95,19 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
 get_property(spilo_link_order GLOBAL PROPERTY SPILO_LINK_ORDER)
 set(spilo_pc_libs "")
 foreach(component IN LISTS spilo_link_order)
-  string(PREPEND spilo_pc_libs "-l${component} ")
+  get_target_property(type ${component} TYPE)
+  if(NOT type STREQUAL "INTERFACE_LIBRARY")
+    string(PREPEND spilo_pc_libs "-l${component} ")
+  endif()
 endforeach()
+# The linker must keep the stores: see backends/CMakeLists.txt.
+if(BUILD_SHARED_LIBS)
+  set(spilo_pc_libs "-Wl,--push-state,--no-as-needed ${spilo_pc_libs}-Wl,--pop-state ")
+else()
+  foreach(store IN LISTS spilo_stores)
+    string(APPEND spilo_pc_libs "-Wl,-u,spilo_store_${store} ")
+  endforeach()
+endif()
 # The paths in spilo.pc are relative to the directory of spilo.pc, so the installed tree can be moved.
 set(spilo_pc_dir ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig)
 file(RELATIVE_PATH spilo_pc_prefix ${spilo_pc_dir} ${CMAKE_INSTALL_PREFIX})

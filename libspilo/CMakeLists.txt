@@ -1,8 +1,8 @@
 # Adds the library of one layer, with all sources in the layer's folders. Each layer is a library of its own and links only the layers that it may
-# include.
+# include. FILES: the sources below src/ of a library that shares its folder with others.
 function(spilo_component name)
-  cmake_parse_arguments(ARG "" "" "FOLDERS;PUBLIC;PRIVATE" ${ARGN})
-  set(sources)
+  cmake_parse_arguments(ARG "" "" "FOLDERS;FILES;PUBLIC;PRIVATE" ${ARGN})
+  list(TRANSFORM ARG_FILES PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/src/ OUTPUT_VARIABLE sources)
   foreach(folder IN LISTS ARG_FOLDERS)
     file(GLOB_RECURSE found CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/${folder}/*.cpp)
     list(APPEND sources ${found})
@@ -22,6 +22,15 @@ function(spilo_component name)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
 endfunction()
 
+# Adds a component without code, which links other components.
+function(spilo_bundle name)
+  add_library(spilo_${name} INTERFACE)
+  add_library(spilo::${name} ALIAS spilo_${name})
+  set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name})
+  target_link_libraries(spilo_${name} INTERFACE ${ARGN})
+  set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
+endfunction()
+
 spilo_component(core FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
 spilo_component(runtime FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
 spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
@@ -33,6 +42,8 @@ spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
 # spilo_node, a complete member of a cluster. It is the only layer that uses all others.
 spilo_component(node FOLDERS node PUBLIC spilo_config spilo_runtime
   PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)
+# What the classes of the front door share.
+spilo_component(front FILES front/callbacks.cpp front/failure.cpp front/worker.cpp PUBLIC spilo_stores)
 
 # The guard program must still work when the machine has no free memory. So it is small and static, and does not use the C++ library. It is never
 # built with sanitizers, because their runtime allocates memory.

@@ -36,4 +36,6 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   return out;
 }
 
+extern "C" const auto spilo_store_etcd = &open_store;
+
 }  // namespace spilo::etcd

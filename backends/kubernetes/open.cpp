@@ -87,4 +87,6 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   return out;
 }
 
+extern "C" const auto spilo_store_kubernetes = &open_store;
+
 }  // namespace spilo::kubernetes

@@ -67,4 +67,6 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   return out;
 }
 
+extern "C" const auto spilo_store_sqlite = &open_store;
+
 }  // namespace spilo::sqlite

@@ -133,4 +133,6 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   return out;
 }
 
+extern "C" const auto spilo_store_zookeeper = &open_store;
+
 }  // namespace spilo::zookeeper

@@ -15,11 +15,9 @@ using Open = Result<OpenedStore>(any_io_executor executor,
                                  const StoreRequest& request);
 
 // backends/CMakeLists.txt defines SPILO_STORES as a list with SPILO_STORE(name) for each store. The
-// function that opens the store is in backends/NAME/open.cpp.
-#define SPILO_STORE(name) \
-  namespace name {        \
-  Open open_store;        \
-  }
+// function that opens the store is in backends/NAME/open.cpp. The reference to it is weak: its
+// address is null unless the program has linked that store.
+#define SPILO_STORE(name) extern "C" [[gnu::weak]] Open* const spilo_store_##name;
 SPILO_STORES
 #undef SPILO_STORE
 
@@ -36,10 +34,16 @@ Result<OpenedStore> open_store(any_io_executor executor,
                              request.options.own_section));
     // config::store_settings() lists the stores in the same order, so an index in that list is
     // valid here, too.
-#define SPILO_STORE(name) name::open_store,
-  static constexpr Open* functions[] = {SPILO_STORES};
+#define SPILO_STORE(name) std::pair(#name, &spilo_store_##name),
+  static const std::pair<const char*, Open* const*> stores[] = {SPILO_STORES};
 #undef SPILO_STORE
-  return functions[store - config::store_settings().data()](std::move(executor), clock, request);
+  const auto [name, open] = stores[store - config::store_settings().data()];
+  if (open == nullptr)
+    return Error(errc::unsupported,
+                 fmt::format("this program has not linked the store {0}; add spilo::{0} to its "
+                             "target_link_libraries()",
+                             name));
+  return (*open)(std::move(executor), clock, request);
 }
 
 }  // namespace spilo

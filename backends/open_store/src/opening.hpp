@@ -1,6 +1,8 @@
 // Functions that the open.cpp files of several stores (backends/*/open.cpp) share.
 #pragma once
 
+#include <fmt/format.h>
+
 #include <string>
 #include <string_view>
 #include <vector>
@@ -10,12 +12,39 @@
 
 namespace spilo {
 
-net::TlsOptions tls_of(const config::TlsFiles& files);
+inline net::TlsOptions tls_of(const config::TlsFiles& files) {
+  net::TlsOptions out;
+  out.ca_file = files.ca_file;
+  out.cert_file = files.cert_file;
+  out.key_file = files.key_file;
+  out.key_password = files.key_password;
+  out.verify = files.verify;
+  return out;
+}
+
 // Parses the URLs of the servers. `section` is the place of `texts` in the configuration. An error
 // names this place and all texts that are no URL.
-Result<std::vector<net::Url>> parse_servers(std::string_view section,
-                                            const std::vector<std::string>& texts);
+inline Result<std::vector<net::Url>> parse_servers(std::string_view section,
+                                                   const std::vector<std::string>& texts) {
+  std::vector<net::Url> out;
+  std::vector<std::string> problems;
+  for (const auto& text : texts) {
+    auto url = net::Url::parse(text);
+    if (url.has_error())
+      problems.push_back(url.error().in(section).detail());
+    else
+      out.push_back(std::move(*url));
+  }
+  if (!problems.empty())
+    return Error(errc::invalid_argument, fmt::format("{}", fmt::join(problems, "; ")));
+  return out;
+}
+
 // The servers as one text without secrets: "http://a:2379,http://b:2379".
-std::string origins(const std::vector<net::Url>& servers);
+inline std::string origins(const std::vector<net::Url>& servers) {
+  std::vector<std::string> out;
+  for (const auto& server : servers) out.push_back(server.origin());
+  return fmt::format("{}", fmt::join(out, ","));
+}
 
 }  // namespace spilo

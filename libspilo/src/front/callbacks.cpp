@@ -1,0 +1,76 @@
+#include "callbacks.hpp"
+
+#include <condition_variable>
+#include <deque>
+#include <mutex>
+#include <utility>
+
+#include "quiet_thread.hpp"
+
+namespace spilo::front {
+
+struct Callbacks::State {
+  void run() {
+    of_this_caller = this;
+    while (const auto callback = next()) callback();
+  }
+
+  std::function<void()> next() {
+    std::unique_lock lock(mutex);
+    changed.wait(lock, [this] { return closed || !queue.empty(); });
+    if (closed) return {};
+    auto out = std::move(queue.front());
+    queue.pop_front();
+    return out;
+  }
+
+  // Notes that the caller waits for this thread. False if that would be a deadlock.
+  bool begin_wait() {
+    const std::lock_guard lock(waits);
+    for (const auto* one = this; one != nullptr; one = one->waits_for)
+      if (one == of_this_caller) return false;
+    if (of_this_caller != nullptr) of_this_caller->waits_for = this;
+    return true;
+  }
+
+  static void end_wait() {
+    const std::lock_guard lock(waits);
+    if (of_this_caller != nullptr) of_this_caller->waits_for = nullptr;
+  }
+
+  std::mutex mutex;
+  std::condition_variable changed;
+  std::deque<std::function<void()>> queue;
+  bool closed = false;
+
+  static inline thread_local State* of_this_caller = nullptr;  // null outside of callbacks
+  static inline std::mutex waits;                              // protects each `waits_for`
+  const State* waits_for = nullptr;
+};
+
+Callbacks::Callbacks()
+    : state_(std::make_shared<State>()),
+      thread_(quiet_thread([state = state_] { state->run(); })) {}
+
+void Callbacks::post(std::function<void()> callback) {
+  const std::lock_guard lock(state_->mutex);
+  if (state_->closed || !callback) return;
+  state_->queue.push_back(std::move(callback));
+  state_->changed.notify_one();
+}
+
+void Callbacks::close() {
+  if (!thread_.joinable()) return;
+  std::deque<std::function<void()>> dropped;  // their destructors must run without the mutex
+  {
+    const std::lock_guard lock(state_->mutex);
+    state_->closed = true;
+    dropped.swap(state_->queue);
+    state_->changed.notify_one();
+  }
+  if (!state_->begin_wait()) return thread_.detach();
+  thread_.join();
+  State::end_wait();
+}
+
+}  // namespace spilo::front

@@ -1,0 +1,29 @@
+#include "failure.hpp"
+
+namespace spilo::front {
+
+static_assert(static_cast<int>(Code::not_found) == static_cast<int>(errc::not_found) &&
+              static_cast<int>(Code::command_failed) == static_cast<int>(errc::command_failed));
+
+Failure failure_of(const Error& error) {
+  // An error of the system does not tell whether a write took effect.
+  if (error.code().category() != spilo_category()) return {Code::ambiguous, error.text()};
+  return {static_cast<Code>(error.code().value()),
+          error.detail().empty() ? error.text() : error.detail()};
+}
+
+Failure failure_of(const std::vector<config::Problem>& problems) {
+  Failure out;
+  for (const auto& problem : problems) {
+    if (problem.severity != config::Problem::Severity::error) continue;
+    if (!out.message.empty()) out.message += '\n';
+    out.message += to_text(problem);
+  }
+  return out;
+}
+
+Failure closed() {
+  return {Code::cancelled, "the object was moved from, or is being destroyed"};
+}
+
+}  // namespace spilo::front

@@ -1,0 +1,29 @@
+// Turns the errors of the library into those of the front door.
+#pragma once
+
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "spilo/config/load.hpp"
+#include "spilo/core/error.hpp"
+#include "spilo/expected.hpp"
+
+namespace spilo::front {
+
+Failure failure_of(const Error& error);
+// Code::invalid_argument, with one line for each problem that is an error.
+Failure failure_of(const std::vector<config::Problem>& problems);
+// The answer to a call on an object that was moved from, or is being destroyed.
+Failure closed();
+
+template <class T>
+Expected<T> expected_of(Result<T> result) {
+  if (result.has_error()) return failure_of(result.error());
+  if constexpr (std::is_void_v<T>)
+    return {};
+  else
+    return std::move(*result);
+}
+
+}  // namespace spilo::front

@@ -1,0 +1,132 @@
+#include "worker.hpp"
+
+#include <algorithm>
+#include <boost/asio/executor_work_guard.hpp>
+#include <boost/asio/io_context.hpp>
+#include <boost/asio/post.hpp>
+#include <boost/asio/this_coro.hpp>
+#include <boost/system/system_error.hpp>
+#include <condition_variable>
+#include <mutex>
+
+#include "quiet_thread.hpp"
+#include "spilo/core/assert.hpp"
+#include "spilo/runtime/call_set.hpp"
+#include "spilo/runtime/system_clock.hpp"
+
+namespace spilo::front {
+
+struct Worker::State {
+  struct Call {
+    CallSet::Id id = 0;  // only the worker's thread uses it
+    bool done = false;
+    bool given_up = false;
+  };
+
+  // `work` is a parameter, so that the captures of a lambda live as long as its coroutine.
+  boost::asio::awaitable<void> perform(Work work, std::shared_ptr<Call> call) {
+    co_await boost::asio::this_coro::throw_if_cancelled(false);
+    try {
+      co_await work();
+    } catch (const boost::system::system_error& error) {
+      if (error.code() != boost::asio::error::operation_aborted) throw;
+      co_return;
+    }
+    const std::lock_guard lock(mutex);
+    call->done = !closed;
+    changed.notify_all();
+  }
+
+  void begin(Work work, const std::shared_ptr<Call>& call) {
+    {
+      // A call that has returned an error must not begin later.
+      const std::lock_guard lock(mutex);
+      if (call->given_up) return;
+    }
+    call->id = calls->start(perform(std::move(work), call));
+  }
+
+  void end_if_idle() {
+    // A store can keep waiting for its server, so the context does not run out of work by itself.
+    if (ending && calls->idle()) io.stop();
+  }
+
+  boost::asio::io_context io{1};
+  SystemClock clock{io.get_executor()};
+  std::shared_ptr<CallSet> calls = std::make_shared<CallSet>(
+      io.get_executor(),
+      [](std::exception_ptr failure) { SPILO_ASSERT(!failure, describe_exception(failure)); },
+      [this] { end_if_idle(); });
+  bool ending = false;
+
+  std::mutex mutex;  // protects `closed` and the flags of each Call
+  std::condition_variable changed;
+  bool closed = false;
+  std::thread thread;
+};
+
+Worker::Worker() : state_(std::make_unique<State>()) {
+  state_->thread = quiet_thread([&io = state_->io] {
+    const auto busy = boost::asio::make_work_guard(io);
+    io.run();
+  });
+}
+
+Worker::~Worker() {
+  close();
+}
+
+boost::asio::any_io_executor Worker::executor() const noexcept {
+  return state_->io.get_executor();
+}
+
+Clock& Worker::clock() const noexcept {
+  return state_->clock;
+}
+
+TimePoint Worker::deadline(TimeLimit limit) const noexcept {
+  // from_seconds() prevents an overflow with TimeLimit::max().
+  return clock().now() + from_seconds(std::chrono::duration<double>(limit).count());
+}
+
+void Worker::post(std::function<void()> function) {
+  const std::lock_guard lock(state_->mutex);
+  if (!state_->closed) boost::asio::post(state_->io, std::move(function));
+}
+
+void Worker::start(Work work) {
+  post([this, work = std::move(work)] { state_->begin(work, std::make_shared<State::Call>()); });
+}
+
+Expected<void> Worker::wait_for(TimePoint deadline, Work work) {
+  const auto call = std::make_shared<State::Call>();
+  post([this, work = std::move(work), call] { state_->begin(work, call); });
+  std::unique_lock lock(state_->mutex);
+  state_->changed.wait_for(lock, deadline + std::chrono::seconds(1) - clock().now(), [&] {
+    return call->done || state_->closed;
+  });
+  if (call->done) return {};
+  call->given_up = true;
+  if (state_->closed) return closed();
+  lock.unlock();
+  post([this, call] { state_->calls->cancel(call->id); });
+  return Failure{Code::timed_out,
+                 "the time limit has passed; a request that was sent may still take effect"};
+}
+
+void Worker::close() {
+  if (!state_->thread.joinable()) return;
+  {
+    const std::lock_guard lock(state_->mutex);
+    state_->closed = true;
+    state_->changed.notify_all();
+  }
+  boost::asio::post(state_->io, [&state = *state_] {
+    state.ending = true;
+    state.calls->cancel_all();
+    state.end_if_idle();
+  });
+  state_->thread.join();
+}
+
+}  // namespace spilo::front
