@@ -5,6 +5,28 @@ include(CMakePackageConfigHelpers)
 get_property(components GLOBAL PROPERTY SPILO_COMPONENTS)
 get_property(spilo_stores GLOBAL PROPERTY SPILO_STORES)
 
+# Programs and shared libraries find our libraries by relative paths, so the installed tree can be moved.
+file(RELATIVE_PATH spilo_lib_from_bin ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR})
+set_target_properties(${components} PROPERTIES INSTALL_RPATH "$ORIGIN")
+foreach(program IN ITEMS spiloctl spilod spilo_appliance)
+  if(TARGET ${program})
+    set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/${spilo_lib_from_bin}")
+    install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT programs)
+  endif()
+endforeach()
+
+# The path of the source tree must not end up in the programs. Failed assertions name their file from the top of the tree.
+target_compile_options(spilo_warnings INTERFACE "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
+
+# A project that includes this one builds only the libraries that it links. Its programs may need the shared ones at run time.
+if(NOT SPILO_INSTALL)
+  set_target_properties(${components} PROPERTIES EXCLUDE_FROM_ALL ON)
+  if(BUILD_SHARED_LIBS)
+    install(TARGETS ${components} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT programs OPTIONAL NAMELINK_SKIP)
+  endif()
+  return()
+endif()
+
 # Finds the external libraries (Boost::json, SQLite::SQLite3, …) that a component links, directly or through other components, and stores them in
 # SPILO_EXTERNALS_<target>. Also appends the component to SPILO_LINK_ORDER, after all components that it links.
 function(spilo_collect target)
@@ -17,6 +39,7 @@ function(spilo_collect target)
   if(NOT links)  # a bundle
     get_target_property(links ${target} INTERFACE_LINK_LIBRARIES)
   endif()
+  list(TRANSFORM links REPLACE "^\\$<LINK_ONLY:(.*)>$" "\\1")
   foreach(link IN LISTS links)
     if(link IN_LIST components)
       spilo_collect(${link})
@@ -40,19 +63,6 @@ foreach(component IN LISTS components)
   string(APPEND spilo_component_table "set(_spilo_needs_${name} ${externals})\n")
   list(APPEND spilo_component_names ${name})
 endforeach()
-
-# Programs and shared libraries find our libraries by relative paths, so the installed tree can be moved.
-file(RELATIVE_PATH spilo_lib_from_bin ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR})
-set_target_properties(${components} PROPERTIES INSTALL_RPATH "$ORIGIN")
-foreach(program IN ITEMS spiloctl spilod spilo_appliance)
-  if(TARGET ${program})
-    set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/${spilo_lib_from_bin}")
-    install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT programs)
-  endif()
-endforeach()
-
-# The path of the source tree must not end up in the programs. Failed assertions name their file from the top of the tree.
-target_compile_options(spilo_warnings INTERFACE "-fmacro-prefix-map=${PROJECT_SOURCE_DIR}/=")
 
 function(spilo_manual_page program summary)
   install(CODE "

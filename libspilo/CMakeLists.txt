@@ -15,9 +15,7 @@ function(spilo_component name)
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   list(TRANSFORM ARG_FOLDERS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/src/)
   target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS})
-  target_link_libraries(spilo_${name}
-    PUBLIC ${ARG_PUBLIC}
-    PRIVATE $<BUILD_INTERFACE:spilo_warnings> $<BUILD_INTERFACE:spilo_sanitizers> ${ARG_PRIVATE})
+  spilo_link(spilo_${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
 endfunction()
@@ -39,11 +37,18 @@ spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE
 spilo_component(rest FOLDERS rest PUBLIC spilo_runtime spilo_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
 spilo_component(config FOLDERS config PUBLIC spilo_runtime PRIVATE yaml-cpp OpenSSL::Crypto)
 spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
-# spilo_node, a complete member of a cluster. It is the only layer that uses all others.
-spilo_component(node FOLDERS node PUBLIC spilo_config spilo_runtime
-  PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)
+# A complete member of a cluster, with the stores that the program links. It is the only layer that uses all others.
+spilo_component(member FOLDERS node PUBLIC spilo_config spilo_runtime
+  PRIVATE spilo_stores spilo_pg spilo_guard spilo_rest spilo_net)
+# The same with all stores.
+spilo_bundle(node spilo_member $<LINK_ONLY:spilo_open_store>)
 # What the classes of the front door share.
 spilo_component(front FILES front/callbacks.cpp front/failure.cpp front/worker.cpp PUBLIC spilo_stores)
+spilo_component(agent FILES front/agent.cpp PRIVATE spilo_front spilo_member)
+spilo_component(election FILES front/leader_election.cpp PRIVATE spilo_front)
+foreach(target IN ITEMS spilo_member spilo_agent)
+  target_compile_definitions(${target} PRIVATE SPILO_BUILDS_LIBRARY)  # see guard/place.hpp
+endforeach()
 
 # The guard program must still work when the machine has no free memory. So it is small and static, and does not use the C++ library. It is never
 # built with sanitizers, because their runtime allocates memory.
@@ -55,8 +60,19 @@ target_compile_options(spilo_guard_program PRIVATE -Os -fno-exceptions -fno-rtti
   -ffunction-sections -fdata-sections)
 target_link_options(spilo_guard_program PRIVATE -static -no-pie -Wl,--gc-sections)
 add_dependencies(spilo_guard spilo_guard_program)
-install(TARGETS spilo_guard_program RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs)
-file(RELATIVE_PATH spilo_libexec_from_lib ${CMAKE_INSTALL_FULL_LIBDIR} ${CMAKE_INSTALL_FULL_LIBEXECDIR})
-target_compile_definitions(spilo_guard PRIVATE
-  SPILO_GUARD_FROM_LIBRARY="${spilo_libexec_from_lib}/spilo/spilo-guard"
-  SPILO_GUARD_INSTALLED="${CMAKE_INSTALL_FULL_LIBEXECDIR}/spilo/spilo-guard")
+# The guard is built only for a program that needs it, so a project that includes this one may have none to install.
+if(NOT SPILO_INSTALL)
+  set_target_properties(spilo_guard_program PROPERTIES EXCLUDE_FROM_ALL ON)
+  set(if_built OPTIONAL)
+endif()
+install(TARGETS spilo_guard_program RUNTIME DESTINATION ${CMAKE_INSTALL_LIBEXECDIR}/spilo COMPONENT programs ${if_built})
+
+# The places where a node looks for the guard.
+set(guard ${CMAKE_INSTALL_FULL_LIBEXECDIR}/spilo/spilo-guard)
+file(RELATIVE_PATH from_library ${CMAKE_INSTALL_FULL_LIBDIR} ${guard})
+file(RELATIVE_PATH from_header ${CMAKE_INSTALL_FULL_INCLUDEDIR}/spilo/guard ${guard})
+set(places SPILO_GUARD_INSTALLED="${guard}" SPILO_GUARD_FROM_LIBRARY="${from_library}" SPILO_GUARD_FROM_HEADER="${from_header}")
+if(NOT PROJECT_IS_TOP_LEVEL)
+  list(APPEND places SPILO_GUARD_BUILT="$<TARGET_FILE:spilo_guard_program>")
+endif()
+set_source_files_properties(src/guard/find_program.cpp PROPERTIES COMPILE_DEFINITIONS "${places}")

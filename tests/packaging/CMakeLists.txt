@@ -2,17 +2,18 @@
 # built against it, in every supported way, and run. Builds with sanitizers are left out: a project without sanitizers cannot link
 # such a library.
 if(NOT SPILO_SANITIZE)
-  foreach(step IN ITEMS install components find_package pkg_config third_party_store add_subdirectory shared)
+  foreach(step IN ITEMS install components find_package pkg_config front third_party_store add_subdirectory fetch_content fetch_from_git shared)
     add_test(NAME packaging_${step} COMMAND
       ${CMAKE_CURRENT_SOURCE_DIR}/packaging_test.sh ${step} ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER})
     set_tests_properties(packaging_${step} PROPERTIES LABELS Packaging TIMEOUT 900 RESOURCE_LOCK computing COST 40)
   endforeach()
+  spilo_long(packaging_fetch_from_git)
   if(SPILO_BUILD_PROGRAMS)
     add_test(NAME packaging_debian COMMAND
       ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR})
     set_tests_properties(packaging_debian PROPERTIES LABELS Packaging TIMEOUT 900 COST 40 SKIP_RETURN_CODE 77)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)
-  set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_third_party_store
+  set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_front packaging_third_party_store
                        PROPERTIES FIXTURES_REQUIRED packaging_prefix)
 endif()

@@ -6,6 +6,8 @@ step=$1 source=$2 build=$3 cxx=$4
 here=$source/tests/packaging
 work=$build/packaging
 prefix=$work/prefix
+no_zookeeper=(-DCMAKE_DISABLE_FIND_PACKAGE_ZooKeeper=ON)
+no_postgres=(-DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=ON)
 
 die() { echo "packaging: $*" >&2; exit 1; }
 quiet() { # quiet COMMAND…: prints its output only if it fails
@@ -34,6 +36,34 @@ check_consumer() { # check_consumer PROGRAM GUARD: runs it and checks every line
   printf '%s\n' "$said"
   diff <(printf '%s\n' "$said") <(printf '%s\n' 'n1 leads with a token' 'sqlite: wrote and read' 'a node named n1' "guard: $2") ||
     die "$1 did not say what it should"
+}
+check_election() { # check_election PROGRAM: the program has linked only the store sqlite
+  rm -f "$work/$step".db*
+  "$1" "sqlite://$work/$step.db" | grep '^leading with token [1-9]' || die "$1 did not get the lock"
+  { "$1" zookeeper://127.0.0.1:1 2>&1 || true; } | grep 'add spilo::zookeeper' || die "$1 does not name the target that it lacks"
+}
+check_agent() { # check_agent PROGRAM: a node becomes the primary only if it finds its guard
+  local node said as_user=() port=$((20000 + RANDOM % 10000))
+  node=$(mktemp -d)
+  chmod 777 "$node"
+  if [ "$(id -u)" = 0 ]; then as_user=(setpriv --reuid=postgres --regid=postgres --clear-groups); fi
+  cat >"$node/n1.yml" <<YAML
+scope: demo
+name: n1
+sqlite: {path: $node/store.db}
+restapi: {listen: "127.0.0.1:$port", connect_address: "127.0.0.1:$port"}
+bootstrap: {initdb: [{locale: C}, no-sync]}
+postgresql:
+  listen: 127.0.0.1:$((port + 1))
+  connect_address: 127.0.0.1:$((port + 1))
+  data_dir: $node/data
+  bin_dir: $(find /usr/lib/postgresql -maxdepth 2 -name bin | sort -V | tail -1)
+  authentication: {superuser: {username: postgres, password: one}, replication: {username: replicator, password: two}}
+  parameters: {unix_socket_directories: $node}
+YAML
+  said=$(cd "$node" && env -i PATH="$PATH" "${as_user[@]}" "$1" n1.yml | xargs) || true
+  rm -rf "$node"
+  [ "$said" = "primary none" ] || die "the roles of $1 were: $said"
 }
 
 install() {
@@ -70,10 +100,11 @@ components() {
 find_package() {
   configure "$here/consumer" find_package -DCMAKE_PREFIX_PATH="$prefix" -DCMAKE_INSTALL_PREFIX="$prefix"
   quiet cmake --build "$work/find_package" -j2
-  # A program finds the guard if both are installed below the same prefix. Other programs need SPILO_GUARD_PATH.
+  # A program finds the guard below its own prefix, at SPILO_GUARD_PATH, and below the prefix of the library.
   quiet cmake --install "$work/find_package"
   check_consumer "$prefix/bin/consumer" "$prefix/bin/../libexec/spilo/spilo-guard"
   SPILO_GUARD_PATH="$prefix/libexec/spilo/spilo-guard" check_consumer "$work/find_package/consumer" "$prefix/libexec/spilo/spilo-guard"
+  check_consumer "$work/find_package/consumer" "$prefix/include/spilo/guard/../../../libexec/spilo/spilo-guard"
 }
 
 pkg_config() {
@@ -85,6 +116,51 @@ pkg_config() {
   local guard
   guard=$(realpath "$(pkg-config --variable=guard_program spilo)")
   SPILO_GUARD_PATH=$guard check_consumer "$work/pkg_config" "$(realpath "$prefix")/libexec/spilo/spilo-guard"
+  # shellcheck disable=SC2046
+  quiet "$cxx" -std=c++20 -O0 "$here/front/agent.cpp" -o "$work/pkg_config_agent" $(pkg-config --cflags --libs spilo)
+  check_agent "$work/pkg_config_agent"
+}
+
+front() {
+  configure "$here/front" front-election -DCMAKE_PREFIX_PATH="$prefix" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+  quiet cmake --build "$work/front-election"
+  check_election "$work/front-election/program"
+  configure "$here/front" front-agent -DCMAKE_PREFIX_PATH="$prefix" -DPART=agent "${no_zookeeper[@]}"
+  quiet cmake --build "$work/front-agent"
+  check_agent "$work/front-agent/program"
+}
+
+fetch_content() {
+  reuse
+  local tree=$work/fetch_content built
+  configure "$here/front" fetch_content "${as_built[@]}" -DFETCH="SOURCE_DIR;$source" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+  quiet cmake --build "$tree" -j2
+  check_election "$tree/program"
+  built=$(find "$tree" -name 'libspilo_*.a' -printf '%f\n' | sed 's/libspilo_//; s/\.a$//' | sort | xargs)
+  [ "$built" = "config core election front runtime sqlite stores" ] || die "an election on SQLite has built: $built"
+  quiet cmake --install "$tree" --prefix "$tree/installed"
+  ! cmake --build "$tree" --target spilo_zookeeper >"$work/$step.log" 2>&1 || die "the store zookeeper was built without its package"
+  grep -q '^spilo_zookeeper needs ZooKeeper' "$work/$step.log" || die "the missing package is not named: $(cat "$work/$step.log")"
+  quiet cmake "$tree" -DPART=agent -DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=OFF
+  quiet cmake --build "$tree" -j2
+  check_agent "$tree/program"
+  quiet cmake --install "$tree" --prefix "$tree/installed"
+  [ -x "$tree/installed/libexec/spilo/spilo-guard" ] || die "the guard is not installed with the program"
+}
+
+# The sources have other paths in a clone, so this step compiles them again.
+fetch_from_git() {
+  local origin=$work/origin
+  rm -rf "$origin"
+  mkdir -p "$origin"
+  cp -r "$source"/{CMakeLists.txt,cmake,libspilo,backends} "$origin"
+  git -C "$origin" init -qb main
+  git -C "$origin" add .
+  git -C "$origin" -c user.name=test -c user.email=test@libspilo.invalid commit -qm test
+  configure "$here/front" fetch_from_git -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=0 \
+    -DFETCH="GIT_REPOSITORY;file://$origin;GIT_TAG;main" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+  quiet cmake --build "$work/fetch_from_git" -j2
+  check_election "$work/fetch_from_git/program"
 }
 
 third_party_store() {
@@ -127,7 +203,7 @@ shared() {
   local tree=$work/shared
   rm -rf "$tree"
   quiet cmake --install "$work/shared-build" --prefix "$tree"
-  [ -n "$(find "$tree" -name 'libspilo_node.so.0')" ] || die "there is no libspilo_node.so.0"
+  [ -n "$(find "$tree" -name 'libspilo_member.so.0')" ] || die "there is no libspilo_member.so.0"
   configure "$here/consumer" shared-consumer -DCMAKE_PREFIX_PATH="$tree"
   quiet cmake --build "$work/shared-consumer" -j2
   # The shared library looks for the guard relative to its own file, so every program finds the guard.
@@ -136,6 +212,9 @@ shared() {
   guard=$(sed -n 's/^guard: //p' "$work/shared.txt")
   [ "$(realpath "$guard")" = "$(realpath "$tree")/libexec/spilo/spilo-guard" ] || die "the guard was not found beside the library: $guard"
   { grep -qx 'sqlite: wrote and read' "$work/shared.txt" && grep -qx 'a node named n1' "$work/shared.txt"; } || die "the consumer did not work"
+  configure "$here/front" shared-election -DCMAKE_PREFIX_PATH="$tree" -DPART=election
+  quiet cmake --build "$work/shared-election"
+  check_election "$work/shared-election/program"
 }
 
 "$step"

@@ -35,6 +35,8 @@ rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|co
 rule "no product includes the test doubles" 'include "spilo/testing/' "${installed[@]}"
 rule "no public header shows Beast, Boost.JSON, libpq, SQLite, yaml-cpp, OpenSSL or ZooKeeper" \
   'include <(boost/(beast|json)|libpq|sqlite3|yaml-cpp|openssl|zookeeper)' "${public[@]}"
+rule "the headers of the front door include only each other and the standard library" \
+  '#include (<[^>]*[./]|"spilo/(config|core|ha|model|net|node|pg|ports|rest|runtime)/|"spilo/open_store)' libspilo/include/spilo/*.hpp
 rule "coroutines are not spawned detached: their exceptions would vanish" 'asio::detached|[( ,]detached\)' "${products[@]}"
 rule "no product sleeps" 'sleep_for|this_thread|[^_a-z]u?sleep\(' "${products[@]}"
 rule "no aggregate temporary beside co_await (g++ 12 destroys it twice)" \

@@ -17,8 +17,11 @@ struct Callbacks::State {
 
   std::function<void()> next() {
     std::unique_lock lock(mutex);
+    busy = false;
+    changed.notify_all();
     changed.wait(lock, [this] { return closed || !queue.empty(); });
     if (closed) return {};
+    busy = true;
     auto out = std::move(queue.front());
     queue.pop_front();
     return out;
@@ -41,6 +44,7 @@ struct Callbacks::State {
   std::mutex mutex;
   std::condition_variable changed;
   std::deque<std::function<void()>> queue;
+  bool busy = false;
   bool closed = false;
 
   static inline thread_local State* of_this_caller = nullptr;  // null outside of callbacks
@@ -56,18 +60,26 @@ void Callbacks::post(std::function<void()> callback) {
   const std::lock_guard lock(state_->mutex);
   if (state_->closed || !callback) return;
   state_->queue.push_back(std::move(callback));
-  state_->changed.notify_one();
+  state_->changed.notify_all();
+}
+
+void Callbacks::flush(Duration limit) {
+  if (State::of_this_caller != nullptr) return;
+  std::unique_lock lock(state_->mutex);
+  state_->changed.wait_for(lock, limit, [this] { return state_->queue.empty() && !state_->busy; });
+}
+
+void Callbacks::mute() {
+  std::deque<std::function<void()>> dropped;  // their destructors must run without the mutex
+  const std::lock_guard lock(state_->mutex);
+  state_->closed = true;
+  dropped.swap(state_->queue);
+  state_->changed.notify_all();
 }
 
 void Callbacks::close() {
   if (!thread_.joinable()) return;
-  std::deque<std::function<void()>> dropped;  // their destructors must run without the mutex
-  {
-    const std::lock_guard lock(state_->mutex);
-    state_->closed = true;
-    dropped.swap(state_->queue);
-    state_->changed.notify_one();
-  }
+  mute();
   if (!state_->begin_wait()) return thread_.detach();
   thread_.join();
   State::end_wait();

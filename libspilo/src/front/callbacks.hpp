@@ -6,6 +6,8 @@
 #include <memory>
 #include <thread>
 
+#include "spilo/core/time.hpp"
+
 namespace spilo::front {
 
 class Callbacks {
@@ -13,11 +15,15 @@ class Callbacks {
   Callbacks();
   ~Callbacks() { close(); }
 
-  // Queues a callback and returns at once. Any thread can call it. After close() it does nothing.
+  // Queues a callback and returns at once. Any thread can call it. After mute() it does nothing.
   // The callback must own all that it uses, because it can destroy the owner of this object. An
   // exception from it ends the process.
   void post(std::function<void()> callback);
-  // Drops the queued callbacks, and waits for the end of the running one. It does not wait if that
+  // Waits until no callback is queued or runs, at most for `limit`. In a callback it does not wait.
+  void flush(Duration limit);
+  // Drops the queued callbacks and all later ones.
+  void mute();
+  // Calls mute(), and waits for the end of the running callback. It does not wait if that
   // callback is the caller, or waits for the caller in close() of another object. Call it from one
   // thread at a time.
   void close();

@@ -26,4 +26,9 @@ Failure closed() {
   return {Code::cancelled, "the object was moved from, or is being destroyed"};
 }
 
+Failure no_resources(const std::exception& error) {
+  return {Code::unavailable,
+          std::string("the system has refused a thread or a file: ") + error.what()};
+}
+
 }  // namespace spilo::front

@@ -1,6 +1,7 @@
 // Turns the errors of the library into those of the front door.
 #pragma once
 
+#include <exception>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -16,6 +17,8 @@ Failure failure_of(const Error& error);
 Failure failure_of(const std::vector<config::Problem>& problems);
 // The answer to a call on an object that was moved from, or is being destroyed.
 Failure closed();
+// The answer if the constructor of Worker or Callbacks has thrown.
+Failure no_resources(const std::exception& error);
 
 template <class T>
 Expected<T> expected_of(Result<T> result) {

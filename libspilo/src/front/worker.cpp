@@ -46,6 +46,15 @@ struct Worker::State {
     call->id = calls->start(perform(std::move(work), call));
   }
 
+  // A coroutine misses a cancellation that comes between two of its waits, so repeat it.
+  void cancel_until_idle() {
+    ending = true;
+    calls->cancel_all();
+    end_if_idle();
+    clock.async_wait(clock.now() + std::chrono::milliseconds(100),
+                     [this](boost::system::error_code) { cancel_until_idle(); });
+  }
+
   void end_if_idle() {
     // A store can keep waiting for its server, so the context does not run out of work by itself.
     if (ending && calls->idle()) io.stop();
@@ -85,8 +94,7 @@ Clock& Worker::clock() const noexcept {
 }
 
 TimePoint Worker::deadline(TimeLimit limit) const noexcept {
-  // from_seconds() prevents an overflow with TimeLimit::max().
-  return clock().now() + from_seconds(std::chrono::duration<double>(limit).count());
+  return clock().now() + span_of(limit);
 }
 
 void Worker::post(std::function<void()> function) {
@@ -121,11 +129,7 @@ void Worker::close() {
     state_->closed = true;
     state_->changed.notify_all();
   }
-  boost::asio::post(state_->io, [&state = *state_] {
-    state.ending = true;
-    state.calls->cancel_all();
-    state.end_if_idle();
-  });
+  boost::asio::post(state_->io, [&state = *state_] { state.cancel_until_idle(); });
   state_->thread.join();
 }
 

@@ -22,9 +22,14 @@
 
 namespace spilo::front {
 
+// from_seconds() prevents an overflow with TimeLimit::max().
+constexpr Duration span_of(TimeLimit limit) noexcept {
+  return from_seconds(std::chrono::duration<double>(limit).count());
+}
+
 class Worker {
  public:
-  // Throws std::system_error if the process can have no further thread or descriptor.
+  // Throws a std::runtime_error if the process can have no further thread or descriptor.
   Worker();
   ~Worker();
 

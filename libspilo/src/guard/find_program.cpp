@@ -11,6 +11,9 @@
 
 #include "spilo/guard/process_guard.hpp"
 
+// See guard/place.hpp. The address is null if no file of the program includes that header.
+extern "C" [[gnu::weak]] const char spilo_installed_header[];
+
 namespace spilo {
 namespace {
 
@@ -36,6 +39,14 @@ std::string directory_of_this_library() {
   return path.substr(0, path.find_last_of('/'));
 }
 
+// The directory of the header that the program was compiled with. Empty if it is not known.
+std::string directory_of_header() {
+  const char* header = spilo_installed_header;
+  if (header == nullptr || header[0] != '/') return {};
+  const std::string path(header);
+  return path.substr(0, path.find_last_of('/'));
+}
+
 }  // namespace
 
 Result<std::string> find_guard_program() {
@@ -48,6 +59,11 @@ Result<std::string> find_guard_program() {
   }
   if (const auto library = directory_of_this_library(); !library.empty())
     places.push_back(library + "/" SPILO_GUARD_FROM_LIBRARY);
+#ifdef SPILO_GUARD_BUILT
+  places.emplace_back(SPILO_GUARD_BUILT);
+#endif
+  if (const auto header = directory_of_header(); !header.empty())
+    places.push_back(header + "/" SPILO_GUARD_FROM_HEADER);
   places.emplace_back(SPILO_GUARD_INSTALLED);
   std::string tried;
   for (const auto& place : places) {

@@ -17,6 +17,7 @@
 
 #include "spilo/config/config.hpp"
 #include "spilo/core/log.hpp"
+#include "spilo/guard/place.hpp"
 #include "spilo/ports/clock.hpp"
 #include "spilo/runtime/status_board.hpp"
 #include "spilo/runtime/supervisor.hpp"

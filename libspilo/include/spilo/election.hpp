@@ -1,0 +1,95 @@
+/// \file
+/// Front door: leader election for any program, without PostgreSQL. Link `spilo::election` and a
+/// store, such as `spilo::sqlite`.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "spilo/expected.hpp"
+
+namespace spilo {
+
+/// One participant of an election. At most one participant holds the lock at a time, whatever
+/// happens to processes, the network or the store, as long as clocks run at nearly the same rate.
+///
+/// A process can be frozen just after it has checked the lock. So either end your work within
+/// time_left(), or send the token to the service that you change. The token grows with each grant
+/// of the lock, so the service can refuse an older one.
+///
+/// **Threads.** The election runs on a thread of its own, which receives none of your signals. Any
+/// thread can call any function at any time, also the callback. Only a move or the destruction must
+/// not overlap with the begin of a call on another thread of yours. After a move, the old object
+/// answers with Code::cancelled and zero.
+class LeaderElection {
+ public:
+  /// Each grant of the lock has `acquired` once, `at_risk` any number of times, and `lost` once.
+  enum class Event {
+    acquired,  ///< This participant has got the lock.
+    at_risk,   ///< The lease was not renewed in time, and only a third of it is left.
+    lost,      ///< The lease has expired, or this participant has given the lock up.
+  };
+
+  /// Is called for each event with the token of its grant, in order, on a thread that does nothing
+  /// else. A slow callback delays only later callbacks, so the event can be old: token() is not.
+  /// The callback can destroy the election. An exception from it ends the process.
+  using OnEvent = std::function<void(Event event, std::uint64_t token)>;
+
+  /// Prepares the election. It contacts no server yet.
+  /// \param store A URL, such as `sqlite:///var/lib/app.db` or `etcd3://10.0.0.1:2379`. For TLS and
+  ///   passwords, the path of a YAML file with the store's section, as a node has it.
+  /// \param election The name that all participants share.
+  /// \param self The name of this participant. No other participant may have it.
+  /// \param ttl The length of the lease: the lock of a dead holder is free after this time.
+  /// \return Code::unsupported if the program has not linked this store.
+  static Expected<LeaderElection> open(const std::string& store,
+                                       const std::string& election,
+                                       const std::string& self,
+                                       std::chrono::milliseconds ttl = std::chrono::seconds(10));
+
+  /// @{
+  /// Moves the election, which goes on. The assignment first destroys the election that it replaces.
+  LeaderElection(LeaderElection&& other) noexcept;
+  LeaderElection& operator=(LeaderElection&& other) noexcept;
+  /// @}
+
+  /// Does what stop() does, with a limit of two seconds, but begins no further callback. It waits for
+  /// a callback that runs on another thread, so do not hold a mutex that the callback needs.
+  ~LeaderElection();
+
+  /// Takes part from now on, also while the store is away and after a loss of the lock. It does not
+  /// wait. Code::conflict: the election was started or stopped before.
+  Expected<void> start(OnEvent on_event = {});
+
+  /// Waits until this participant holds the lock, and returns the token. With Code::timed_out the
+  /// message names the holder or the store's problem. Code::cancelled: the election was stopped.
+  Expected<std::uint64_t> wait_for_lock(TimeLimit limit) const;
+
+  /// The token if this participant holds the lock at this moment, else 0. It does not wait, and
+  /// reads the clock: so it becomes 0 at the end of the lease even if the election's thread hangs.
+  std::uint64_t token() const;
+
+  /// No other participant can get the lock within this time, unless this one gives it up. Zero
+  /// without the lock. It does not wait.
+  std::chrono::milliseconds time_left() const;
+
+  /// Asks the store for the name of the holder. Empty: the lock is free. It needs no start().
+  Expected<std::string> leader(TimeLimit limit) const;
+
+  /// Gives the lock up, and leaves it to the others for one ttl. Successful without the lock, too.
+  /// After a failure the others may have to wait until the store answers.
+  Expected<void> resign(TimeLimit limit);
+
+  /// Gives the lock up and leaves the election for good. Outside of callbacks it also waits for the
+  /// last callback. After a failure the lock is free when its lease expires.
+  Expected<void> stop(TimeLimit limit);
+
+ private:
+  struct Impl;
+  explicit LeaderElection(std::shared_ptr<Impl> impl) noexcept;
+  std::shared_ptr<Impl> impl_;
+};
+
+}  // namespace spilo

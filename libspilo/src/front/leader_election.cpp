@@ -1,0 +1,294 @@
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "callbacks.hpp"
+#include "environment.hpp"
+#include "shown.hpp"
+#include "spilo/election.hpp"
+#include "spilo/ha/times.hpp"
+#include "spilo/open_store.hpp"
+#include "spilo/runtime/election.hpp"
+#include "spilo/runtime/signal.hpp"
+#include "worker.hpp"
+
+namespace spilo {
+
+using namespace std::chrono_literals;
+
+namespace {
+
+// It is not `leader`, so that an election with the name of a cluster can't take the cluster's lock.
+constexpr const char* election_key = "election";
+
+Expected<config::StoreOptions> store_options(const std::string& store) {
+  if (store.find("://") != std::string::npos)
+    return front::expected_of(config::parse_store_url(store));
+  if (::access(store.c_str(), F_OK) != 0)
+    return Failure{Code::not_found,
+                   fmt::format("the store \"{}\" is neither a file nor a URL such as "
+                               "sqlite:///var/lib/app.db or etcd3://10.0.0.1:2379",
+                               store)};
+  auto loaded = config::load_ctl({store}, front::environment());
+  if (!loaded.config) return front::failure_of(loaded.problems);
+  return std::move(loaded.config->store);
+}
+
+}  // namespace
+
+struct LeaderElection::Impl {
+  enum class Phase { opened, started, stopped };
+  struct State {
+    Phase phase = Phase::opened;
+    std::uint64_t token = 0;
+    TimePoint until{};
+  };
+
+  ~Impl() {
+    worker.close();
+    acquired.abandon();
+  }
+
+  // ---- on the worker's thread -------------------------------------------------------------------
+  Async<void> open(StoreRequest request, Election::Options options) {
+    auto opened = open_store(worker.executor(), worker.clock(), request);
+    if (opened.has_error()) co_return opened.error();
+    store = std::move(*opened);
+    const auto limits = store.store->limits();
+    const auto least = std::max<Duration>(limits.session_ttl_min, 5 * options.margin);
+    if (options.ttl < least || options.ttl > limits.session_ttl_max)
+      co_return Error(errc::invalid_argument,
+                      fmt::format("the ttl is {} s, but with this store it must be {} to {} s",
+                                  in_seconds(options.ttl),
+                                  in_seconds(least),
+                                  in_seconds(limits.session_ttl_max)));
+    Election::Listener listener;
+    listener.acquired = [this](std::uint64_t token) {
+      tell(Event::acquired, token);
+      acquired.notify();
+    };
+    listener.at_risk = [this](TimePoint) { tell(Event::at_risk, *election->token()); };
+    listener.lost = [this](std::uint64_t token, const std::string&) { tell(Event::lost, token); };
+    election.emplace(worker.executor(), *store.store, worker.clock(), options, listener);
+    co_return Result<void>();
+  }
+
+  void show() {
+    shown.change([this](State& state) {
+      state.token = election->token().value_or(0);
+      state.until = election->deadline();
+    });
+  }
+
+  void tell(Event event, std::uint64_t token) {
+    show();
+    if (*on_event) callbacks.post([to = on_event, event, token] { (*to)(event, token); });
+  }
+
+  boost::asio::awaitable<void> run() {
+    running = true;
+    const auto ended = co_await election->run();  // open() has ruled its errors out
+    (void)ended;
+    running = false;
+  }
+
+  // The election does not report renewals. So copy its deadline long before the last copy expires.
+  boost::asio::awaitable<void> follow_lease() {
+    auto& clock = worker.clock();
+    bool going = true;
+    while (going) {
+      show();
+      const auto pause = std::max<Duration>((election->deadline() - clock.now()) / 4, 10ms);
+      if (election->token())
+        going = co_await sleep_until(clock, clock.now() + pause);
+      else
+        going = co_await acquired.wait();
+    }
+  }
+
+  Async<std::string> leader(TimePoint deadline) {
+    const auto snapshot = co_await store.store->read(dcs::Freshness::linearizable, deadline);
+    if (snapshot.has_error()) co_return snapshot.error().in(store.description);
+    const auto* entry = snapshot->find(election_key);
+    if (entry == nullptr) co_return std::string();
+    co_return entry->value;
+  }
+
+  Async<void> resign(TimePoint deadline) {
+    // Without this check, the key of an earlier process with our name would be deleted.
+    if (!election->token() && !resigning) co_return Result<void>();
+    resigning = true;
+    const auto released = co_await election->resign(deadline);
+    resigning = released != Released::yes;
+    if (!resigning) co_return Result<void>();
+    co_return Error(released == Released::no ? errc::unavailable : errc::ambiguous,
+                    store.description + " has not confirmed the release of the lock");
+  }
+
+  // The end of the session deletes the key if it is ours.
+  Async<void> leave(TimePoint deadline) {
+    auto& clock = worker.clock();
+    election->stop();
+    while (running) {
+      const bool slept = co_await sleep_until(clock, clock.now() + 1ms);
+      if (!slept) co_return Error(errc::cancelled);
+    }
+    const auto ended = co_await store.store->end_session(deadline);
+    if (ended.has_error()) co_return ended.error().in(store.description);
+    co_return ended;
+  }
+
+  // ---- on any thread ----------------------------------------------------------------------------
+  Duration left(const State& state) const {
+    return std::max(state.until - worker.clock().now(), Duration{});
+  }
+
+  std::uint64_t token(const State& state) const {
+    return state.phase == Phase::started && left(state) > Duration{} ? state.token : 0;
+  }
+
+  Expected<void> stop(TimeLimit limit) {
+    shown.change([](State& state) { state.phase = Phase::stopped; });
+    // This also happens if the call below is given up before it begins.
+    worker.post([this] { election->stop(); });
+    return worker.call<void>(limit, [this](TimePoint deadline) { return leave(deadline); });
+  }
+
+  void close() {
+    callbacks.mute();
+    if (shown.get().phase == Phase::started) (void)stop(2s);
+    shown.change([](State& state) { state.phase = Phase::stopped; });
+    worker.close();
+    callbacks.close();
+  }
+
+  front::Worker worker;
+  front::Callbacks callbacks;
+  front::Shown<State> shown;
+  std::shared_ptr<const OnEvent> on_event;
+  OpenedStore store;
+  std::optional<Election> election;
+  Signal acquired{worker.executor()};
+  bool running = false;
+  bool resigning = false;  // the store has not confirmed the last release
+};
+
+Expected<LeaderElection> LeaderElection::open(const std::string& store,
+                                              const std::string& election,
+                                              const std::string& self,
+                                              std::chrono::milliseconds ttl) try {
+  if (election.empty() || election.find('/') != std::string::npos)
+    return Failure{Code::invalid_argument, "the election needs a name without a slash"};
+  if (self.empty()) return Failure{Code::invalid_argument, "the participant needs a name"};
+  auto where = store_options(store);
+  if (!where) return where.error();
+  StoreRequest request;
+  request.options = std::move(*where);
+  request.options.scope = Scope(election);
+  request.seed = std::hash<std::string>{}(self);
+  Election::Options options;
+  options.self = NodeName(self);
+  options.key = election_key;
+  options.ttl = front::span_of(ttl);
+  options.margin = std::max(options.margin, ha::times::clock_difference(options.ttl));
+  auto impl = std::make_shared<Impl>();
+  const auto opened = impl->worker.call<void>(
+      TimeLimit::max(),
+      [state = impl.get(), request, options](TimePoint) { return state->open(request, options); });
+  if (!opened) return opened.error();
+  return LeaderElection(std::move(impl));
+} catch (const std::runtime_error& error) {
+  return front::no_resources(error);
+}
+
+LeaderElection::LeaderElection(std::shared_ptr<Impl> impl) noexcept : impl_(std::move(impl)) {}
+LeaderElection::LeaderElection(LeaderElection&& other) noexcept = default;
+
+LeaderElection& LeaderElection::operator=(LeaderElection&& other) noexcept {
+  if (this == &other) return *this;
+  if (impl_) impl_->close();
+  impl_ = std::move(other.impl_);
+  return *this;
+}
+
+LeaderElection::~LeaderElection() {
+  if (impl_) impl_->close();
+}
+
+// Each function that waits has its own pointer to the state, because a callback can destroy the
+// election meanwhile.
+Expected<void> LeaderElection::start(OnEvent on_event) {
+  const auto impl = impl_;
+  if (!impl) return front::closed();
+  Expected<void> out =
+      Failure{Code::conflict, "the election was started or stopped before; open a new one"};
+  // The work is queued under the mutex of `shown`, so a stop is never queued before the start.
+  impl->shown.change([&, self = impl.get()](Impl::State& state) {
+    if (state.phase != Impl::Phase::opened) return;
+    state.phase = Impl::Phase::started;
+    self->on_event = std::make_shared<const OnEvent>(std::move(on_event));
+    self->worker.start([self] { return self->run(); });
+    self->worker.start([self] { return self->follow_lease(); });
+    out = {};
+  });
+  return out;
+}
+
+Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
+  const auto impl = impl_;
+  if (!impl) return front::closed();
+  std::uint64_t held = 0;
+  const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
+    held = impl->token(s);
+    return held != 0 || s.phase != Impl::Phase::started;
+  });
+  if (held != 0) return held;
+  if (state.phase == Impl::Phase::opened)
+    return Failure{Code::invalid_argument, "the election has not begun; call start() first"};
+  if (state.phase == Impl::Phase::stopped)
+    return Failure{Code::cancelled, "the election was stopped"};
+  const auto holder = impl->worker.call<std::string>(
+      0ms, [self = impl.get()](TimePoint now) { return self->leader(now + 500ms); });
+  if (!holder) return Failure{Code::timed_out, "no lock: " + holder.error().message};
+  return Failure{Code::timed_out,
+                 holder->empty() ? "the lock is free, but this participant has not got it yet"
+                                 : *holder + " holds the lock"};
+}
+
+std::uint64_t LeaderElection::token() const {
+  return impl_ ? impl_->token(impl_->shown.get()) : 0;
+}
+
+std::chrono::milliseconds LeaderElection::time_left() const {
+  if (!impl_) return 0ms;
+  const auto state = impl_->shown.get();
+  if (impl_->token(state) == 0) return 0ms;
+  return std::chrono::floor<std::chrono::milliseconds>(impl_->left(state));
+}
+
+Expected<std::string> LeaderElection::leader(TimeLimit limit) const {
+  const auto impl = impl_;
+  if (!impl) return front::closed();
+  return impl->worker.call<std::string>(
+      limit, [self = impl.get()](TimePoint deadline) { return self->leader(deadline); });
+}
+
+Expected<void> LeaderElection::resign(TimeLimit limit) {
+  const auto impl = impl_;
+  if (!impl) return front::closed();
+  return impl->worker.call<void>(
+      limit, [self = impl.get()](TimePoint deadline) { return self->resign(deadline); });
+}
+
+Expected<void> LeaderElection::stop(TimeLimit limit) {
+  const auto impl = impl_;
+  if (!impl) return front::closed();
+  const auto deadline = impl->worker.deadline(limit);
+  auto ended = impl->stop(limit);
+  impl->callbacks.flush(deadline - impl->worker.clock().now());
+  return ended;
+}
+
+}  // namespace spilo

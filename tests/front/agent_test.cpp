@@ -1,0 +1,190 @@
+// Tests Agent with real PostgreSQL servers.
+#include "spilo/agent.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+
+#include <fstream>
+#include <latch>
+#include <optional>
+
+#include "journal.hpp"
+#include "support/end_postgres.hpp"
+#include "support/postgres.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+
+namespace {
+
+const bool unprivileged = become_unprivileged();
+
+struct Members {
+  ~Members() {
+    for (const char* name : {"n1", "n2"}) {
+      end_postgres(dir / name + "/data");
+      if (something_failed) MESSAGE(read(dir / name + "/patroni.log"));
+    }
+  }
+
+  static std::string read(const std::string& path) {
+    std::ifstream in(path);
+    return {std::istreambuf_iterator<char>(in), {}};
+  }
+
+  // Writes the node's file, and returns its path.
+  std::string file(const std::string& name, int ttl = 60, std::string store = {}) const {
+    REQUIRE(unprivileged);
+    if (store.empty()) store = fmt::format("sqlite: {{path: {}}}", dir / "store.db");
+    std::filesystem::create_directory(dir / name);
+    std::ofstream(dir / name + ".yml") << fmt::format(R"(scope: demo
+name: {0}
+{1}
+log: {{dir: {2}}}
+restapi: {{listen: "127.0.0.1:{3}", connect_address: "127.0.0.1:{3}"}}
+bootstrap:
+  dcs: {{ttl: {6}, loop_wait: 1, retry_timeout: 2}}
+  initdb: [{{locale: C}}, no-sync]
+postgresql:
+  listen: 127.0.0.1:{4}
+  connect_address: 127.0.0.1:{4}
+  data_dir: {2}/data
+  bin_dir: "{5}"
+  authentication:
+    superuser: {{username: postgres, password: one}}
+    replication: {{username: replicator, password: two}}
+  parameters: {{unix_socket_directories: {2}, shared_buffers: 16MB, fsync: "off"}}
+  pg_hba:
+  - host all all 127.0.0.1/32 trust
+  - host replication all 127.0.0.1/32 trust
+  - local all all trust
+)",
+                                                      name,
+                                                      store,
+                                                      dir / name,
+                                                      free_port(),
+                                                      free_port(),
+                                                      programs_directory(),
+                                                      ttl);
+    return dir / name + ".yml";
+  }
+
+  TempDir dir;
+};
+
+Agent::OnRole roles_into(Journal& journal) {
+  return [&journal](Agent::Role from, Agent::Role to) {
+    journal.add(fmt::format("{}>{}", to_text(from), to_text(to)));
+  };
+}
+
+std::vector<void (*)(int)> signal_handlers() {
+  std::vector<void (*)(int)> out;
+  for (const int number : {SIGTERM, SIGINT, SIGHUP, SIGCHLD, SIGPIPE, SIGUSR1}) {
+    struct sigaction action {};
+    ::sigaction(number, nullptr, &action);
+    out.push_back(action.sa_handler);
+  }
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
+  const auto handlers = signal_handlers();
+  const pid_t own_child = ::fork();
+  if (own_child == 0) ::_exit(7);
+
+  Journal of_n1;
+  Journal of_n2;
+  auto n1 = must(Agent::open(file("n1")));
+  CHECK_FALSE(n1.may_write());
+  must(n1.start(patience, roles_into(of_n1)));
+  must(n1.wait_for(Agent::Role::primary, patience));
+  CHECK(n1.may_write());
+  auto n2 = must(Agent::open(file("n2")));
+  must(n2.start(patience, roles_into(of_n2)));
+  must(n2.wait_for(Agent::Role::replica, patience));
+  CHECK_FALSE(n2.may_write());
+  CHECK(fails(n2.wait_for(Agent::Role::primary, 0ms), Code::timed_out, "is replica"));
+  CHECK(fails(n2.wait(0ms), Code::timed_out));
+  CHECK(fails(n2.start(patience), Code::conflict));
+  must(n2.reload(patience));
+  std::ofstream(dir / "n2.yml", std::ios::app) << "tags: 5\n";
+  CHECK(fails(n2.reload(patience), Code::invalid_argument, "tags"));
+
+  must(n1.stop(patience));
+  CHECK_FALSE(n1.may_write());
+  CHECK(of_n1.text() == "none>primary primary>none");
+  CHECK(fails(n1.wait_for(Agent::Role::primary, patience), Code::cancelled));
+  CHECK(fails(n1.reload(patience), Code::cancelled));
+  must(n2.wait_for(Agent::Role::primary, patience));
+  CHECK(n2.may_write());
+  CHECK(signal_handlers() == handlers);
+  must(n2.stop(patience));
+  CHECK(of_n2.text() == "none>replica replica>primary primary>none");
+
+  int status = 0;
+  REQUIRE(::waitpid(own_child, &status, 0) == own_child);
+  CHECK(WEXITSTATUS(status) == 7);
+}
+
+TEST_CASE_FIXTURE(Members, "agent: may_write() ends with the lease while the thread hangs") {
+  const auto path = file("n1", 8);
+  auto n1 = must(Agent::open(path));
+  must(n1.start(patience));
+  must(n1.wait_for(Agent::Role::primary, patience));
+  // The agent's thread reads the node's file, and a pipe without a writer blocks it.
+  std::filesystem::remove(path);
+  REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
+  CHECK(fails(n1.reload(1s), Code::timed_out));
+  CHECK(wait_until([&] { return !n1.may_write(); }, patience));
+  CHECK(n1.role() == Agent::Role::primary);  // so the thread has not noticed it
+  ::close(::open(path.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: a callback can destroy its agent, which stops PostgreSQL") {
+  Journal journal;
+  std::latch started(1);
+  std::optional n1 = must(Agent::open(file("n1")));
+  must(n1->start(patience, [&](Agent::Role, Agent::Role) {
+    started.wait();
+    journal.add(n1->may_write() && n1->reload(patience) ? "called" : "failed");
+    n1.reset();
+    journal.add("destroyed");
+  }));
+  started.count_down();
+  CHECK(journal.await("called destroyed") == "called destroyed");
+  CHECK_FALSE(guard::server_processes_exist((dir / "n1/data").c_str()));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be stopped") {
+  const auto store = fmt::format("etcd3: {{host: \"127.0.0.1:{}\"}}", free_port());
+  auto n1 = must(Agent::open(file("n1", 60, store)));
+  CHECK(fails(n1.start(1s), Code::timed_out, "keeps trying"));
+  CHECK(n1.role() == Agent::Role::none);
+  must(n1.stop(patience));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
+  CHECK(fails(Agent::open(dir / "none.yml"), Code::invalid_argument, "none.yml"));
+  const auto unlinked = file("n1", 60, "kubernetes: {labels: {application: demo}}");
+  CHECK(fails(must(Agent::open(unlinked)).start(patience), Code::unsupported, "spilo::kubernetes"));
+
+  ::signal(SIGCHLD, SIG_IGN);
+  CHECK(fails(must(Agent::open(file("n1"))).start(patience), Code::invalid_argument, "SIGCHLD"));
+  ::signal(SIGCHLD, SIG_DFL);
+  ::setenv("PGHOSTADDR", "127.0.0.1", 1);
+  CHECK(fails(must(Agent::open(file("n1"))).start(patience), Code::invalid_argument, "PGHOSTADDR"));
+  ::unsetenv("PGHOSTADDR");
+
+  auto n1 = must(Agent::open(file("n1")));
+  auto moved = std::move(n1);
+  CHECK(fails(n1.stop(patience), Code::cancelled));  // NOLINT(bugprone-use-after-move)
+  CHECK_FALSE(n1.may_write());
+  must(moved.stop(patience));
+  CHECK(fails(moved.start(patience), Code::conflict));
+}

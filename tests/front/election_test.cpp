@@ -1,0 +1,205 @@
+// Tests LeaderElection on a SQLite file, and with it the threads of the front door.
+#include <atomic>
+#include <csignal>
+#include <fstream>
+#include <future>
+#include <latch>
+#include <optional>
+
+#include "journal.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+using namespace std::chrono_literals;
+using Event = LeaderElection::Event;
+
+namespace {
+
+struct Participants {
+  LeaderElection open(const std::string& name, TimeLimit ttl = 600s) const {
+    return must(LeaderElection::open("sqlite://" + dir / "store.db", "jobs", name, ttl));
+  }
+  TempDir dir;
+};
+
+LeaderElection::OnEvent into(Journal& journal) {
+  return [&journal](Event event, std::uint64_t) {
+    if (event != Event::at_risk) journal.add(event == Event::acquired ? "acquired" : "lost");
+  };
+}
+
+}  // namespace
+
+// The lease is longer than the patience, so each handover must have released the lock.
+TEST_CASE_FIXTURE(Participants, "election: resign, stop and destruction hand the lock over") {
+  Journal of_a;
+  Journal of_b;
+  auto a = open("a");
+  auto b = open("b");
+  CHECK(must(a.leader(patience)).empty());
+  must(a.start(into(of_a)));
+  const auto first = must(a.wait_for_lock(TimeLimit::max()));
+  CHECK(a.token() == first);
+  CHECK(a.time_left() > 0ms);
+  must(b.start(into(of_b)));
+  CHECK(must(b.leader(patience)) == "a");
+  CHECK(wait_until([&] { return b.wait_for_lock(-1ms).error().message == "a holds the lock"; },
+                   patience));
+  CHECK(b.token() == 0);
+  CHECK(b.time_left() == 0ms);
+
+  must(a.resign(patience));
+  CHECK(a.token() == 0);
+  const auto second = must(b.wait_for_lock(patience));
+  CHECK(second > first);
+  CHECK(of_a.await("acquired lost") == "acquired lost");
+
+  std::optional c = open("c");
+  must(c->start());
+  must(b.stop(patience));
+  CHECK(of_b.text() == "acquired lost");
+  CHECK(fails(b.wait_for_lock(patience), Code::cancelled));
+  CHECK(must(c->wait_for_lock(patience)) > second);
+  c.reset();
+  CHECK(wait_until([&] { return must(a.leader(patience)).empty(); }, patience));
+}
+
+TEST_CASE_FIXTURE(Participants, "election: a namesake does not release the holder's lock") {
+  auto holder = open("a");
+  must(holder.start());
+  const auto token = must(holder.wait_for_lock(patience));
+  auto namesake = open("a");
+  must(namesake.start());
+  must(namesake.resign(patience));
+  must(namesake.stop(patience));
+  CHECK(must(holder.leader(patience)) == "a");
+  CHECK(holder.token() == token);
+}
+
+TEST_CASE_FIXTURE(Participants, "election: a callback that blocks delays no renewal") {
+  std::latch release(1);
+  auto a = open("a", 4s);
+  must(a.start([&](Event, std::uint64_t) { release.wait(); }));
+  const auto token = must(a.wait_for_lock(patience));
+  const auto two_leases_later = std::chrono::steady_clock::now() + 8s;
+  wait_until(
+      [&] { return a.token() != token || std::chrono::steady_clock::now() > two_leases_later; },
+      patience);
+  CHECK(a.token() == token);
+  release.count_down();
+}
+
+TEST_CASE_FIXTURE(Participants, "election: a callback can call the election, and destroy it") {
+  Journal journal;
+  std::latch started(1);
+  std::optional a = open("a");
+  must(a->start([&](Event, std::uint64_t token) {
+    started.wait();
+    journal.add(*a->leader(patience));
+    journal.add(*a->wait_for_lock(patience) == token ? "held" : "not held");
+    journal.add(a->stop(patience) ? "stopped" : "not stopped");
+    a.reset();
+    journal.add("destroyed");
+  }));
+  started.count_down();
+  CHECK(journal.await("a held stopped destroyed") == "a held stopped destroyed");
+}
+
+TEST_CASE_FIXTURE(Participants, "election: the destructor waits for the callback that runs") {
+  Journal journal;
+  auto other = open("b");
+  {
+    auto a = open("a");
+    must(a.start([&](Event, std::uint64_t) {
+      journal.add("begun");
+      // The destructor releases the lock first.
+      wait_until([&] { return other.leader(patience)->empty(); }, patience);
+      journal.add(a.wait_for_lock(patience).error().code == Code::cancelled ? "cancelled" : "?");
+    }));
+    REQUIRE(journal.await("begun") == "begun");
+  }
+  CHECK(journal.text() == "begun cancelled");
+}
+
+TEST_CASE_FIXTURE(Participants, "election: two callbacks can destroy each other's election") {
+  Journal journal;
+  std::latch all(3);
+  std::optional a = open("a");
+  std::optional b = must(LeaderElection::open("sqlite://" + dir / "other.db", "jobs", "b"));
+  const auto destroy = [&](std::optional<LeaderElection>& other) {
+    return [&, other = &other](Event, std::uint64_t) {
+      all.arrive_and_wait();
+      other->reset();
+      journal.add("done");
+    };
+  };
+  must(a->start(destroy(b)));
+  must(b->start(destroy(a)));
+  all.count_down();
+  CHECK(journal.await("done done") == "done done");
+}
+
+TEST_CASE_FIXTURE(Participants, "election: several threads call at once") {
+  auto a = open("a");
+  std::atomic<int> starts = 0;
+  std::vector<std::future<bool>> callers;
+  for (int i = 0; i < 4; ++i)
+    callers.push_back(std::async(std::launch::async, [&] {
+      if (a.start()) ++starts;
+      bool right = *a.wait_for_lock(patience) == a.token();
+      for (int round = 0; round < 20; ++round) right = right && *a.leader(patience) == "a";
+      return right;
+    }));
+  for (auto& caller : callers) CHECK(caller.get());
+  CHECK(starts == 1);
+}
+
+TEST_CASE_FIXTURE(Participants, "election: its threads block the program's signals") {
+  Journal journal;
+  auto a = open("a");
+  must(a.start([&](Event, std::uint64_t) {
+    sigset_t blocked;
+    ::pthread_sigmask(SIG_BLOCK, nullptr, &blocked);
+    journal.add(::sigismember(&blocked, SIGTERM) == 1 ? "blocked" : "open");
+  }));
+  CHECK(journal.await("blocked") == "blocked");
+  sigset_t own;
+  ::pthread_sigmask(SIG_BLOCK, nullptr, &own);
+  CHECK(::sigismember(&own, SIGTERM) == 0);
+}
+
+TEST_CASE_FIXTURE(Participants, "election: a file can name the store") {
+  std::ofstream(dir / "store.yml") << "sqlite: {path: " << dir / "store.db"
+                                   << "}\n";
+  auto a = must(LeaderElection::open(dir / "store.yml", "jobs", "a"));
+  must(a.start());
+  must(a.wait_for_lock(patience));
+  CHECK(must(open("b").leader(patience)) == "a");
+}
+
+TEST_CASE_FIXTURE(Participants, "election: mistakes get an error") {
+  const auto url = "sqlite://" + dir / "store.db";
+  const auto wrong = Code::invalid_argument;
+  CHECK(fails(LeaderElection::open("etcd3://127.0.0.1:" + std::to_string(free_port()), "jobs", "a"),
+              Code::unsupported,
+              "add spilo::etcd"));
+  CHECK(fails(LeaderElection::open("redis://x", "jobs", "a"), wrong, "the scheme must be"));
+  CHECK(fails(LeaderElection::open("", "jobs", "a"), Code::not_found, "nor a URL"));
+  CHECK(fails(LeaderElection::open(url, "a/b", "a"), wrong, "slash"));
+  CHECK(fails(LeaderElection::open(url, "jobs", ""), wrong, "needs a name"));
+  CHECK(fails(LeaderElection::open(url, "jobs", "a", -1s), wrong, "ttl"));
+
+  auto a = open("a");
+  CHECK(fails(a.wait_for_lock(patience), wrong, "start()"));
+  auto moved = std::move(a);
+  CHECK(fails(a.start(), Code::cancelled));  // NOLINT(bugprone-use-after-move)
+  CHECK(a.token() == 0);
+  must(moved.stop(patience));
+  CHECK(fails(moved.start(), Code::conflict));
+
+  std::ofstream(dir / "text") << std::string(4096, 'x');
+  auto away = must(LeaderElection::open("sqlite://" + dir / "text", "jobs", "a"));
+  must(away.start());
+  CHECK_FALSE(away.leader(1s));
+  CHECK(fails(away.wait_for_lock(0ms), Code::timed_out, "no lock: "));
+}

@@ -1,0 +1,55 @@
+// Tests which of a node's statuses change the role of an Agent.
+#include "../../libspilo/src/front/role.hpp"
+
+#include <doctest/doctest.h>
+
+using namespace spilo;
+
+namespace {
+
+// One status: `server` is "primary", "replica" or "down", and `role` is that of the member key.
+struct Step {
+  std::string server;
+  std::string role;
+  bool lock = false;
+  bool hands_over = false;
+  bool stopping = false;
+};
+
+std::string changes(Agent::Role role, const std::vector<Step>& steps) {
+  std::string out;
+  for (const auto& step : steps) {
+    PublicStatus status;
+    auto& node = status.node.emplace();
+    node.process = step.server == "down" ? NodeView::Process::stopped : NodeView::Process::running;
+    node.role = step.server == "primary" ? NodeView::Role::primary : NodeView::Role::replica;
+    status.role = step.role;
+    status.holds_lock = step.lock;
+    status.lock_valid_until = TimePoint::max();
+    status.hands_over = step.hands_over;
+    status.stopping = step.stopping;
+    const auto next = front::role_after(role, status, TimePoint{});
+    if (next != role) out += std::string(">") + to_text(next);
+    role = next;
+  }
+  return out;
+}
+
+}  // namespace
+
+TEST_CASE("role: the steps between two roles are no change") {
+  using enum Agent::Role;
+  const std::vector<Step> promotion = {
+      {"replica", "promoted", true}, {"replica", "replica", true}, {"primary", "primary", true}};
+  CHECK(changes(replica, promotion) == ">primary");
+  CHECK(changes(standby_leader, promotion) == ">primary");
+  CHECK(changes(none, {{"down", "uninitialized"}, {"primary", "uninitialized"}}).empty());
+  CHECK(changes(primary, {{"down", "demoted", true}, {"replica", "replica", true}}).empty());
+  CHECK(changes(primary, {{"primary", "demoted"}, {"primary", "primary", true}}).empty());
+  CHECK(changes(replica, {{"down", "replica"}, {"primary", "demoted"}}).empty());
+  CHECK(changes(primary, {{"down", "demoted", true, true}}) == ">replica");
+  CHECK(changes(primary, {{"down", "demoted"}, {"replica", "replica"}}) == ">replica");
+  CHECK(changes(primary, {{"down", "demoted", true}, {"replica", "standby_leader", true}}) ==
+        ">standby_leader");
+  CHECK(changes(primary, {{"down", "demoted", false, false, true}}) == ">none");
+}

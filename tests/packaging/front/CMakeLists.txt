@@ -1,0 +1,13 @@
+# One program of the front door, on SQLite. PART is `election` or `agent`. The arguments in FETCH tell FetchContent where the library is.
+cmake_minimum_required(VERSION 3.25)
+project(front LANGUAGES CXX)
+if(FETCH)
+  include(FetchContent)
+  FetchContent_Declare(spilo ${FETCH})
+  FetchContent_MakeAvailable(spilo)
+else()
+  find_package(spilo REQUIRED COMPONENTS ${PART} sqlite)
+endif()
+add_executable(program ${PART}.cpp)
+target_link_libraries(program PRIVATE spilo::${PART} spilo::sqlite)
+install(TARGETS program)
