@@ -11,8 +11,8 @@
 #include <iostream>
 #include <iterator>
 
+#include "cli/render.hpp"
 #include "cli/schedule.hpp"
-#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -95,7 +95,7 @@ std::unique_ptr<Terminal> system_terminal() {
 }
 
 App::App(GlobalOptions options, Terminal& terminal)
-    : options_(std::move(options)), terminal_(terminal), clock_(io_.get_executor()) {}
+    : Caller(options.compat), options_(std::move(options)), terminal_(terminal) {}
 
 std::string App::ask(std::string_view question, std::optional<std::string> otherwise) {
   for (;;) {
@@ -151,25 +151,18 @@ std::string App::file_text(const std::string& name) {
   return text;
 }
 
-bool App::run_until(const std::function<bool()>& condition, TimePoint until) {
-  // run_one() waits until something happens. This timer ends the wait at `until` at the latest.
-  struct Timer {
-    static Async<void> run(Clock& clock, TimePoint at) {
-      co_await sleep_until(clock, at);
-      co_return Result<void>();
-    }
-  };
-  Pending<void> timer(io_, Timer::run(clock_, until));
-  while (!condition()) {
-    if (timer.done()) return condition();
-    if (io_.stopped()) io_.restart();
-    io_.run_one();
-  }
-  return true;
+void App::phase(const Decision& decision, WallTime start) {
+  say(phase_line(decision, start));
+}
+
+Exit App::tell(const Report& report) {
+  if (!report.text.empty()) say(report.text);
+  if (!report.advice.empty()) note(report.advice);
+  return report.code;
 }
 
 std::string App::stamp() const {
-  return local_time(clock_.wall_now());
+  return local_time(clock().wall_now());
 }
 
 }  // namespace spilo::cli

@@ -1,10 +1,7 @@
-// What every command of spiloctl uses: the global options, a terminal, a clock, and functions that
-// wait for operations of libspilo. A process has one App and uses it in one thread.
+// What every command of spiloctl uses: the global options, a terminal and an event loop. A
+// process has one App and uses it in one thread.
 #pragma once
 
-#include <boost/asio/io_context.hpp>
-#include <exception>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -14,10 +11,8 @@
 
 #include "cli/exit.hpp"
 #include "cli/interrupt.hpp"
-#include "spilo/ports/async.hpp"
-#include "spilo/runtime/call_set.hpp"
-#include "spilo/runtime/system_clock.hpp"
-#include "spilo/runtime/with_deadline.hpp"
+#include "control/caller.hpp"
+#include "control/settings.hpp"
 
 namespace spilo::cli {
 
@@ -46,61 +41,22 @@ class Terminal {
 };
 std::unique_ptr<Terminal> system_terminal();
 
-// A running operation. The destructor cancels it and waits until it has ended.
-template <class T>
-class Pending {
- public:
-  Pending(boost::asio::io_context& io, Async<T> operation)
-      : io_(io),
-        call_(std::make_shared<CallSet>(
-            io.get_executor(),
-            [this](std::exception_ptr failure) { failure_ = failure; },
-            nullptr)) {
-    call_->start(spilo::detail::keep(std::move(operation), result_));
-  }
-  Pending(const Pending&) = delete;
-  Pending& operator=(const Pending&) = delete;
-  ~Pending() {
-    if (done()) return;
-    cancel();
-    while (!done()) step();
-  }
-
-  bool done() const noexcept { return call_->idle(); }
-  void cancel() { call_->cancel_all(); }
-  Result<T> get() {
-    while (!done()) step();
-    if (failure_) std::rethrow_exception(failure_);
-    return std::move(*result_);
-  }
-
- private:
-  void step() {
-    if (io_.stopped()) io_.restart();
-    if (io_.run_one() == 0 && !done())
-      end_after_bug("an operation can't complete, because it waits for no event");
-  }
-
-  boost::asio::io_context& io_;
-  std::shared_ptr<CallSet> call_;
-  std::optional<Result<T>> result_;
-  std::exception_ptr failure_;
-};
-
-class App {
+class App final : public Caller {
  public:
   App(GlobalOptions options, Terminal& terminal);
 
   const GlobalOptions& options() const noexcept { return options_; }
   Terminal& terminal() noexcept { return terminal_; }
-  boost::asio::io_context& io() noexcept { return io_; }
-  SystemClock& clock() noexcept { return clock_; }
-  TimePoint in(Duration time) const noexcept { return clock_.now() + time; }
 
   // say() prints a line to standard output, note() to standard error.
-  void say(std::string_view line) { terminal_.out(std::string(line) + "\n"); }
-  void note(std::string_view line) { terminal_.err(std::string(line) + "\n"); }
+  void say(std::string_view line) override { terminal_.out(std::string(line) + "\n"); }
+  void note(std::string_view line) override { terminal_.err(std::string(line) + "\n"); }
+  void announce(std::string_view line) override { say(stamp() + " " + std::string(line)); }
+  void phase(const Decision& decision, WallTime start) override;
   void print(std::string_view text) { terminal_.out(text); }
+
+  // Prints the report, and returns its code.
+  Exit tell(const Report& report);
 
   // Asks until the user answers, and returns the answer. `otherwise` is the default: it is shown in
   // brackets, and an empty answer selects it. Without a default an empty answer is not accepted.
@@ -112,33 +68,15 @@ class App {
   // Returns the content of the file; "-" is standard input. Throws Stop if the file can't be read.
   std::string file_text(const std::string& name);
 
-  // Waits until the operation has ended. Other operations go on in the meantime.
-  template <class T>
-  Result<T> wait(Async<T> operation) {
-    Pending<T> pending(io_, std::move(operation));
-    return pending.get();
-  }
-  template <class T>
-  std::unique_ptr<Pending<T>> start(Async<T> operation) {
-    return std::make_unique<Pending<T>>(io_, std::move(operation));
-  }
-  // Runs the event loop until the condition holds, but not longer than `until`. Returns false if
-  // the condition does not hold by then.
-  bool run_until(const std::function<bool()>& condition, TimePoint until);
-
   // The current local time, as patronictl prints it before its messages: "2026-01-02 03:04:05".
   std::string stamp() const;
-
-  // The exit code if the REST API has refused a request. With --compat it is 0, as with patronictl.
-  Exit refused(Exit code = Exit::refused) const noexcept {
-    return options_.compat ? Exit::done : code;
-  }
 
  private:
   GlobalOptions options_;
   Terminal& terminal_;
-  boost::asio::io_context io_{1};
-  SystemClock clock_;
 };
+
+// Finds the configuration file, and reads it. Throws Stop if the configuration has errors.
+Settings load_settings(const App& app);
 
 }  // namespace spilo::cli

@@ -10,9 +10,6 @@
 
 namespace spilo::cli {
 
-// Makes the JSON document that GET /cluster returns.
-json::Value cluster_document(const ClusterView& view, const Scope& scope);
-
 struct ListOptions {
   Format format = Format::pretty;
   bool extended = false;  // show the optional columns even when they are empty

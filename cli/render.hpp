@@ -8,6 +8,7 @@
 #include <string_view>
 #include <vector>
 
+#include "control/phases.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo::cli {
@@ -49,5 +50,9 @@ std::int64_t lag_in_mb(std::int64_t bytes) noexcept;
 
 // Converts "sync_standby" to "Sync Standby".
 std::string title_case(std::string_view snake);
+
+// Formats one line: "  0.012 s  n1        checkpoint      sentence". The first column is the time
+// since `start`.
+std::string phase_line(const control::Decision& decision, WallTime start);
 
 }  // namespace spilo::cli

@@ -49,6 +49,9 @@ spilo_component(election FILES front/leader_election.cpp PRIVATE spilo_front)
 foreach(target IN ITEMS spilo_member spilo_agent)
   target_compile_definitions(${target} PRIVATE SPILO_BUILDS_LIBRARY)  # see guard/place.hpp
 endforeach()
+# spilo_control, an operator's commands. Its headers are not installed: spiloctl and spilo_client use them.
+spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
+target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
 
 # The guard program must still work when the machine has no free memory. So it is small and static, and does not use the C++ library. It is never
 # built with sanitizers, because their runtime allocates memory.

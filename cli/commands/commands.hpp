@@ -6,8 +6,8 @@
 #include <vector>
 
 #include "cli/app.hpp"
-#include "cli/cluster.hpp"
 #include "cli/render.hpp"
+#include "control/cluster.hpp"
 #include "spilo/model/cluster_view.hpp"
 
 namespace spilo::cli {
@@ -92,6 +92,10 @@ Exit completion(App& app, const VerbOptions& options);
 // In most commands the first positional argument is the cluster, and the others are its members.
 std::string cluster_word(const VerbOptions& options);
 std::vector<std::string> member_words(const VerbOptions& options);
+
+// Throws Stop with a usage error unless `role` is leader, primary, standby-leader, replica,
+// standby, any or empty.
+void require_role(const std::string& role);
 
 // Prints the table of the command `list`.
 void show_members(App& app, Cluster& cluster, Picture picture);

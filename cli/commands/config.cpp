@@ -1,20 +1,17 @@
 // The commands show-config and edit-config, for the cluster's configuration.
 #include <fmt/format.h>
 
-#include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/edit_file.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/yaml_text.hpp"
+#include "control/cluster.hpp"
+#include "control/patch_config.hpp"
 #include "spilo/config/edit.hpp"
 #include "spilo/config/yaml.hpp"
-#include "spilo/model/keys.hpp"
-#include "spilo/runtime/operations.hpp"
 
 namespace spilo::cli {
 namespace {
-
-using namespace std::chrono_literals;
 
 json::Value yaml_or_stop(const std::string& text, const std::string& source) {
   auto parsed = config::parse_yaml(text);
@@ -36,28 +33,10 @@ json::Value yaml_or_stop(const std::string& text, const std::string& source) {
   return std::move(parsed->value);
 }
 
-// Reports all violations at once, so that the user can correct them together.
-void require_valid(const json::Value& before, const json::Value& after) {
-  const auto violations = violations_of_change(before, after);
-  if (violations.empty()) return;
-  std::string text = "The configuration was not changed, because it would be wrong:";
-  for (const auto& violation : violations)
-    text += fmt::format("\n  {}: {}", violation.path, violation.message);
-  throw Stop(Exit::error, text);
-}
-
-bool is_standby_cluster(const json::Value& document) {
-  const auto config = parse_dynamic_config(document);
-  return config && config->standby_cluster;
-}
-
-void require_room(Cluster& cluster, const json::Value& document) {
-  if (const auto problem = config_size_problem(document, cluster.store().store()); !problem.empty())
-    throw Stop(Exit::error, "The configuration was not changed, because it would be " + problem);
-}
-
-json::Value edited(Cluster& cluster, const VerbOptions& options, const json::Value& before) {
-  auto& app = cluster.app();
+json::Value edited(App& app,
+                   Cluster& cluster,
+                   const VerbOptions& options,
+                   const json::Value& before) {
   json::Value after = before;
   if (!options.replace_file.empty())
     after = yaml_or_stop(app.file_text(options.replace_file), options.replace_file);
@@ -102,7 +81,7 @@ Exit edit_config(App& app, const VerbOptions& options) {
   const json::Value before = options.replace_file.empty() || picture.view.config
                                  ? require_config(cluster, picture)
                                  : json::Value::object();
-  const json::Value after = edited(cluster, options, before);
+  const json::Value after = edited(app, cluster, options, before);
   require_room(cluster, after);
   const std::string change = config::unified_diff(yaml_text(before), yaml_text(after));
   if (change.empty()) {
@@ -112,12 +91,7 @@ Exit edit_config(App& app, const VerbOptions& options) {
   if (!options.quiet) app.print(change);
   // If the whole document is replaced, check all of it, not only what has changed.
   require_valid(options.replace_file.empty() ? before : json::Value::object(), after);
-  for (const auto& adjusted : adjustments_of_change(before, after))
-    app.note(fmt::format("Warning: {}: {}", adjusted.path, adjusted.message));
-  if (is_standby_cluster(before) && !is_standby_cluster(after))
-    app.note(
-        "Warning: this change promotes the standby cluster. If the other site still has a primary, "
-        "both sites will accept writes.");
+  for (const auto& warning : warnings_of_change(before, after)) app.note("Warning: " + warning);
   const bool from_stdin = options.apply_file == "-" || options.replace_file == "-";
   if (from_stdin && !options.force) {
     app.say("Use --force option to apply changes");
@@ -128,20 +102,7 @@ Exit edit_config(App& app, const VerbOptions& options) {
     return Exit::done;
   }
   const InterruptNotice notice(change_was_sent, app.options().compat);
-  const auto written = app.wait(cluster.store().write(
-      keys::config, json::dump(after), picture.view.config_version, std::nullopt, app.in(10s)));
-  if (written.has_error() && written.error().is(errc::conflict))
-    throw Stop(Exit::error, "Config modification aborted due to concurrent changes");
-  if (written.has_error())
-    throw Stop(
-        is_certain(written.error()) ? Exit::error : Exit::unknown,
-        fmt::format(
-            "The configuration could not be written to {}: {}{}",
-            cluster.where(),
-            written.error().text(),
-            is_certain(written.error())
-                ? ""
-                : "\nThe change may still have been written: check with `spiloctl show-config`."));
+  replace_config(cluster, picture, after);
   app.say("Configuration changed");
   return Exit::done;
 }

@@ -5,9 +5,9 @@
 #include <array>
 #include <optional>
 
-#include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
+#include "control/cluster.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/pg/connection.hpp"
 
@@ -107,12 +107,12 @@ struct Asked {
   Table table;
   Exit code = Exit::done;
 };
-Asked ask(Cluster& cluster,
+Asked ask(App& app,
+          Cluster& cluster,
           const VerbOptions& options,
           const std::string& sql,
           const std::string& password,
           std::optional<InterruptNotice>& notice) {
-  auto& app = cluster.app();
   const Picture picture = cluster.load();
   if (!app.options().compat) require_members(cluster, picture.view);  // the name may be wrong
   std::string reasons;
@@ -155,7 +155,7 @@ Exit query(App& app, const VerbOptions& options) {
   Cluster cluster(app, load_settings(app), cluster_word(options));
   for (;;) {
     std::optional<InterruptNotice> notice;  // exists until the answer is printed
-    auto asked = ask(cluster, options, sql, password, notice);
+    auto asked = ask(app, cluster, options, sql, password, notice);
     asked.table.delimiter = options.delimiter;
     app.print(render(asked.table, format_of(options)));
     if (!options.watch) return asked.code == Exit::done ? Exit::done : app.refused(asked.code);

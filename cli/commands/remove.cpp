@@ -1,9 +1,9 @@
 // The command `remove`: deletes everything that the store has about a cluster.
 #include <fmt/format.h>
 
-#include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
+#include "control/cluster.hpp"
 
 namespace spilo::cli {
 

@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <map>
 
-#include "cli/cluster.hpp"
 #include "cli/cluster_table.hpp"
 #include "cli/commands/commands.hpp"
-#include "cli/member_word.hpp"
-#include "cli/overview.hpp"
+#include "control/cluster.hpp"
+#include "control/member_word.hpp"
+#include "control/overview.hpp"
 #include "spilo/ha/machine.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"

@@ -5,12 +5,12 @@
 #include <algorithm>
 #include <ctime>
 
-#include "cli/cluster.hpp"
 #include "cli/commands/commands.hpp"
-#include "cli/overview.hpp"
-#include "cli/phase_watch.hpp"
 #include "cli/schedule.hpp"
 #include "cli/yaml_text.hpp"
+#include "control/cluster.hpp"
+#include "control/overview.hpp"
+#include "control/phase_watch.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::cli {

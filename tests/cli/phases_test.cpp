@@ -1,13 +1,15 @@
-#include "cli/phases.hpp"
+#include "control/phases.hpp"
 
 #include <doctest/doctest.h>
 
 #include <algorithm>
 
+#include "cli/render.hpp"
 #include "spilo/ha/machine.hpp"
 
 using namespace spilo;
 using namespace spilo::cli;
+using namespace spilo::control;
 
 namespace {
 

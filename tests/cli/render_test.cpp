@@ -4,12 +4,14 @@
 
 #include <doctest/doctest.h>
 
-#include "cli/cluster.hpp"
 #include "cli/cluster_table.hpp"
+#include "control/cluster.hpp"
+#include "control/cluster_document.hpp"
 #include "spilo/model/codec.hpp"
 
 using namespace spilo;
 using namespace spilo::cli;
+using namespace spilo::control;
 
 namespace {
 
