@@ -52,6 +52,7 @@ endforeach()
 # spilo_control, an operator's commands. Its headers are not installed: spiloctl and spilo_client use them.
 spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
 target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
+spilo_component(client FILES front/client.cpp front/client_open.cpp front/client_state.cpp front/client_watch.cpp PRIVATE spilo_control spilo_front)
 
 # The guard program must still work when the machine has no free memory. So it is small and static, and does not use the C++ library. It is never
 # built with sanitizers, because their runtime allocates memory.

@@ -97,7 +97,8 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
 
   HandoverRequest request;
   request.switchover = is_switchover;
-  if (options.timeout_s > 0) request.limit = from_seconds(options.timeout_s);
+  if (options.timeout_s > 0)
+    request.limit = std::chrono::ceil<std::chrono::seconds>(from_seconds(options.timeout_s));
   request.no_wait = options.no_wait;
   choose_leader(app, cluster, options, picture.view, request);
   choose_candidate(app, cluster, options, picture.view, request);
@@ -118,7 +119,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
     app.say(fmt::format("It took {:.3f} s.", in_seconds(outcome.took)));
   if (outcome.table) {
     // The outcome is known. It does not depend on whether the cluster can be shown.
-    const auto now = app.wait(cluster.read(app.in(10s)));
+    const auto now = app.wait(cluster.read(app.in(to_read_a_cluster)));
     if (now.has_value()) {
       show_members(app, cluster, *now);
     } else {

@@ -100,8 +100,7 @@ class Handover {
     const auto loop_wait =
         before_.view.config ? before_.view.config->timing.loop_wait : Timing{}.loop_wait;
     limit_ = std::chrono::ceil<std::chrono::seconds>(2 * std::max<Duration>(10s, loop_wait) + 10s);
-    if (request_.limit > Duration{})
-      limit_ = std::chrono::ceil<std::chrono::seconds>(request_.limit);
+    if (request_.limit > Duration{}) limit_ = request_.limit;
     until_ = caller_.in(limit_);
   }
 
@@ -327,7 +326,7 @@ class Handover {
       if (shows_phases_) phases_.report_new(1s);
       caller_.wait(cluster_.changed(seen, std::min(until_, caller_.in(1s)))).value();
     } while (caller_.clock().now() < until_);
-    return no_outcome(request_, limit_);
+    return no_outcome(request_, std::chrono::ceil<std::chrono::seconds>(limit_));
   }
 
   Caller& caller_;
@@ -337,7 +336,7 @@ class Handover {
   PhaseWatch phases_;
   bool shows_phases_ = false;
   bool accepted_ = false;
-  std::chrono::seconds limit_{};
+  Duration limit_{};
   TimePoint until_{};
 };
 

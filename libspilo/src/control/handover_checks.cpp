@@ -40,7 +40,7 @@ void require_leader_is(const Cluster& cluster, const ClusterView& view, const st
   if (name != current)
     throw Stop(Exit::error,
                fmt::format("Member {} is not the leader of cluster {}", name, cluster.name()),
-               fmt::format(": {} is.", current));
+               fmt::format(": {} is.", current.empty() ? "no member" : current));
 }
 
 std::vector<std::string> require_candidates(const ClusterView& view,

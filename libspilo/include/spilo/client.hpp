@@ -1,0 +1,213 @@
+/// \file
+/// Front door: shows and operates a cluster, as `spiloctl` does. Link `spilo::client` and the store
+/// that the cluster uses, for example `spilo::etcd`.
+///
+///     const auto client = spilo::Client::from_file("/etc/spilo/n1.yml");
+///     if (!client) return fail(client.error().message);
+///     const auto leader = client->switchover("n2");
+///     if (!leader) return fail(leader.error().message);
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "spilo/expected.hpp"
+
+namespace spilo {
+
+/// How a Client proves its identity to one kind of server, and which servers it trusts. Leave empty
+/// what is not needed. The files are in PEM format.
+struct Access {
+  std::string user = {};          ///< The name that belongs to `password`.
+  std::string password = {};      ///< For Consul: the ACL token, without a user.
+  std::string ca_file = {};       ///< The authorities to trust. Empty: those of the system.
+  std::string cert_file = {};     ///< The client's certificate.
+  std::string key_file = {};      ///< The key of that certificate.
+  std::string key_password = {};  ///< The password of that key.
+};
+
+/// What Client::from_url() needs beyond the URL.
+struct ClientOptions {
+  /// For the REST interfaces of the members. Each member publishes whether it uses TLS.
+  Access members = {};
+  /// For etcd, Consul or ZooKeeper (scheme `digest`). The other stores refuse it.
+  Access store = {};
+  /// Connect to etcd or Consul with TLS. Each file in `store` implies this.
+  bool store_tls = false;
+};
+
+/// A step of a switchover or a failover, as a member has recorded it.
+struct HandoverPhase {
+  std::string member;    ///< The member that has made the step.
+  std::string name;      ///< Such as "handing over". A later release can have other phases.
+  std::string sentence;  ///< What the member does, and why.
+  std::chrono::milliseconds after{};  ///< The time since the first phase, by the members' clocks.
+};
+
+/// Options of Client::switchover() and Client::failover().
+struct HandoverOptions {
+  /// Do nothing unless this member leads. Set it if you repeat a call. Empty: any leader.
+  std::string leader = {};
+  /// Fail over although Client::risks() knows of commits that would be lost.
+  bool accept_loss = false;
+  /// Gets each phase, on the calling thread, before the call returns. Its time counts towards
+  /// `limit`. An exception from it ends the call, but the cluster completes the handover.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// The call can take five seconds more, to find out what became of its request.
+  TimeLimit limit = std::chrono::seconds(30);
+};
+
+/// A client of one cluster.
+///
+/// **Threads.** Any number of threads can use a client at the same time, and so can its callbacks.
+/// A call blocks only its own thread. It opens its own connections and closes them at its end, so
+/// follow a cluster with watch() rather than with frequent calls.
+///
+/// **Lifetime.** A client holds only settings, and is cheap to copy. Calls that have begun, and
+/// watches, go on after the client is destroyed.
+///
+/// **Failures.** After Code::ambiguous a change may have been made or may still be made, and after
+/// Code::command_failed it has begun: read the state before you try again. After any other code
+/// nothing was changed. Code::conflict means that the state of the cluster does not allow the call.
+/// A store that is away gives Code::unavailable or Code::timed_out, and a store that knows no such
+/// cluster gives Code::not_found.
+class Client {
+ public:
+  /// The part that a member has in the cluster. The numbers do not change.
+  enum class Role {
+    replica,         ///< Commits do not wait for this member.
+    leader,          ///< It holds the lock. It accepts writes once its promotion is complete.
+    standby_leader,  ///< It holds the lock of a standby cluster, and accepts no writes.
+    sync_standby,    ///< Commits wait for this member.
+    quorum_standby,  ///< Commits wait for some of the members with this role.
+  };
+
+  /// A member, as it has last described itself in the store.
+  struct Member {
+    std::string name;              ///< Unique in the cluster.
+    Role role = Role::replica;     ///< Its part in the cluster.
+    std::string state;             ///< Of PostgreSQL: "running", "streaming", "stopped", …
+    std::string host;              ///< The address of PostgreSQL. Empty: unknown.
+    int port = 0;                  ///< The port of PostgreSQL. 0: unknown.
+    std::string api_url;           ///< The address of its REST interface.
+    std::int64_t timeline = 0;     ///< 0: unknown.
+    std::int64_t lag = -1;         ///< The bytes of WAL that it lacks. -1: unknown, or the primary.
+    bool pending_restart = false;  ///< A changed parameter takes effect only after restart().
+    /// Compares all fields.
+    bool operator==(const Member&) const = default;
+  };
+
+  /// The cluster at one moment.
+  struct State {
+    std::string leader;           ///< The name of the member that holds the lock. Empty: none.
+    bool paused = false;          ///< See pause().
+    std::vector<Member> members;  ///< In the order of their names.
+    /// Compares all fields.
+    bool operator==(const State&) const = default;
+  };
+
+  /// What the cluster is known to lose if a candidate becomes the leader.
+  struct Risks {
+    /// A sentence about the commits that a failover would lose. Empty: no loss is known. Without a
+    /// synchronous mode this is no promise: a failed primary may have had later commits.
+    std::string commits;
+    /// A sentence for each logical slot that the candidate lacks. A switchover loses these, too.
+    std::vector<std::string> slots;
+  };
+
+  /// Keeps the callback of watch() running. It can be moved, also to another thread.
+  class Watch {
+   public:
+    /// Watches nothing. Assign this to end a watch early.
+    Watch() noexcept;
+    /// Takes over the other watch, which then watches nothing.
+    Watch(Watch&& other) noexcept;
+    /// Ends this watch as the destructor does, and takes over the other one.
+    Watch& operator=(Watch&& other) noexcept;
+    /// Ends the watch, and waits until a running callback has returned: hold no mutex that the
+    /// callback needs. The callback itself may destroy its watch, and then runs to its end.
+    ~Watch();
+
+   private:
+    friend class Client;
+    struct Impl;
+    std::unique_ptr<Impl> impl_;
+  };
+
+  /// The default limit of a call that only reads.
+  static constexpr TimeLimit to_read = std::chrono::seconds(10);
+  /// The default limit of a call that changes the configuration.
+  static constexpr TimeLimit to_change = std::chrono::seconds(30);
+
+  /// Reads the file of a node or of `spiloctl`, and the variables `SPILO_*` and `PATRONI_*`. They
+  /// have the store, the passwords and the certificates. Does not connect yet.
+  /// \param path The file, or a directory of files.
+  /// \param cluster The name of the cluster. Empty: `scope` of the file.
+  static Expected<Client> from_file(const std::string& path, const std::string& cluster = {});
+  /// Makes a client without a file, and ignores those variables. Does not connect yet.
+  /// \param url As for `spiloctl -d`: "etcd3://10.0.0.1:2379/namespace", "sqlite:///path/to/file".
+  /// \param cluster The name of the cluster.
+  /// \param options Passwords and certificates.
+  static Expected<Client> from_url(const std::string& url,
+                                   const std::string& cluster,
+                                   const ClientOptions& options = {});
+
+  /// @{
+  /// A move copies, so a client is never empty.
+  Client(const Client&) = default;
+  Client& operator=(const Client&) = default;
+  /// @}
+
+  /// Reads the cluster from the store.
+  Expected<State> state(TimeLimit limit = to_read) const;
+  /// The members of state().
+  Expected<std::vector<Member>> members(TimeLimit limit = to_read) const;
+  /// The member that holds the lock, with its address. Code::not_found: no member leads.
+  Expected<Member> leader(TimeLimit limit = to_read) const;
+
+  /// Calls `on_change` with the present state, and then after each change. A change of only `lag`
+  /// does not count, and a state that lasts only a moment can be left out. If the store can't be
+  /// read, the callback gets one failure, and the state as soon as the store answers again.
+  ///
+  /// The calls come one at a time on a thread of the watch, perhaps before watch() has returned. An
+  /// exception from the callback ends the process.
+  Expected<Watch> watch(std::function<void(const Expected<State>&)> on_change) const;
+
+  /// Asks the members what would be lost if `candidate` became the leader now.
+  Expected<Risks> risks(const std::string& candidate, TimeLimit limit = to_read) const;
+  /// Moves the lock from a healthy leader to `candidate`, or to the best member if `candidate` is
+  /// empty. Returns the name of the new leader when it accepts writes.
+  Expected<std::string> switchover(const std::string& candidate = {},
+                                   const HandoverOptions& options = {}) const;
+  /// Makes `candidate` the leader, even if the cluster has none. Returns its name when it accepts
+  /// writes. Code::conflict if commits are at risk, unless HandoverOptions::accept_loss is set.
+  Expected<std::string> failover(const std::string& candidate,
+                                 const HandoverOptions& options = {}) const;
+
+  /// Restarts the PostgreSQL server of a member, and waits until it runs again.
+  Expected<void> restart(const std::string& member,
+                         TimeLimit limit = std::chrono::minutes(5)) const;
+
+  /// Turns automatic failover off, and waits until all members have confirmed this. The cluster may
+  /// be paused already. Code::ambiguous names the members that have not confirmed in time.
+  Expected<void> pause(TimeLimit limit = to_change) const;
+  /// Ends the pause, and waits as pause() does.
+  Expected<void> resume(TimeLimit limit = to_change) const;
+
+  /// The configuration of the cluster as a JSON object.
+  Expected<std::string> config(TimeLimit limit = to_read) const;
+  /// Merges a JSON object into the configuration; `null` removes a key. Returns warnings, for
+  /// example about a value that the nodes adjust. Code::invalid_argument names each wrong setting.
+  Expected<std::vector<std::string>> patch_config(const std::string& patch,
+                                                  TimeLimit limit = to_change) const;
+
+ private:
+  struct Impl;
+  explicit Client(std::shared_ptr<const Impl> impl) : impl_(std::move(impl)) {}
+  std::shared_ptr<const Impl> impl_;
+};
+
+}  // namespace spilo

@@ -1,0 +1,87 @@
+// Makes a spilo::Client from a file or a URL.
+#include "client_impl.hpp"
+#include "environment.hpp"
+
+namespace spilo {
+namespace {
+
+template <class Tls>
+void set_files(Tls& tls, const Access& access) {
+  tls.ca_file = access.ca_file;
+  tls.cert_file = access.cert_file;
+  tls.key_file = access.key_file;
+  tls.key_password = access.key_password;
+}
+
+// config::parse_store_url() knows only plain connections.
+void use_https(std::vector<std::string>& urls) {
+  for (auto& url : urls)
+    if (url.starts_with("http://")) url.insert(4, "s");
+}
+
+Expected<void> set_store_access(config::StoreOptions& store, const ClientOptions& options) {
+  const auto& access = options.store;
+  const bool tls = options.store_tls || !access.ca_file.empty() || !access.cert_file.empty() ||
+                   !access.key_file.empty();
+  if (!tls && access.user.empty() && access.password.empty()) return {};
+  if (auto* etcd = std::get_if<config::EtcdSection>(&store.section)) {
+    if (access.user.empty() && !access.password.empty())
+      return Failure{Code::invalid_argument, "a password for etcd needs a user"};
+    etcd->username = access.user;
+    etcd->password = access.password;
+    set_files(etcd->tls, access);
+    if (tls) use_https(etcd->endpoints);
+  } else if (auto* consul = std::get_if<config::ConsulSection>(&store.section)) {
+    if (!access.user.empty())
+      return Failure{Code::invalid_argument, "Consul has no users; give a token as the password"};
+    consul->token = access.password;
+    set_files(consul->tls, access);
+    if (tls) use_https(consul->servers);
+  } else if (auto* zookeeper = std::get_if<config::ZookeeperSection>(&store.section)) {
+    if (!access.user.empty() || !access.password.empty())
+      zookeeper->auth_data =
+          json::Value::object().set("digest", access.user + ":" + access.password);
+    zookeeper->use_ssl = tls;
+  } else {
+    return Failure{Code::invalid_argument,
+                   "this store takes no password or certificate from ClientOptions; leave `store` "
+                   "empty, or use Client::from_file()"};
+  }
+  return {};
+}
+
+Expected<control::Settings> client_settings(const control::Sources& sources,
+                                            const config::Environment& variables,
+                                            const std::string& cluster) try {
+  if (sources.file.empty() && sources.store_url.empty())
+    return Failure{Code::invalid_argument, "a client needs a file or the URL of a store"};
+  auto settings = control::read_settings(sources, variables);
+  if (!cluster.empty()) settings.store.scope = Scope(cluster);
+  if (settings.store.scope.empty())
+    return Failure{Code::invalid_argument, "the cluster has no name; give it as `cluster`"};
+  return settings;
+} catch (const control::Stop& stop) {
+  return front::failure_of(stop);
+}
+
+}  // namespace
+
+Expected<Client> Client::from_file(const std::string& path, const std::string& cluster) {
+  auto settings = client_settings({.file = path}, front::environment(), cluster);
+  if (!settings) return settings.error();
+  return Client(std::make_shared<Impl>(Impl{std::move(*settings)}));
+}
+
+Expected<Client> Client::from_url(const std::string& url,
+                                  const std::string& cluster,
+                                  const ClientOptions& options) {
+  auto settings = client_settings({.store_url = url}, {}, cluster);
+  if (!settings) return settings.error();
+  if (const auto set = set_store_access(settings->store, options); !set) return set.error();
+  settings->user = options.members.user;
+  settings->password = options.members.password;
+  set_files(settings->tls, options.members);
+  return Client(std::make_shared<Impl>(Impl{std::move(*settings)}));
+}
+
+}  // namespace spilo

@@ -1,0 +1,70 @@
+// Turns the values of spilo::control into those of spilo::Client.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "client_impl.hpp"
+#include "control/cluster_document.hpp"
+
+namespace spilo::front {
+namespace {
+
+Client::Role client_role(std::string_view role) {
+  if (role == "leader") return Client::Role::leader;
+  if (role == "standby_leader") return Client::Role::standby_leader;
+  if (role == "sync_standby") return Client::Role::sync_standby;
+  if (role == "quorum_standby") return Client::Role::quorum_standby;
+  return Client::Role::replica;
+}
+
+Client::Member client_member(const json::Value& row) {
+  return {.name = row.get_string("name"),
+          .role = client_role(row.get_string("role")),
+          .state = row.get_string("state"),
+          .host = row.get_string("host"),
+          .port = static_cast<int>(row.get_int("port").value_or(0)),
+          .api_url = row.get_string("api_url"),
+          .timeline = row.get_int("timeline").value_or(0),
+          .lag = row.get_int("lag").value_or(-1),
+          .pending_restart = row.get_bool("pending_restart")};
+}
+
+Code code_of(control::Exit exit, std::optional<errc> cause) {
+  if (exit == control::Exit::unknown) return Code::ambiguous;
+  if (exit == control::Exit::failed) return Code::command_failed;
+  if (exit == control::Exit::usage) return Code::invalid_argument;
+  // Nothing was changed, so only a read has lost its answer.
+  if (cause == errc::ambiguous) return Code::unavailable;
+  return static_cast<Code>(cause.value_or(errc::conflict));
+}
+
+}  // namespace
+
+Failure failure_of(const control::Report& report) {
+  return {code_of(report.code, report.cause), report.text};
+}
+
+Failure failure_of(const control::Stop& stop) {
+  return {code_of(stop.code(), stop.cause()), stop.message() + stop.advice()};
+}
+
+Expected<Client::State> state_of(const ClusterView& view,
+                                 const Scope& cluster,
+                                 const std::string& where) {
+  const auto document = control::cluster_document(view, cluster);
+  Client::State out;
+  out.leader = control::holder(view);
+  out.paused = document.get_bool("pause");
+  for (const auto& row : *document.find("members")->as_array())
+    out.members.push_back(client_member(row));
+  std::ranges::sort(out.members, {}, &Client::Member::name);
+  if (out.members.empty() && !view.initialize && view.config_version == dcs::Version{})
+    return Failure{Code::not_found,
+                   fmt::format("{} has no cluster {}: check the name and the namespace, or start "
+                               "its first node",
+                               where,
+                               cluster.str())};
+  return out;
+}
+
+}  // namespace spilo::front
