@@ -13,6 +13,7 @@
 #include "control/maintenance.hpp"
 #include "control/patch_config.hpp"
 #include "control/restart.hpp"
+#include "worker.hpp"
 
 namespace spilo {
 namespace {
@@ -24,9 +25,7 @@ constexpr Duration to_settle_a_handover = std::chrono::seconds(5);
 class ClientCall final : public control::Caller {
  public:
   ClientCall(const control::Settings& settings, TimeLimit limit)
-      : Caller(false),
-        deadline(in(from_seconds(std::chrono::duration<double>(limit).count()))),
-        cluster(*this, settings, {}) {
+      : Caller(false), deadline(in(front::span_of(limit))), cluster(*this, settings, {}) {
     end_at(deadline);
     picture = cluster.require(wait(cluster.read(deadline)));
   }
@@ -67,7 +66,7 @@ std::invoke_result_t<Work, ClientCall&> call_cluster(control::Settings settings,
   try {
     call.emplace(settings, limit);
   } catch (const std::runtime_error& error) {
-    return Failure{Code::unavailable, fmt::format("no event loop can be made: {}", error.what())};
+    return front::no_resources(error);
   }
   auto state = front::state_of(call->picture.view, settings.store.scope, call->cluster.where());
   if (!state) return state.error();

@@ -36,6 +36,7 @@ struct Client::Watch::Impl {
   using OnChange = std::function<void(const Expected<State>&)>;
 
   ~Impl() {
+    callbacks.mute();
     ending = true;
     worker.close();
     callbacks.close();
@@ -51,7 +52,7 @@ struct Client::Watch::Impl {
   void report(const Result<ClusterView>& view) {
     auto now = view.has_value() ? front::state_of(*view, cluster, opened.description)
                                 : failure_of_read(view.error().in(opened.description));
-    if (ending || (reported && !is_news(*reported, now))) return;
+    if (reported && !is_news(*reported, now)) return;
     reported = now;
     callbacks.post([callback = on_change, state = std::move(now)] { (*callback)(state); });
   }
@@ -92,7 +93,7 @@ Expected<Client::Watch> Client::watch(std::function<void(const Expected<State>&)
   try {
     out.impl_ = std::make_unique<Watch::Impl>();
   } catch (const std::runtime_error& error) {
-    return Failure{Code::unavailable, std::string("no thread can be started: ") + error.what()};
+    return front::no_resources(error);
   }
   auto& watch = *out.impl_;
   StoreRequest request;
