@@ -1,7 +1,6 @@
 #include "control/live_roles.hpp"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 
@@ -14,18 +13,8 @@ using namespace std::chrono_literals;
 
 namespace {
 
-bool runs_as(const LiveRole& member, std::string_view role) {
-  const auto own = member.status.get_string("role");
-  return member.status.get_string("state") == "running" &&
-         (own == "master" ? "primary" : own) == role;
-}
-
 std::string writes_at(const LiveRole& primary, const ClusterView& view) {
   const auto* own = primary.status.find("spilo");
-  for (const char* key : {"sync_problem", "disk_problem"})
-    if (own != nullptr && own->find(key) != nullptr)
-      return fmt::format(
-          "{} is the primary, but its commits may wait: {}", primary.name, own->get_string(key));
   auto out = fmt::format("Writes go on: {} is the primary.", primary.name);
   if (!view.config || view.config->pause) return out;
   if (view.config->failsafe_mode)
@@ -72,24 +61,15 @@ void update_roles(json::Value& document, const std::vector<LiveRole>& live) {
 }
 
 std::string state_of_writes(const ClusterView& view, const std::vector<LiveRole>& live) {
-  for (const auto& member : live) {
-    if (member.leads && runs_as(member, "primary")) return writes_at(member, view);
-    if (member.leads && runs_as(member, "standby_leader"))
-      return fmt::format("{} leads this standby cluster, which accepts no writes.", member.name);
-  }
-  std::vector<std::string> doubts;
-  // A node that has never read the store knows neither the configuration nor the other members.
-  if (!view.config) doubts.emplace_back("the node does not know the other members");
-  for (const auto& member : live) {
-    if (member.status.is_null())
-      doubts.push_back(member.name + " does not answer");
-    else if (member.status.get_string("state") == "unknown")
-      doubts.push_back(fmt::format("the server of {} does not answer its agent", member.name));
-    else if (runs_as(member, "primary"))
-      doubts.push_back(member.name + " runs as a primary without the lock");
-  }
-  if (doubts.empty()) return "Writes have stopped: no member runs as a primary.";
-  return fmt::format("It is unknown whether writes go on: {}.", fmt::join(doubts, "; "));
+  const auto [state, leader, detail] = judge_writes(view, live);
+  using enum Writes::State;
+  if (state == go_on) return writes_at(*leader, view);
+  if (state == may_wait)
+    return fmt::format("{} is the primary, but its commits may wait: {}", leader->name, detail);
+  if (state == standby)
+    return fmt::format("{} leads this standby cluster, which accepts no writes.", leader->name);
+  if (state == stopped) return "Writes have stopped: no member runs as a primary.";
+  return fmt::format("It is unknown whether writes go on: {}.", detail);
 }
 
 }  // namespace spilo::control

@@ -6,14 +6,9 @@
 #include <vector>
 
 #include "control/cluster.hpp"
+#include "control/writes.hpp"
 
 namespace spilo::control {
-
-struct LiveRole {
-  std::string name;
-  bool leads = false;  // it holds the lock, or leads on the promises of the other members
-  json::Value status;  // as GET /patroni answers; null: the member does not answer
-};
 
 // Asks all members at once, and waits only briefly.
 std::vector<LiveRole> ask_live_roles(Cluster& cluster, const ClusterView& view);
