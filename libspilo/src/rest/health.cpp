@@ -21,17 +21,6 @@ std::int64_t lag_limit(const Target& target, std::int64_t otherwise) {
   return parse_bytes(json::Value(*text)).value_or(unlimited);
 }
 
-Lsn told_by_upstream(const PublicStatus& status) noexcept {
-  return status.node ? status.node->upstream_end : Lsn{};
-}
-
-// The highest WAL position that the primary is known to have written. It comes from the store or
-// from this server's upstream.
-Lsn leader_lsn(const PublicStatus& status) noexcept {
-  const Lsn optime = status.cluster ? status.cluster->status.optime : Lsn{};
-  return std::max(optime, told_by_upstream(status));
-}
-
 bool lags(Lsn leader, Lsn have, std::int64_t limit) noexcept {
   if (to_int(leader) <= to_int(have)) return false;
   const auto behind = to_int(leader) - to_int(have);

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <array>
+#include <limits>
 
+#include "forecast.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/rest/status_json.hpp"
 #include "status_facts.hpp"
@@ -203,6 +205,45 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
   page.gauge("patroni_is_paused", "1 if automatic failover is paused.", is_paused(status));
 }
 
+// The node judges only itself, because a scrape asks no other member.
+bool is_candidate(const PublicStatus& status, Instant at) {
+  if (!status.cluster || is_paused(status) || holds_lock(status, at)) return false;
+  std::vector<NodeName> running;
+  for (const auto& member : status.cluster->members)
+    if (member.state == "running") running.push_back(member.name);
+  const auto& self = status.identity.node;
+  return election_obstacle(*status.cluster, self, patroni_json(status, at), running).empty();
+}
+
+// Adds further facts that the rules in examples/prometheus need.
+void add_risks(Page& page, const PublicStatus& status, Instant at) {
+  page.gauge("spilo_failover_candidate",
+             "1 if this node could be elected if the leader failed now.",
+             is_candidate(status, at));
+  page.gauge("spilo_needs_operator",
+             "1 if the last decision of this node asks for an operator.",
+             status.needs_operator);
+  page.gauge("spilo_store_problem", "1 if the store does not answer.", !status.store_answers);
+  page.gauge("spilo_guard_problem",
+             "1 if the guard or a required watchdog does not work, so this node can't lead.",
+             status.watchdog_failed);
+  page.gauge("spilo_certificate_problem",
+             "1 if a certificate of the agent has expired, or expires soon.",
+             !status.identity.certificate_problem.empty());
+  if (!status.node) return;
+  const auto& node = *status.node;
+  if (server_answers(status) && node.role == NodeView::Role::replica)
+    page.gauge("spilo_replay_lag_bytes",
+               "WAL of the leader that this replica has not replayed.",
+               fmt::to_string(bytes_behind(leader_lsn(status), node.replayed)));
+  page.gauge(
+      "spilo_disk_low", "1 if the disk of the data or of the WAL is almost full.", node.disk_low);
+  if (node.wal_room != std::numeric_limits<std::uint64_t>::max())
+    page.gauge("spilo_wal_disk_free_bytes",
+               "Free space on the disk of the WAL.",
+               fmt::to_string(node.wal_room));
+}
+
 // Adds the ages of the last backup and of the last archived WAL, if the node has the setting
 // `postgresql.backup_status`. An unknown age is left out.
 void add_backup(Page& page, const PublicStatus& status, Instant at) {
@@ -230,6 +271,7 @@ std::string metrics_text(const PublicStatus& status, Instant at) {
              version_digits(status.identity.version));
   add_server(page, status);
   add_cluster(page, status, at);
+  add_risks(page, status, at);
   add_backup(page, status, at);
   page.sample("patroni_postgres_state",
               "State of PostgreSQL as a number, -1 if unknown.",

@@ -1,6 +1,7 @@
-// Values that several answers compute from the published status. Private to rest/.
+// Values that several answers compute from the published status. Private to rest/ and page/.
 #pragma once
 
+#include <algorithm>
 #include <string>
 #include <string_view>
 
@@ -45,6 +46,22 @@ inline std::string_view sync_role(const PublicStatus& status, const NodeName& na
   if (config == nullptr || !(config->synchronous_mode || config->quorum_mode)) return {};
   if (!status.cluster->sync.names(name)) return {};
   return config->quorum_mode ? "quorum_standby" : "sync_standby";
+}
+
+inline Lsn told_by_upstream(const PublicStatus& status) noexcept {
+  return status.node ? status.node->upstream_end : Lsn{};
+}
+
+// The highest WAL position that the primary is known to have written. It comes from the store or
+// from this server's upstream.
+inline Lsn leader_lsn(const PublicStatus& status) noexcept {
+  const Lsn optime = status.cluster ? status.cluster->status.optime : Lsn{};
+  return std::max(optime, told_by_upstream(status));
+}
+
+// How many bytes of the WAL up to `end` are missing at the position `have`.
+inline std::uint64_t bytes_behind(Lsn end, Lsn have) noexcept {
+  return end > have ? to_int(end) - to_int(have) : 0;
 }
 
 }  // namespace spilo::rest

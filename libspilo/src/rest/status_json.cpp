@@ -82,6 +82,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   out.set("version", SPILO_VERSION);
   out.set("rule", status.rule);
   out.set("summary", status.summary);
+  if (status.needs_operator) out.set("needs_operator", true);
   if (status.config_loaded) out.set("config_loaded", codec::dump_version(*status.config_loaded));
   if (status.hands_over) out.set("hands_over", true);
   if (!status.task.empty()) out.set("task", status.task);
@@ -117,8 +118,7 @@ void set_lag(json::Value& row, const char* lsn_key, const char* lag_key, Lsn lsn
     return;
   }
   row.set(lsn_key, to_text(lsn));
-  const auto behind = to_int(optime) > to_int(lsn) ? to_int(optime) - to_int(lsn) : 0;
-  row.set(lag_key, behind);
+  row.set(lag_key, bytes_behind(optime, lsn));
 }
 
 json::Value member_json(const PublicStatus& status, const Member& member) {

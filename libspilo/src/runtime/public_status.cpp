@@ -68,6 +68,8 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->config_loaded = loading ? dcs::Version{} : memory.config_applied;
   status->rule = decision.rule;
   status->summary = decision.summary;
+  status->needs_operator =
+      decision.needs_operator || decision.summary.find("`spiloctl ") != std::string::npos;
   status->stopping = facts.stop_requested;
   const auto& timing = ha::timing(identity, facts);
   const bool primary = facts.node && facts.node->accepts_writes();

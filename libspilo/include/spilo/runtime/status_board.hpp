@@ -75,6 +75,8 @@ struct PublicStatus {
   std::string sync_problem;
   std::string disk_problem;
   Ballot ballot{};
+  // `summary` describes a problem that only an operator can solve, or names a command for one.
+  bool needs_operator = false;
 };
 
 // Use it from one strand only.

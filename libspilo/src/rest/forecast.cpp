@@ -1,0 +1,70 @@
+#include "forecast.hpp"
+
+#include <algorithm>
+
+#include "spilo/model/codec.hpp"
+#include "status_facts.hpp"
+
+namespace spilo::rest {
+namespace {
+
+std::string obstacle_of_node(const json::Value& status, const PeerStatus& peer) {
+  if (status.is_null()) return "no answer";
+  if (!peer.reachable) return "server not running";
+  if (!peer.in_recovery) return "not a replica";
+  if (peer.nofailover) return "tagged nofailover";
+  if (peer.watchdog_failed) return "guard or watchdog fails";
+  if (status.find_path("spilo.store_problem") != nullptr) return "no store";
+  return {};
+}
+
+// In a synchronous mode the lag does not matter: the missing commits were never acknowledged.
+std::string obstacle_of_commits(const SyncState& sync,
+                                const PeerStatus& peer,
+                                const std::vector<NodeName>& running) {
+  if (sync.quorum > 0) {
+    const auto votes =
+        std::ranges::count_if(running, [&](const NodeName& name) { return sync.names(name); });
+    return votes > sync.quorum ? "" : "too few votes of the quorum";
+  }
+  if (!sync.names(peer.node) && !same_node(sync.leader, peer.node)) return "not synchronous";
+  return sync.means(peer.node, peer.home) ? "" : "data were replaced";
+}
+
+std::string obstacle_of_data(const ClusterView& view,
+                             const PeerStatus& peer,
+                             const std::vector<NodeName>& running) {
+  const auto config = view.config.value_or(DynamicConfig());
+  const bool standby = config.standby_cluster.has_value();
+  const bool synchronous = config.synchronous_mode && !view.sync.leader.empty() && !standby;
+  const auto* member = view.member(peer.node);
+  if (member == nullptr) return "not listed in the store";
+  if (!member->own_history.empty() || member->branched_early)
+    return "history differs from the leader's";
+  if (config.failsafe_mode && !standby && view.failsafe && !view.failsafe->contains(peer.node))
+    return "not listed by the leader";
+  if ((config.check_timeline || synchronous) && peer.timeline < view.newest_timeline())
+    return "old timeline";
+  if (synchronous) return obstacle_of_commits(view.sync, peer, running);
+  const auto lag = bytes_behind(view.status.optime, std::max(peer.lsn, peer.wal_end));
+  if (lag > 0 && static_cast<std::int64_t>(lag) > config.maximum_lag_on_failover)
+    return "lag above maximum_lag_on_failover";
+  return {};
+}
+
+}  // namespace
+
+std::string election_obstacle(const ClusterView& view,
+                              const NodeName& name,
+                              const json::Value& status,
+                              const std::vector<NodeName>& running) {
+  const auto peer = codec::parse_peer_status(name, json::dump(status));
+  auto obstacle = obstacle_of_node(status, peer);
+  if (obstacle.empty()) obstacle = obstacle_of_data(view, peer, running);
+  // Without a leader, the member's own rules have already decided.
+  if (obstacle.empty() && !view.leader && status.find_path("spilo.needs_operator") != nullptr)
+    return "waits for an operator";
+  return obstacle;
+}
+
+}  // namespace spilo::rest

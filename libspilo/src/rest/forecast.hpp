@@ -1,0 +1,22 @@
+// Predicts which member could be elected if the leader failed now, for the metrics and the status page.
+//
+// No decision depends on this. The rules in ha/ also use what only the candidate remembers, so they
+// can refuse a member in rare cases that this forecast accepts, such as after a restore.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "spilo/core/json.hpp"
+#include "spilo/model/cluster_view.hpp"
+
+namespace spilo::rest {
+
+// A few words on why `name` would not be elected. Empty: it could be. A pause does not count here.
+// `status` is the member's answer to GET /patroni, or null. `running`: the members that can vote.
+std::string election_obstacle(const ClusterView& view,
+                              const NodeName& name,
+                              const json::Value& status,
+                              const std::vector<NodeName>& running);
+
+}  // namespace spilo::rest
