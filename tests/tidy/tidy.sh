@@ -31,8 +31,8 @@ rule "ports include nothing of Asio but awaitable, any_io_executor and any_compl
   'include <boost/asio/(awaitable_|[b-z]|any_[a-bd-h])' "${ports[@]}"
 rule "runtime names no adapter, no hands, no REST, no network" \
   'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
-mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*')
-rule "only the front door and spiloctl use control" 'include "control/' "${below_control[@]}"
+mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*' -not -path '*/page/*')
+rule "only the front door, the status page and spiloctl use control" 'include "control/' "${below_control[@]}"
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
 rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
 rule "no product includes the test doubles" 'include "spilo/testing/' "${installed[@]}"

@@ -5,6 +5,7 @@
 #include <functional>
 #include <utility>
 
+#include "../page/status_page.hpp"
 #include "own_question.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/guard/earlier_guard.hpp"
@@ -107,6 +108,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<node::StandIn> stand_in;  // none: the store answered at once
   std::unique_ptr<Supervisor> supervisor;
   std::unique_ptr<rest::RestApi> api;
+  std::unique_ptr<page::StatusPage> status_page;
   node::OwnQuestion own_question;
   std::unique_ptr<rest::HttpServer> server;
   bool serving = false;

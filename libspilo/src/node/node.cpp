@@ -232,6 +232,7 @@ void Node::Impl::apply(config::Config next) {
   // check each of them.
   if (postgres) postgres->reconfigure(config.postgresql);
   if (peers) use_peer_options();
+  if (status_page) status_page->reconfigure(node::peer_options(config).http);
   if (api) api->reload(node::access_options(config.restapi));
   if (!supervisor) return;
   config.identity.certificate_problem = certificate_warning();
@@ -267,6 +268,7 @@ Async<int> Node::run() {
   // Destroy the parts here, not in the destructor. They watch processes and files, and
   // io_context::run() returns only after this watching has ended.
   impl->server.reset();
+  impl->status_page.reset();
   impl->api.reset();
   impl->supervisor.reset();
   impl->stand_in.reset();

@@ -1,0 +1,275 @@
+#include "verdict.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "../rest/forecast.hpp"
+#include "control/member_word.hpp"
+#include "control/writes.hpp"
+#include "spilo/model/codec.hpp"
+
+namespace spilo::page {
+namespace {
+
+using Names = std::vector<std::string>;
+using Reports = std::vector<Report>;
+
+// "n1", "n1 or n2", "n1, n2 or n3"
+std::string listing(const Names& names, std::string_view conjunction) {
+  std::string out;
+  for (std::size_t i = 0; i < names.size(); ++i) {
+    if (i > 0) out += i + 1 < names.size() ? ", " : fmt::format(" {} ", conjunction);
+    out += names[i];
+  }
+  return out;
+}
+
+bool is_in_pause(const ClusterView& view) {
+  return view.config && view.config->pause;
+}
+
+bool answers_as_leader(const ClusterView& view, const Report& member) {
+  if (member.tells("lease_ms")) return true;
+  if (!member.runs_as_primary() && member.status.get_string("role") != "standby_leader")
+    return false;
+  // Patroni tells no lease, and a paused leader needs none.
+  const bool holder = view.leader && view.leader->holder == member.name;
+  return holder && (member.status.find("spilo") == nullptr || is_in_pause(view));
+}
+
+// The answers of one round differ in age. So the old and the new leader can both be among them.
+NodeName newest_leader(const ClusterView& view, const Reports& members) {
+  const Report* leader = nullptr;
+  for (const auto& member : members)
+    if (answers_as_leader(view, member) &&
+        (leader == nullptr ||
+         member.status.get_int("timeline") > leader->status.get_int("timeline")))
+      leader = &member;
+  return leader != nullptr ? leader->name : NodeName();
+}
+
+// Once the lease has expired, the guard has ended the server of a silent leader. The replicas tell if
+// they find that server running nevertheless.
+bool last_leader_is_fenced(const ClusterView& view, const Reports& members) {
+  return !view.leader && !is_in_pause(view) &&
+         std::ranges::none_of(members, [](const Report& member) {
+           return member.runs_as_primary() ||
+                  control::Word{member.told("rule"), ""}.primary_lives();
+         });
+}
+
+Notice clause_of_writes(const ClusterView& view,
+                        bool store_answers,
+                        const Reports& members,
+                        const NodeName& leader) {
+  std::vector<control::LiveRole> live;
+  for (const auto& member : members)
+    live.push_back({member.name.str(), member.name == leader, member.status});
+  const auto writes = control::judge_writes(view, live);
+  using enum control::Writes::State;
+  if (writes.state == go_on) return {Level::ok, "Writes work on " + leader.str()};
+  if (writes.state == may_wait) return {Level::critical, "Commits may wait on " + leader.str()};
+  if (writes.state == standby)
+    return {Level::ok, leader.str() + " leads this standby cluster, which accepts no writes"};
+  const bool fenced = store_answers && leader.empty() && last_leader_is_fenced(view, members);
+  if (fenced) return {Level::critical, "Writes have stopped because no node leads"};
+  if (writes.state == stopped) return {Level::critical, "Writes have stopped"};
+  return {Level::critical, fmt::format("Writes may have stopped ({})", writes.detail)};
+}
+
+Names candidates_of(const Verdict& verdict) {
+  Names out;
+  for (const auto& [name, obstacle] : verdict.obstacles)
+    if (obstacle.empty()) out.push_back(name.str());
+  return out;
+}
+
+Notice clause_of_failover(const ClusterView& view,
+                          bool store_answers,
+                          const Reports& members,
+                          const Verdict& verdict) {
+  // The members that reach the store may know another synchronous standby or leader than `view`.
+  const auto has_store = [](const Report& member) {
+    return !member.status.is_null() && !member.tells("store_problem");
+  };
+  if (!store_answers && std::ranges::any_of(members, has_store))
+    return {Level::warning, "this node can't judge a failover without the store"};
+  if (is_in_pause(view)) return {Level::warning, "the pause prevents a failover"};
+  const auto candidates = candidates_of(verdict);
+  if (candidates.empty())
+    return {
+        Level::warning,
+        verdict.leader.empty() ? "no member can take over by itself" : "a failover would fail now"};
+  if (candidates.size() > 3)
+    return {Level::ok, fmt::format("a failover could go to any of {} members", candidates.size())};
+  return {Level::ok, "a failover could go to " + listing(candidates, "or")};
+}
+
+std::string clause_of_operator(const std::vector<Notice>& notices) {
+  const auto count = std::ranges::count_if(
+      notices, [](const Notice& notice) { return notice.level > Level::note; });
+  if (count == 0) return "nothing waits for you.";
+  return count == 1 ? "one thing waits for you:" : fmt::format("{} things wait for you:", count);
+}
+
+// Without a leader, this comes first: the return of a member loses no commits, unlike a named candidate.
+void add_silent_members(std::vector<Notice>& out, const Reports& members, const NodeName& leader) {
+  Names names;
+  for (const auto& member : members)
+    if (member.status.is_null()) names.push_back(member.name.str());
+  if (names.empty()) return;
+  out.push_back(
+      {leader.empty() ? Level::critical : Level::warning,
+       listing(names, "and") +
+           (names.size() == 1 ? " does not answer. Check its machine, and start its agent."
+                              : " do not answer. Check their machines, and start their agents.")});
+}
+
+// Without a leader, several members can offer themselves for the same reason. The operator needs only
+// the offer of the member with the newest data.
+void add_requests(std::vector<Notice>& out, const ClusterView& view, const Reports& members) {
+  const auto rank = [](const Report& member) {
+    return std::pair(
+        member.status.get_int("timeline").value_or(0),
+        std::max(member.position("received_location"), member.position("replayed_location")));
+  };
+  for (const auto& member : members) {
+    if (!member.tells("needs_operator")) continue;
+    Names others;
+    const Report* best = nullptr;
+    for (const auto& other : members) {
+      const bool alike = !view.leader && other.tells("needs_operator") &&
+                         other.told("rule") == member.told("rule");
+      if (&other != &member && !alike) continue;
+      if (&other != &member) others.push_back(other.name.str());
+      if (best == nullptr || rank(other) > rank(*best)) best = &other;
+    }
+    if (best != &member) continue;
+    const auto beside =
+        others.empty() ? "" : fmt::format(" (at least as new as {})", listing(others, "and"));
+    out.push_back({view.leader ? Level::warning : Level::critical,
+                   fmt::format("{}{}: {}", member.name.str(), beside, member.told("summary"))});
+  }
+}
+
+void add_problems(std::vector<Notice>& out, const ClusterView& view, const Report& member) {
+  if (member.status.is_null()) return;
+  const auto& name = member.name.str();
+  const auto add = [&](Level level, const std::string& problem) {
+    const auto repeats = [&](const Notice& notice) {
+      return notice.text.starts_with(name + ": ") && notice.text.find(problem) != std::string::npos;
+    };
+    if (!problem.empty() && std::ranges::none_of(out, repeats))
+      out.push_back({level, fmt::format("{}: {}", name, problem)});
+  };
+  add(Level::critical, member.told("sync_problem"));
+  add(Level::critical, member.told("disk_problem"));
+  if (member.status.get_bool("watchdog_failed"))
+    add(Level::warning, "its guard or its watchdog does not work. The agent's log has the reason");
+  // The member key also has the warnings about certificates, slots and disks.
+  if (const auto* key = view.member(member.name)) {
+    add(Level::warning, key->configuration_problem);
+    add(Level::warning, key->backup.get_string("problem"));
+  }
+  add(Level::warning, member.told("configuration_problem"));
+  // The agent is at work, for example with a restart or a copy.
+  if (view.leader && !member.works()) add(Level::note, member.told("summary"));
+}
+
+void add_lack_of_candidates(std::vector<Notice>& out, const Verdict& verdict) {
+  if (verdict.leader.empty() || !candidates_of(verdict).empty()) return;
+  Names causes;
+  for (const auto& [name, obstacle] : verdict.obstacles)
+    causes.push_back(fmt::format("{} ({})", name.str(), obstacle));
+  out.push_back({Level::warning,
+                 causes.empty()
+                     ? "The cluster has no replica. Add a node."
+                     : fmt::format("No replica can take over: {}. Remove a cause, or add a node.",
+                                   listing(causes, "and"))});
+}
+
+void add_store_outage(std::vector<Notice>& out, const ClusterView& view, const Reports& members) {
+  Names names;
+  std::string problem;
+  for (const auto& member : members) {
+    if (!member.tells("store_problem")) continue;
+    names.push_back(member.name.str());
+    problem = member.told("store_problem");
+  }
+  if (names.empty()) return;
+  auto text = fmt::format("The store does not answer {} ({}). Repair the store or the network.",
+                          listing(names, "and"),
+                          problem);
+  if (view.config && !view.config->pause)
+    text += view.config->failsafe_mode
+                ? " A leader without the store lasts as long as all other members answer it."
+                : " A leader without the store stops within a ttl, because failsafe_mode is off.";
+  out.push_back({Level::warning, std::move(text)});
+}
+
+void add_plans(std::vector<Notice>& out, const ClusterView& view, const Reports& members) {
+  if (is_in_pause(view))
+    out.push_back({Level::warning, "The cluster is paused. To end the pause: `spiloctl resume`"});
+  Names restarts;
+  for (const auto& member : members)
+    if (member.status.get_bool("pending_restart")) restarts.push_back(member.name.str());
+  if (!restarts.empty())
+    out.push_back(
+        {Level::warning,
+         fmt::format("Changed settings need a restart of {}: `spiloctl restart --pending`",
+                     listing(restarts, "and"))});
+  if (view.failover.scheduled_at)
+    out.push_back({Level::note,
+                   fmt::format("A switchover is scheduled for {}.",
+                               codec::dump_wall_time(*view.failover.scheduled_at))});
+}
+
+// A lost node is in no list of members. Only its slot shows that the cluster has become smaller.
+void add_lost_members(std::vector<Notice>& out, const ClusterView& view, const Reports& members) {
+  Names slots = view.status.retain_slots;
+  for (const auto& member : members) std::erase(slots, codec::slot_name(member.name));
+  if (!slots.empty())
+    out.push_back({Level::note,
+                   fmt::format("The cluster has lost {}, and keeps WAL for a return.",
+                               listing(slots, "and"))});
+}
+
+}  // namespace
+
+Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports& members) {
+  Verdict out;
+  out.leader = newest_leader(view, members);
+  std::vector<NodeName> running;
+  for (const auto& member : members)
+    if (member.status.find("xlog") != nullptr) running.push_back(member.name);
+  for (const auto& member : members)
+    if (member.name != out.leader)
+      out.obstacles[member.name] =
+          rest::election_obstacle(view, member.name, member.status, running);
+
+  add_store_outage(out.notices, view, members);
+  add_silent_members(out.notices, members, out.leader);
+  add_requests(out.notices, view, members);
+  for (const auto& member : members) add_problems(out.notices, view, member);
+  if (store_answers && !is_in_pause(view)) add_lack_of_candidates(out.notices, out);
+  add_plans(out.notices, view, members);
+  add_lost_members(out.notices, view, members);
+  std::vector<Notice> by_level;
+  for (const auto level : {Level::critical, Level::warning, Level::note})
+    for (const auto& notice : out.notices)
+      if (notice.level == level) by_level.push_back(notice);
+  out.notices = std::move(by_level);
+
+  const auto writes = clause_of_writes(view, store_answers, members, out.leader);
+  const auto failover = clause_of_failover(view, store_answers, members, out);
+  out.headline =
+      fmt::format("{}, {}, and {}", writes.text, failover.text, clause_of_operator(out.notices));
+  out.level = std::max(writes.level, failover.level);
+  if (!out.notices.empty() && out.notices.front().level > Level::note)
+    out.level = std::max(out.level, out.notices.front().level);
+  return out;
+}
+
+}  // namespace spilo::page
