@@ -54,6 +54,12 @@ clone:
   time: "" # such as "2026-05-06 07:08:00+00"; empty: the end of the archive
   host: "" # copy this running server; CLONE_USER and CLONE_PASSWORD go into `envSecret`
 
+# A PodMonitor and the alerts of files/alerts.yml, for the Prometheus operator.
+monitoring:
+  enabled: false
+  labels: {} # by which your Prometheus selects such objects, such as {release: kube-prometheus-stack}
+  manualUrl: "" # address of your copy of libspilo's source tree, for the links in the alerts
+
 # Further variables of the image, such as {AWS_REGION: eu-central-1}, and the name of a Secret with passwords and keys.
 env: {}
 envSecret: ""

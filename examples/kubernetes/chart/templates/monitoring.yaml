@@ -1,0 +1,38 @@
+{{- with .Values.monitoring }}
+{{- if .enabled }}
+{{- $selector := include "spilo.labels" $ | fromYaml }}
+{{- $labels := merge dict $selector (.labels | default dict) }}
+{{- /* The name of the job keeps the alerts of two releases apart. */}}
+{{- $job := printf "spilo/%s/%s" $.Release.Namespace $.Release.Name }}
+{{- $file := $.Files.Get "files/alerts.yml" | replace `job=~"spilo.*"` (printf "job=%q" $job) | fromYaml }}
+{{- $manual := .manualUrl | default "" }}
+{{- $rules := list }}
+{{- range (first $file.groups).rules }}
+  {{- if $manual }}
+    {{- $_ := set .annotations "runbook_url" (printf "%s/%s" (trimSuffix "/" $manual) .annotations.runbook_url) }}
+  {{- end }}
+  {{- $_ := set .labels "namespace" $.Release.Namespace }}
+  {{- if or (gt (int $.Values.nodes) 1) (ne .alert "SpiloNoFailoverCandidate") }}
+    {{- $rules = append $rules . }}
+  {{- end }}
+{{- end }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ quote $.Release.Name }}
+  labels: {{ toJson $labels }}
+spec:
+  selector: {{ dict "matchLabels" $selector | toJson }}
+  podMetricsEndpoints:
+    - port: agent
+      relabelings: [{action: replace, targetLabel: job, replacement: {{ quote $job }}}]
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ quote $.Release.Name }}
+  labels: {{ toJson $labels }}
+spec:
+  {{- dict "groups" (list (dict "name" $job "rules" $rules)) | toYaml | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,1 @@
+../kubernetes/chart/files/alerts.yml

@@ -1,0 +1,10 @@
+# A configuration of Prometheus for the cluster in examples/spilod/README.md.
+global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+rule_files: [alerts.yml]
+scrape_configs:
+  # Give each cluster and each site a job of its own.
+  - job_name: spilo-demo
+    static_configs:
+      - targets: ['10.0.0.1:8008', '10.0.0.2:8008', '10.0.0.3:8008']
