@@ -34,6 +34,7 @@ stage "packages"
 install_packages "${build_packages[@]}" "${test_packages[@]}"
 install_consul
 install_newer
+install_monitoring
 install_kubernetes
 
 # PostgreSQL refuses to run as root. So if root runs this script, the tests change to the user postgres, which must be able to read the

@@ -209,6 +209,18 @@ install_postgres_major() {
   micromamba create -y -q -p "$target" -c conda-forge "postgresql=$1" && chmod -R a+rX "$target" && touch "$target/complete"
 }
 
+# What tests/page needs. Prometheus is only unpacked, because its package would start a service. Ubuntu has no package of Chromium. Without
+# these programs their tests are skipped, so this function never fails.
+prometheus_root=$consul_cache/prometheus
+prometheus_program() { # prometheus_program NAME: prints its path; false when there is none
+  command -v "$1" || { [ -x "$prometheus_root/usr/bin/$1" ] && echo "$prometheus_root/usr/bin/$1"; }
+}
+install_monitoring() {
+  install_packages chromium-headless-shell fonts-dejavu-core node-typescript || echo "The tests of the status page are skipped."
+  unpack_from bookworm "$prometheus_root" unpack_prometheus Prometheus
+}
+unpack_prometheus() { "${apt[@]}" download prometheus && dpkg -x prometheus_*.deb root; }
+
 # Kubernetes for the tests: kube-apiserver, kubelet and the other servers, kubectl, helm and coredns. Debian has no current packages of them, so
 # they come from conda-forge if micromamba is installed. Programs in the PATH come first. Without the programs, the tests that need them are
 # skipped, so install_kubernetes never fails.

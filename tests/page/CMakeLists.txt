@@ -1,0 +1,17 @@
+# The status page and the alerts. A test is skipped if Chromium, Prometheus, Helm or tsc is missing.
+target_sources(node_tests PRIVATE metrics_test.cpp overview_test.cpp survey_test.cpp)
+target_link_libraries(node_tests PRIVATE spilo_control spilo_rest)
+
+function(page_test name script)
+  add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${script}_test.sh ${ARGN})
+  set_tests_properties(${name} PROPERTIES LABELS page TIMEOUT 600 SKIP_RETURN_CODE 77)
+endfunction()
+page_test(page_types types)
+page_test(alerts_file rules file)
+page_test(alerts_chart rules chart)
+if(SPILO_BUILD_PROGRAMS AND NOT SPILO_SANITIZE)
+  page_test(page_browser page $<TARGET_FILE_DIR:spilod>)
+  page_test(page_cascade cascade $<TARGET_FILE_DIR:spilod>)
+  page_test(alerts_prometheus prometheus $<TARGET_FILE_DIR:spilod>)
+  spilo_long(page_cascade)
+endif()

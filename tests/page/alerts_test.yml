@@ -1,0 +1,302 @@
+# Tests for `promtool test rules`. Each alert is silent while its cause is young, and then fires only for what is affected.
+rule_files: [../../examples/prometheus/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: a primary whose server is down does not lead, and a standby leader does
+    interval: 1m
+    input_series:
+      - {series: 'patroni_primary{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'patroni_standby_leader{job="spilo", scope="a", name="n1"}', values: 0x3}
+      - {series: 'patroni_postgres_running{job="spilo", scope="a", name="n1"}', values: 0 0 1 1}
+      - {series: 'patroni_primary{job="spilo", scope="b", name="n1"}', values: 0x3}
+      - {series: 'patroni_standby_leader{job="spilo", scope="b", name="n1"}', values: 1x3}
+      - {series: 'patroni_postgres_running{job="spilo", scope="b", name="n1"}', values: 1x3}
+    alert_rule_test:
+      - {alertname: SpiloNoLeader, eval_time: 0m}
+      - {alertname: SpiloNoLeader, eval_time: 2m}
+      - alertname: SpiloNoLeader
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a}
+            exp_annotations:
+              summary: "No node leads a. `spiloctl why` tells the reason."
+              runbook_url: examples/spilod/README.md#when-no-node-leads
+  - name: primaries of two clusters are no problem
+    interval: 1m
+    input_series:
+      - {series: 'patroni_primary{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'patroni_postgres_running{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'patroni_primary{job="spilo", scope="a", name="n2"}', values: 1x3}
+      - {series: 'patroni_postgres_running{job="spilo", scope="a", name="n2"}', values: 1x3}
+      - {series: 'patroni_primary{job="spilo", scope="b", name="n1"}', values: 1x3}
+      - {series: 'patroni_postgres_running{job="spilo", scope="b", name="n1"}', values: 1x3}
+    alert_rule_test:
+      - {alertname: SpiloTwoPrimaries, eval_time: 0m}
+      - alertname: SpiloTwoPrimaries
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a}
+            exp_annotations:
+              summary: "2 nodes of a run as a primary."
+              runbook_url: libspilo/procedures.md#a-promotion-by-hand
+  - name: all agents of one job are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="spilo", instance="n1"}', values: 0x3}
+      - {series: 'up{job="spilo", instance="n2"}', values: 0x3}
+      - {series: 'up{job="spilo-b", instance="m1"}', values: 0x3}
+      - {series: 'up{job="spilo-b", instance="m2"}', values: 1x3}
+    alert_rule_test:
+      - {alertname: SpiloNoAgent, eval_time: 0m}
+      - alertname: SpiloNoAgent
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo}
+            exp_annotations:
+              summary: "Prometheus reaches no agent, so it can't tell whether a node leads."
+              runbook_url: examples/spilod/README.md#when-no-node-leads
+  - name: Prometheus has no target
+    interval: 1m
+    input_series:
+      - {series: 'up{job="other", instance="n1"}', values: 1x3}
+    alert_rule_test:
+      - {alertname: SpiloNoAgent, eval_time: 0m}
+      - alertname: SpiloNoAgent
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "Prometheus reaches no agent, so it can't tell whether a node leads."
+              runbook_url: examples/spilod/README.md#when-no-node-leads
+  - name: commits wait for a standby or a disk
+    interval: 1m
+    input_series:
+      - {series: 'spilo_sync_problem{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'spilo_disk_problem{job="spilo", scope="a", name="n1"}', values: 0x3}
+      - {series: 'spilo_sync_problem{job="spilo", scope="a", name="n2"}', values: 0x3}
+      - {series: 'spilo_disk_problem{job="spilo", scope="a", name="n2"}', values: 1x3}
+      - {series: 'spilo_sync_problem{job="spilo", scope="a", name="n3"}', values: 0x3}
+      - {series: 'spilo_disk_problem{job="spilo", scope="a", name="n3"}', values: 0x3}
+    alert_rule_test:
+      - {alertname: SpiloCommitsWait, eval_time: 0m}
+      - alertname: SpiloCommitsWait
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "Commits on n1 of a may wait for a standby or for the disk."
+              runbook_url: examples/prometheus/README.md#commits-wait
+          - exp_labels: {severity: critical, job: spilo, scope: a, name: n2}
+            exp_annotations:
+              summary: "Commits on n2 of a may wait for a standby or for the disk."
+              runbook_url: examples/prometheus/README.md#commits-wait
+  - name: one node has lost the store
+    interval: 1m
+    input_series:
+      - {series: 'spilo_store_problem{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'spilo_store_problem{job="spilo", scope="a", name="n2"}', values: 0x3}
+      - {series: 'spilo_store_problem{job="spilo", scope="b", name="n1"}', values: 0x3}
+    alert_rule_test:
+      - {alertname: SpiloStoreAway, eval_time: 0m}
+      - alertname: SpiloStoreAway
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a}
+            exp_annotations:
+              summary: "The store does not answer 1 of the nodes of a."
+              runbook_url: examples/prometheus/README.md#the-store-is-away
+  - name: a disk is full
+    interval: 1m
+    input_series:
+      - {series: 'spilo_disk_low{job="spilo", scope="a", name="n1"}', values: 1x3}
+      - {series: 'spilo_disk_low{job="spilo", scope="a", name="n2"}', values: 0x3}
+    alert_rule_test:
+      - {alertname: SpiloDiskFull, eval_time: 0m}
+      - alertname: SpiloDiskFull
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "A disk of n1 of a has less than 64 MB left."
+              runbook_url: examples/prometheus/README.md#a-disk-fills-up
+  - name: one candidate is enough, and a pause has its own alert
+    interval: 1m
+    input_series:
+      - {series: 'spilo_failover_candidate{job="spilo", scope="a", name="n1"}', values: 0x9}
+      - {series: 'spilo_failover_candidate{job="spilo", scope="b", name="n1"}', values: 0x9}
+      - {series: 'spilo_failover_candidate{job="spilo", scope="b", name="n2"}', values: 1x9}
+      - {series: 'spilo_failover_candidate{job="spilo", scope="c", name="n1"}', values: 0x9}
+      - {series: 'patroni_is_paused{job="spilo", scope="c", name="n1"}', values: 1x9}
+    alert_rule_test:
+      - {alertname: SpiloNoFailoverCandidate, eval_time: 4m}
+      - alertname: SpiloNoFailoverCandidate
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a}
+            exp_annotations:
+              summary: "No replica of a could take over if the leader failed."
+              runbook_url: examples/prometheus/README.md#no-candidate
+  - name: a pause was forgotten
+    interval: 1m
+    input_series:
+      - {series: 'patroni_is_paused{job="spilo", scope="a", name="n1"}', values: 1x70}
+      - {series: 'patroni_is_paused{job="spilo", scope="b", name="n1"}', values: 0x70}
+    alert_rule_test:
+      - {alertname: SpiloPaused, eval_time: 59m}
+      - alertname: SpiloPaused
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a}
+            exp_annotations:
+              summary: "a is paused, so it has no automatic failover."
+              runbook_url: libspilo/procedures.md#pause
+  - name: one agent is down; a job without agents has its own alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="spilo", instance="n1"}', values: 0x9}
+      - {series: 'up{job="spilo", instance="n2"}', values: 1x9}
+      - {series: 'up{job="spilo-b", instance="m1"}', values: 0x9}
+    alert_rule_test:
+      - {alertname: SpiloAgentDown, eval_time: 4m}
+      - alertname: SpiloAgentDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, instance: n1}
+            exp_annotations:
+              summary: "The agent at n1 does not answer."
+              runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+  - name: a server is down
+    interval: 1m
+    input_series:
+      - {series: 'patroni_postgres_running{job="spilo", scope="a", name="n1"}', values: 0x20}
+      - {series: 'patroni_postgres_running{job="spilo", scope="a", name="n2"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: SpiloServerDown, eval_time: 14m}
+      - alertname: SpiloServerDown
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "PostgreSQL on n1 of a is down, or its data are being copied."
+              runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+  - name: a decision or a refused setting needs an operator
+    interval: 1m
+    input_series:
+      - {series: 'spilo_needs_operator{job="spilo", scope="a", name="n1"}', values: 1x9}
+      - {series: 'spilo_configuration_refused{job="spilo", scope="a", name="n1"}', values: 0x9}
+      - {series: 'spilo_needs_operator{job="spilo", scope="a", name="n2"}', values: 0x9}
+      - {series: 'spilo_configuration_refused{job="spilo", scope="a", name="n2"}', values: 1x9}
+      - {series: 'spilo_needs_operator{job="spilo", scope="a", name="n3"}', values: 0x9}
+      - {series: 'spilo_configuration_refused{job="spilo", scope="a", name="n3"}', values: 0x9}
+    alert_rule_test:
+      - {alertname: SpiloNeedsOperator, eval_time: 4m}
+      - alertname: SpiloNeedsOperator
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a waits for an operator."
+              runbook_url: examples/prometheus/README.md#a-node-waits-for-you
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n2}
+            exp_annotations:
+              summary: "n2 of a waits for an operator."
+              runbook_url: examples/prometheus/README.md#a-node-waits-for-you
+  - name: a replica lags
+    interval: 1m
+    input_series:
+      - {series: 'spilo_replay_lag_bytes{job="spilo", scope="a", name="n1"}', values: 134217728x20}
+      - {series: 'spilo_replay_lag_bytes{job="spilo", scope="a", name="n2"}', values: 16777216x20}
+    alert_rule_test:
+      - {alertname: SpiloReplicaLags, eval_time: 9m}
+      - alertname: SpiloReplicaLags
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a lags by 128MiB."
+              runbook_url: examples/prometheus/README.md#a-replica-lags
+  - name: a guard does not start
+    interval: 1m
+    input_series:
+      - {series: 'spilo_guard_problem{job="spilo", scope="a", name="n1"}', values: 1x5}
+      - {series: 'spilo_guard_problem{job="spilo", scope="a", name="n2"}', values: 0x5}
+    alert_rule_test:
+      - {alertname: SpiloGuardMissing, eval_time: 1m}
+      - alertname: SpiloGuardMissing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a can't lead, because its guard or its watchdog does not work."
+              runbook_url: examples/prometheus/README.md#the-guard-is-missing
+  - name: one disk is full in 5 hours, and another one in 50
+    interval: 1m
+    input_series:
+      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n1"}', values: 3000-10x60}
+      - {series: 'spilo_wal_disk_free_bytes{job="spilo", scope="a", name="n2"}', values: 3000-1x60}
+    alert_rule_test:
+      - {alertname: SpiloDiskFillsUp, eval_time: 30m}
+      - alertname: SpiloDiskFillsUp
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "At the rate of the last hour, the WAL disk of n1 of a is full within 6 hours."
+              runbook_url: examples/prometheus/README.md#a-disk-fills-up
+  - name: the newest backup of a cluster counts
+    interval: 1m
+    input_series:
+      - {series: 'spilo_backup_age_seconds{job="spilo", scope="a", name="n1"}', values: 259200x20}
+      - {series: 'spilo_backup_age_seconds{job="spilo", scope="b", name="n1"}', values: 259200x20}
+      - {series: 'spilo_backup_age_seconds{job="spilo", scope="b", name="n2"}', values: 86400x20}
+    alert_rule_test:
+      - {alertname: SpiloBackupOld, eval_time: 14m}
+      - alertname: SpiloBackupOld
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a}
+            exp_annotations:
+              summary: "The last backup of a is 3d 0h 0m 0s old."
+              runbook_url: examples/appliance/README.md#make-backups
+  - name: backups fail
+    interval: 1m
+    input_series:
+      - {series: 'spilo_backup_problem{job="spilo", scope="a", name="n1"}', values: 1x20}
+      - {series: 'spilo_backup_problem{job="spilo", scope="b", name="n1"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: SpiloBackupFails, eval_time: 14m}
+      - alertname: SpiloBackupFails
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a}
+            exp_annotations:
+              summary: "Backups or the WAL archive of a are late or fail. `spiloctl list` tells the reason."
+              runbook_url: examples/appliance/README.md#make-backups
+  - name: a certificate expires
+    interval: 1m
+    input_series:
+      - {series: 'spilo_certificate_problem{job="spilo", scope="a", name="n1"}', values: 1x20}
+      - {series: 'spilo_certificate_problem{job="spilo", scope="a", name="n2"}', values: 0x20}
+    alert_rule_test:
+      - {alertname: SpiloCertificateExpires, eval_time: 14m}
+      - alertname: SpiloCertificateExpires
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "A certificate of n1 of a expires soon, or has expired. `spiloctl list` tells the date."
+              runbook_url: examples/spilod/README.md#passwords-and-certificates
+  - name: a logical slot is lost
+    interval: 1m
+    input_series:
+      - {series: 'spilo_logical_slots_lost{job="spilo", scope="a", name="n1"}', values: 1x9}
+      - {series: 'spilo_logical_slots_lost{job="spilo", scope="a", name="n2"}', values: 0x9}
+    alert_rule_test:
+      - {alertname: SpiloLogicalSlotLost, eval_time: 4m}
+      - alertname: SpiloLogicalSlotLost
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "PostgreSQL on n1 of a has invalidated a logical slot, so its reader has lost changes."
+              runbook_url: libspilo/procedures.md#logical-slots
