@@ -9,6 +9,7 @@
 //    the poll returns immediately. Then end_session() reads the server's confirmation from a
 //    duplicate of the descriptor. Without a connection zookeeper_close() only frees memory, so
 //    close_quietly() breaks the connection first.
+//  - It sends pings only while zookeeper_interest() is called.
 //  - If sending fails inside a call, the requests stay queued and would be sent to the next server.
 //    flush_unsent() makes the C client discard them.
 //  - The log callback gets no pointer to its handle. So a thread_local variable holds the link

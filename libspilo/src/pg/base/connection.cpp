@@ -382,6 +382,7 @@ Async<std::unique_ptr<Connection>> Connection::open(Clock& clock,
   PQsetErrorVerbosity(pg, PQERRORS_VERBOSE);
   PQsetNoticeProcessor(pg, ignore_notice, nullptr);
   auto polled = PQstatus(pg) == CONNECTION_BAD ? PGRES_POLLING_FAILED : PGRES_POLLING_WRITING;
+  // PQconnectPoll() ignores connect_timeout, so only `deadline` limits this loop.
   while (polled != PGRES_POLLING_OK && polled != PGRES_POLLING_FAILED) {
     const auto direction =
         polled == PGRES_POLLING_READING ? Descriptor::wait_read : Descriptor::wait_write;
