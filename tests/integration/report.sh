@@ -8,14 +8,7 @@ cat <<'TEXT'
 # Scenarios on real clusters
 
 Each scenario runs three `spilod` nodes with PostgreSQL on a real store. A client commits one row after the other on an open
-connection, and its record decides whether the scenario passes. `scenario.sh` tells how to run one by hand. The files in `scenarios`:
-
-- `failures.sh`: what breaks, and what is handed over in order
-- `operator.sh`, `nodes.sh`, `patronictl.sh`: operators' requests, nodes that come and go, Patroni's own command
-- `patroni.sh`: the move from Patroni to libspilo and back, node by node
-- `programs.sh`: programs of the user's own, such as replica methods and callbacks
-- `store.sh`: a store that is away for less than the lease, and for much longer
-- `store_trouble.sh`: a store of three members in trouble, and nodes that are cut off, in network namespaces
+connection, and its record decides whether the scenario passes. `scenario.sh` tells how to run one by hand. Each file in `scenarios` begins with its subject.
 
 ## A store in trouble
 
