@@ -131,7 +131,7 @@ bool streams_its_data(Plan& plan, const Member& member) {
 }
 
 // True if a standby that commits wait for is about to reconnect, because this server has just begun
-// to accept writes. The last leader needs a restart first, even if its member key is not updated yet.
+// to accept writes. The last leader needs a restart first, even if its member key does not say so.
 bool standbys_return(const Situation& s, const std::vector<Standby>& standbys) {
   // An adapter for an earlier version does not set `just_opened`.
   const auto& last = s.f.last_task;
