@@ -94,6 +94,19 @@ TEST_CASE_FIXTURE(Surveyed, "survey: a silent member does not delay the answer")
   CHECK(second().problem == "no answer");
 }
 
+TEST_CASE_FIXTURE(Surveyed, "survey: a cancelled question to a silent member ends at once") {
+  browse();
+  silent = true;
+  browse();
+  REQUIRE(!calls->idle());
+  const int before = questions;
+  const auto began = clock.now();
+  calls->cancel_all();
+  world.run_until([this] { return calls->idle(); }, 1h);
+  CHECK(clock.now() - began < 100ms);
+  CHECK(questions == before);
+}
+
 TEST_CASE_FIXTURE(Surveyed, "survey: an old report is never shown as the present one") {
   browse();
   silent = true;

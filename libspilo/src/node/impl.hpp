@@ -114,13 +114,18 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   bool serving = false;
   Signal served{executor};
   Signal background_done{executor};
-  std::shared_ptr<CallSet> background = std::make_shared<CallSet>(
-      executor,
-      [](std::exception_ptr failure) {
-        assertion_failed(
-            "no exception crosses a port", __FILE__, __LINE__, describe_exception(failure));
-      },
-      [this] { background_done.notify(); });
+  std::shared_ptr<CallSet> make_call_set() {
+    return std::make_shared<CallSet>(
+        executor,
+        [](std::exception_ptr failure) {
+          assertion_failed(
+              "no exception crosses a port", __FILE__, __LINE__, describe_exception(failure));
+        },
+        [this] { background_done.notify(); });
+  }
+  std::shared_ptr<CallSet> background = make_call_set();
+  // The supervisor starts only after `background` is idle, and a browser must not delay that.
+  std::shared_ptr<CallSet> page_calls = make_call_set();
 };
 
 }  // namespace spilo

@@ -58,7 +58,7 @@ bool Node::Impl::open_rest() {
   api = std::make_unique<rest::RestApi>(
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   status_page = std::make_unique<page::StatusPage>(
-      executor, clock, board, *api, *background, node::peer_options(config).http);
+      executor, clock, board, *api, *page_calls, node::peer_options(config).http);
   own_question.serve(*status_page);
   if (rest_may_block()) logger.info("looking up {} (restapi.listen)", config.restapi.listen.host);
   auto listening = rest::HttpServer::listen(

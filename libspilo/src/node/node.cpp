@@ -201,7 +201,8 @@ Async<int> Node::Impl::live() {
     (void)ignored;
   }
   while (serving) co_await served.wait();
-  while (!background->idle()) co_await background_done.wait();
+  page_calls->cancel_all();
+  while (!background->idle() || !page_calls->idle()) co_await background_done.wait();
   co_return status;
 }
 
@@ -259,6 +260,7 @@ Node::Node(boost::asio::any_io_executor executor,
 
 Node::~Node() {
   impl_->background->abandon();
+  impl_->page_calls->abandon();
 }
 
 Async<int> Node::run() {
