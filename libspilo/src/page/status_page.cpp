@@ -72,8 +72,7 @@ boost::asio::awaitable<net::HttpResponse> StatusPage::admit(rest::Request head) 
 
 boost::asio::awaitable<net::HttpResponse> StatusPage::handle(rest::Request request) {
   const rest::Target target(request.target());
-  const bool reads = request.method() == "GET" || request.method() == "HEAD";
-  if (reads && target.first_segment() == "status") return serve(target.path());
+  if (request.method() == "GET" && target.first_segment() == "status") return serve(target.path());
   return api_.handle(std::move(request));
 }
 

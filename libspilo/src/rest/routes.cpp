@@ -58,6 +58,13 @@ constexpr std::array table = {
           anybody,
           "long work on PostgreSQL, such as a copy, and its progress",
           "200"},
+    // A node answers this path in page/. Without a node, RestApi treats it as an unknown path.
+    Route{"GET",
+          "status",
+          Action::health_check,
+          anybody,
+          "the [status page](#status-page) and its files",
+          "200, 302, 404"},
     Route{"PATCH",
           "config",
           Action::patch_config,
