@@ -89,6 +89,11 @@ TEST_CASE_FIXTURE(Members, "page: the sentence tells whether writes work") {
     CHECK(headline().starts_with("critical: Commits may wait on n1,"));
     CHECK(notices() == "n1: commits wait: no standby | ");
   }
+  SUBCASE("full disks") {
+    view().members[0].disk_low = view().members[1].disk_low = true;
+    CHECK(headline() ==
+          "critical: Writes may fail on n1, a failover could go to n3, and 2 things wait for you:");
+  }
   SUBCASE("the leader's server is down") {
     tell("n1", R"({"state": "crashed", "xlog": null, "spilo": {"summary": "starting it"}})");
     CHECK(headline().starts_with("critical: Writes have stopped,"));
@@ -130,6 +135,25 @@ TEST_CASE_FIXTURE(Members, "page: the forecast tells why a member would not be e
     silence("n2");
     CHECK(obstacles() == "| | too few votes of the quorum | ");
   }
+  SUBCASE("a voter that is far ahead gives no vote") {
+    synchronous({NodeName("n2"), NodeName("n3")}, 1);
+    tell("n3", R"({"xlog": {"received_location": 8999000, "replayed_location": 1}})");
+    CHECK(obstacles() == "|  |  | ");
+    tell("n3", R"({"xlog": {"received_location": 1000}})");
+    CHECK(obstacles() == "|  | too few votes of the quorum | ");
+  }
+  SUBCASE("a voter without the store gives no vote") {
+    synchronous({NodeName("n2"), NodeName("n3")}, 1);
+    tell("n2", R"({"spilo": {"store_problem": "timed out"}})");
+    CHECK(obstacles() == "| no store | too few votes of the quorum | ");
+  }
+  SUBCASE("members that have declined the free lock") {
+    view().leader.reset();
+    silence("n1");
+    tell("n2", R"({"spilo": {"rule": "race-excluded", "summary": "standing back"}})");
+    tell("n3", R"({"spilo": {"rule": "race-recovering", "summary": "not taking the lock: …"}})");
+    CHECK(headline().find("no member can take over by itself") != std::string::npos);
+  }
   SUBCASE("a tag and a guard") {
     tell("n2", R"({"tags": {"failover_priority": 0}})");
     tell("n3", R"({"watchdog_failed": true})");
@@ -155,6 +179,8 @@ TEST_CASE_FIXTURE(Members, "page: the forecast tells why a member would not be e
     for (const char* name : {"n1", "n2"})
       tell(name, R"({"spilo": {"store_problem": "timed out"}})");
     CHECK(headline().find("a failover would fail now, and one thing") != std::string::npos);
+    for (const char* name : {"n1", "n2"}) silence(name);
+    CHECK(headline().find("this node can't judge a failover") != std::string::npos);
   }
 }
 
@@ -169,6 +195,16 @@ TEST_CASE_FIXTURE(Members, "page: without a leader only the newest member's comm
   CHECK(notices() ==
         "n1 does not answer. Check its machine, and start its agent. | "
         "n3 (at least as new as n2): `name n3` | ");
+}
+
+TEST_CASE_FIXTURE(Members,
+                  "page: no command waits for the operator while an election can succeed") {
+  view().leader.reset();
+  reports.erase(reports.begin());
+  tell("n3", R"({"spilo": {"needs_operator": true, "summary": "`name n3`"}})");
+  CHECK(headline().ends_with("a failover could go to n2, and nothing waits for you."));
+  view().config->pause = true;
+  CHECK(column("notices", {"level"}) == "critical | warning | ");
 }
 
 TEST_CASE_FIXTURE(Members, "page: a link shows the real upstream, not the configured one") {
@@ -202,6 +238,16 @@ TEST_CASE_FIXTURE(Members, "page: the phases of the last change of the leader") 
     decide(1540, "n1", "handover-release", "n1");
     CHECK(phases() ==
           "n1 whole, n1 stops 500, n1 gives up the lock 0, election 50, n2 is promoted 200");
+  }
+  SUBCASE("the steps before the lock is free do not count, and those after it are the election") {
+    decide(1800, "n3", "secondary", "n2");
+    decide(4990, "n3", "revoke-lock", "n2");
+    decide(5000, "n3", "fence", "");
+    decide(5001, "n3", "task-running", "");
+    decide(5040, "n3", "acquire-lock", "");
+    decide(5050, "n3", "promote", "n3");
+    decide(5100, "n3", "keep-lock", "n3");
+    CHECK(phases() == "n2 partly, election 50, n3 is promoted 50");
   }
   SUBCASE("a later failover") {
     decide(1800, "n3", "secondary", "n2");

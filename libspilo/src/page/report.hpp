@@ -1,6 +1,7 @@
 // What one member has told about itself.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -30,6 +31,10 @@ struct Report {
   Lsn position(std::string_view key) const {
     const auto* xlog = status.find("xlog");
     return Lsn{static_cast<std::uint64_t>(xlog != nullptr ? xlog->get_int(key).value_or(0) : 0)};
+  }
+  // Zero for a primary.
+  Lsn end_of_wal() const {
+    return std::max(position("received_location"), position("replayed_location"));
   }
 
   NodeName name;

@@ -69,6 +69,9 @@ Notice clause_of_writes(const ClusterView& view,
     live.push_back({member.name.str(), member.name == leader, member.status});
   const auto writes = control::judge_writes(view, live);
   using enum control::Writes::State;
+  const auto* key = view.member(leader);
+  if (writes.state == go_on && key != nullptr && key->disk_low)
+    return {Level::critical, "Writes may fail on " + leader.str()};
   if (writes.state == go_on) return {Level::ok, "Writes work on " + leader.str()};
   if (writes.state == may_wait) return {Level::critical, "Commits may wait on " + leader.str()};
   if (writes.state == standby)
@@ -90,11 +93,10 @@ Notice clause_of_failover(const ClusterView& view,
                           bool store_answers,
                           const Reports& members,
                           const Verdict& verdict) {
-  // The members that reach the store may know another synchronous standby or leader than `view`.
-  const auto has_store = [](const Report& member) {
-    return !member.status.is_null() && !member.tells("store_problem");
-  };
-  if (!store_answers && std::ranges::any_of(members, has_store))
+  // The members that reach the store may know another synchronous standby or leader than `view`. A
+  // silent member can be one of them, because this node may be cut off.
+  const auto may_have_store = [](const Report& member) { return !member.tells("store_problem"); };
+  if (!store_answers && std::ranges::any_of(members, may_have_store))
     return {Level::warning, "this node can't judge a failover without the store"};
   if (is_in_pause(view)) return {Level::warning, "the pause prevents a failover"};
   const auto candidates = candidates_of(verdict);
@@ -129,12 +131,17 @@ void add_silent_members(std::vector<Notice>& out, const Reports& members, const 
 
 // Without a leader, several members can offer themselves for the same reason. The operator needs only
 // the offer of the member with the newest data.
-void add_requests(std::vector<Notice>& out, const ClusterView& view, const Reports& members) {
+void add_requests(std::vector<Notice>& out,
+                  const ClusterView& view,
+                  const Reports& members,
+                  const Verdict& verdict) {
   const auto rank = [](const Report& member) {
-    return std::pair(
-        member.status.get_int("timeline").value_or(0),
-        std::max(member.position("received_location"), member.position("replayed_location")));
+    return std::pair(member.status.get_int("timeline").value_or(0), member.end_of_wal());
   };
+  auto level = Level::warning;
+  // An offer can lose commits. So it does not wait for the operator while an election can succeed.
+  if (!view.leader)
+    level = is_in_pause(view) || candidates_of(verdict).empty() ? Level::critical : Level::note;
   for (const auto& member : members) {
     if (!member.tells("needs_operator")) continue;
     Names others;
@@ -149,8 +156,8 @@ void add_requests(std::vector<Notice>& out, const ClusterView& view, const Repor
     if (best != &member) continue;
     const auto beside =
         others.empty() ? "" : fmt::format(" (at least as new as {})", listing(others, "and"));
-    out.push_back({view.leader ? Level::warning : Level::critical,
-                   fmt::format("{}{}: {}", member.name.str(), beside, member.told("summary"))});
+    out.push_back(
+        {level, fmt::format("{}{}: {}", member.name.str(), beside, member.told("summary"))});
   }
 }
 
@@ -170,6 +177,7 @@ void add_problems(std::vector<Notice>& out, const ClusterView& view, const Repor
     add(Level::warning, "its guard or its watchdog does not work. The agent's log has the reason");
   // The member key also has the warnings about certificates, slots and disks.
   if (const auto* key = view.member(member.name)) {
+    if (key->disk_low) add(Level::critical, "its disk is almost full. Enlarge it");
     add(Level::warning, key->configuration_problem);
     add(Level::warning, key->backup.get_string("problem"));
   }
@@ -241,9 +249,10 @@ void add_lost_members(std::vector<Notice>& out, const ClusterView& view, const R
 Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports& members) {
   Verdict out;
   out.leader = newest_leader(view, members);
-  std::vector<NodeName> running;
+  rest::Positions running;
   for (const auto& member : members)
-    if (member.status.find("xlog") != nullptr) running.push_back(member.name);
+    if (member.status.find("xlog") != nullptr && !member.tells("store_problem"))
+      running[member.name] = member.end_of_wal();
   for (const auto& member : members)
     if (member.name != out.leader)
       out.obstacles[member.name] =
@@ -251,7 +260,7 @@ Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports
 
   add_store_outage(out.notices, view, members);
   add_silent_members(out.notices, members, out.leader);
-  add_requests(out.notices, view, members);
+  add_requests(out.notices, view, members, out);
   for (const auto& member : members) add_problems(out.notices, view, member);
   if (store_answers && !is_in_pause(view)) add_lack_of_candidates(out.notices, out);
   add_plans(out.notices, view, members);

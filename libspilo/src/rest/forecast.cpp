@@ -21,10 +21,13 @@ std::string obstacle_of_node(const json::Value& status, const PeerStatus& peer) 
 // In a synchronous mode the lag does not matter: the missing commits were never acknowledged.
 std::string obstacle_of_commits(const SyncState& sync,
                                 const PeerStatus& peer,
-                                const std::vector<NodeName>& running) {
+                                const Positions& running) {
   if (sync.quorum > 0) {
-    const auto votes =
-        std::ranges::count_if(running, [&](const NodeName& name) { return sync.names(name); });
+    // A member that is ahead gives no vote. But the positions are from different moments.
+    constexpr std::uint64_t tolerance = 1 << 20;
+    const auto votes = std::ranges::count_if(running, [&](const auto& other) {
+      return sync.names(other.first) && bytes_behind(other.second, peer.lsn) <= tolerance;
+    });
     return votes > sync.quorum ? "" : "too few votes of the quorum";
   }
   if (!sync.names(peer.node) && !same_node(sync.leader, peer.node)) return "not synchronous";
@@ -33,12 +36,13 @@ std::string obstacle_of_commits(const SyncState& sync,
 
 std::string obstacle_of_data(const ClusterView& view,
                              const PeerStatus& peer,
-                             const std::vector<NodeName>& running) {
+                             const Positions& running) {
   const auto config = view.config.value_or(DynamicConfig());
   const bool standby = config.standby_cluster.has_value();
   const bool synchronous = config.synchronous_mode && !view.sync.leader.empty() && !standby;
   const auto* member = view.member(peer.node);
   if (member == nullptr) return "not listed in the store";
+  if (member->disk_low) return "disk almost full";
   if (!member->own_history.empty() || member->branched_early)
     return "history differs from the leader's";
   if (config.failsafe_mode && !standby && view.failsafe && !view.failsafe->contains(peer.node))
@@ -52,18 +56,26 @@ std::string obstacle_of_data(const ClusterView& view,
   return {};
 }
 
+// Without a leader, the member's own rules have already decided.
+std::string obstacle_of_rules(const json::Value& status) {
+  const auto* own = status.find("spilo");
+  if (own == nullptr) return {};
+  if (own->get_bool("needs_operator")) return "waits for an operator";
+  const bool declines = own->get_string("rule") == "race-excluded" ||
+                        own->get_string("summary").starts_with("not taking the lock: ");
+  return declines ? "declines the free lock" : "";
+}
+
 }  // namespace
 
 std::string election_obstacle(const ClusterView& view,
                               const NodeName& name,
                               const json::Value& status,
-                              const std::vector<NodeName>& running) {
+                              const Positions& running) {
   const auto peer = codec::parse_peer_status(name, json::dump(status));
   auto obstacle = obstacle_of_node(status, peer);
   if (obstacle.empty()) obstacle = obstacle_of_data(view, peer, running);
-  // Without a leader, the member's own rules have already decided.
-  if (obstacle.empty() && !view.leader && status.find_path("spilo.needs_operator") != nullptr)
-    return "waits for an operator";
+  if (obstacle.empty() && !view.leader) obstacle = obstacle_of_rules(status);
   return obstacle;
 }
 

@@ -4,19 +4,21 @@
 // can refuse a member in rare cases that this forecast accepts, such as after a restore.
 #pragma once
 
+#include <map>
 #include <string>
-#include <vector>
 
 #include "spilo/core/json.hpp"
 #include "spilo/model/cluster_view.hpp"
 
 namespace spilo::rest {
 
+using Positions = std::map<NodeName, Lsn>;  // the end of each member's WAL
+
 // A few words on why `name` would not be elected. Empty: it could be. A pause does not count here.
 // `status` is the member's answer to GET /patroni, or null. `running`: the members that can vote.
 std::string election_obstacle(const ClusterView& view,
                               const NodeName& name,
                               const json::Value& status,
-                              const std::vector<NodeName>& running);
+                              const Positions& running);
 
 }  // namespace spilo::rest

@@ -208,9 +208,9 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
 // The node judges only itself, because a scrape asks no other member.
 bool is_candidate(const PublicStatus& status, Instant at) {
   if (!status.cluster || is_paused(status) || holds_lock(status, at)) return false;
-  std::vector<NodeName> running;
+  Positions running;
   for (const auto& member : status.cluster->members)
-    if (member.state == "running") running.push_back(member.name);
+    if (member.state == "running") running[member.name] = member.xlog_location;
   const auto& self = status.identity.node;
   return election_obstacle(*status.cluster, self, patroni_json(status, at), running).empty();
 }

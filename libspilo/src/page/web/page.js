@@ -42,7 +42,7 @@ function showChange({change, time}) {
     ),
     svg('svg', {class: 'phases', 'aria-hidden': 'true'}, ...parts),
     html('ol.legend', ...change.phases.map(({name, ms}) => html('li', html('strong', duration(ms)), html('span.quiet', name)))),
-    !change.whole && html('p.quiet.remark', `This is the time since the lock was free. If ${change.from} failed, the wait for its lease came before.`),
+    !change.whole && html('p.quiet.remark', `This is the time since the lock was free. If ${change.from} failed, the time to detect that came before.`),
   );
 }
 
