@@ -56,8 +56,13 @@ void set_kubernetes(Draft& draft) {
                                "KUBERNETES_STANDBY_LEADER_LABEL_VALUE",
                                "KUBERNETES_BOOTSTRAP_LABELS"})
     set_kubernetes_key(draft, variable);
-  const bool endpoints = !draft.flag("KUBERNETES_USE_CONFIGMAPS");
-  draft.set("kubernetes.use_endpoints", endpoints, draft.source("KUBERNETES_USE_CONFIGMAPS"));
+  // The Spilo image takes any value for true. With another meaning, a cluster that changes its image
+  // would have two locks.
+  constexpr const char* configmaps = "KUBERNETES_USE_CONFIGMAPS";
+  const bool endpoints = draft.given(configmaps) == nullptr;
+  if (flag_of(draft.value(configmaps)) == false)
+    draft.warning(configmaps, "chooses ConfigMaps with any value; remove it to use Endpoints");
+  draft.set("kubernetes.use_endpoints", endpoints, draft.source(configmaps));
   if (!endpoints) return;
   if (const auto* address = draft.given("POD_IP"))
     draft.set("kubernetes.pod_ip", *address, "POD_IP");

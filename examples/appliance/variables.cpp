@@ -62,11 +62,11 @@ constexpr Variable table[] = {
      "",
      "Namespace of the Pod. It is also the default of `NAMESPACE`."},
     {"KUBERNETES_USE_CONFIGMAPS",
-     Type::flag,
-     "false",
+     Type::text,
      "",
-     "`true`: the state is in ConfigMaps. Otherwise it is in Endpoints, which also lead the "
-     "Service `SCOPE` to the primary."},
+     "",
+     "Any value, even `false`: the state is in ConfigMaps. Otherwise it is in Endpoints, which "
+     "also lead the Service `SCOPE` to the primary."},
     {"KUBERNETES_LABELS",
      Type::yaml,
      "{\"application\": \"spilo\"}",

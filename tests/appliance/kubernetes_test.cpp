@@ -45,6 +45,8 @@ TEST_CASE("appliance: the variables of Kubernetes, and their keys") {
       {{{"PGPORT", "6000"}}, "ports", R"([{"name":"postgresql","port":6000}])"},
       {{{"POD_NAMESPACE", "shop"}}, "namespace", R"("shop")"},
       {{{"KUBERNETES_USE_CONFIGMAPS", "true"}}, "use_endpoints", "false"},
+      {{{"KUBERNETES_USE_CONFIGMAPS", "enabled"}}, "use_endpoints", "false"},
+      {{{"KUBERNETES_USE_CONFIGMAPS", ""}}, "use_endpoints", "true"},
       {{{"KUBERNETES_LABELS", R"({"a.b/c": "d"})"}}, "labels", R"({"a.b/c":"d"})"},
       {{{"KUBERNETES_BOOTSTRAP_LABELS", R"({"a": "true"})"}},
        "bootstrap_labels",
@@ -64,6 +66,13 @@ TEST_CASE("appliance: the variables of Kubernetes, and their keys") {
   }
 }
 
+TEST_CASE("appliance: KUBERNETES_USE_CONFIGMAPS=false chooses ConfigMaps, with a warning") {
+  const auto made = in_pod({{"KUBERNETES_USE_CONFIGMAPS", "false"}});
+  CHECK(joined(made.errors) == "");
+  CHECK(joined(made.warnings).starts_with("KUBERNETES_USE_CONFIGMAPS: chooses ConfigMaps"));
+  CHECK(spilo::json::dump(*made.document.find_path("kubernetes.use_endpoints")) == "false");
+}
+
 TEST_CASE("appliance: clusters of one name in two namespaces have their own backups") {
   const auto address = [](const char* name_space) {
     return in_pod({{"BACKUP_DIRECTORY", "/b"}, {"POD_NAMESPACE", name_space}}).backups.own.address;
@@ -76,7 +85,6 @@ TEST_CASE("appliance: a mistake in the variables of Kubernetes is named") {
   const std::pair<Environment, std::string> rows[] = {
       {{{"KUBERNETES_SERVICE_HOST", ""}}, "DCS_ENABLE_KUBERNETES_API: works only in a Pod"},
       {{{"KUBERNETES_LABELS", "application=spilo"}}, "KUBERNETES_LABELS: must hold names"},
-      {{{"KUBERNETES_USE_CONFIGMAPS", "maybe"}}, "KUBERNETES_USE_CONFIGMAPS: must be true or"},
       {{{"ETCD_HOST", "etcd:2379"}}, "ETCD_HOST: names one store, and DCS_ENABLE_KUBERNETES_API"},
   };
   for (const auto& row : rows) {
@@ -91,10 +99,11 @@ TEST_CASE("appliance: the default of NAMESPACE does not replace the namespace of
   CHECK(joined(made.errors) + joined(made.warnings) == "");
 }
 
-TEST_CASE("appliance: with another store, the labels of Kubernetes have no effect") {
-  const auto made = in_pod({{"DCS_ENABLE_KUBERNETES_API", ""},
-                            {"ETCD_HOST", "etcd:2379"},
-                            {"KUBERNETES_ROLE_LABEL", "spilo-role"}});
-  CHECK(joined(made.errors) == "");
-  CHECK(joined(made.warnings).starts_with("KUBERNETES_ROLE_LABEL: has no effect"));
+TEST_CASE("appliance: with another store, the variables of Kubernetes have no effect") {
+  for (const std::string name : {"KUBERNETES_ROLE_LABEL", "KUBERNETES_USE_CONFIGMAPS"}) {
+    const auto made =
+        in_pod({{"DCS_ENABLE_KUBERNETES_API", ""}, {"ETCD_HOST", "etcd:2379"}, {name, "some"}});
+    CHECK(joined(made.errors) == "");
+    CHECK(joined(made.warnings).starts_with(name + ": has no effect"));
+  }
 }

@@ -17,7 +17,7 @@ service_says() { [ "$(sql "$1" "$2")" = "$3" ]; }
 is_served_by() { service_says "$1" "SELECT inet_server_addr()" "$(field "pod/$2" .status.podIP)"; }
 
 operate() { # operate CONFIGMAPS
-  namespace=configmaps-$1
+  namespace=configmaps-${1:-false}
   kubectl create namespace "$namespace"
   sed "s/\"CONFIGMAPS\"/\"$1\"/" "$objects" | k create -f -
   if [ "$1" = true ]; then
@@ -60,6 +60,6 @@ operate() { # operate CONFIGMAPS
 }
 
 say "with Endpoints"
-operate false
+operate ""
 say "with ConfigMaps"
 operate true
