@@ -16,6 +16,31 @@ namespace {
 
 constexpr Duration ttl = 6s;
 
+// A network that can lose the answers to renewals, while it delivers those to reads.
+struct RenewalsUnanswered final : dcs::Store {
+  RenewalsUnanswered(dcs::Store& to, StoreLink& over) : store(to), link(over) {}
+  dcs::Limits limits() const noexcept override { return store.limits(); }
+  Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline) override {
+    link.lose_answer_permille = 0;
+    return store.read(freshness, deadline);
+  }
+  Async<dcs::Lease> renew(Duration lasting, TimePoint deadline) override {
+    link.lose_answer_permille = active ? 1000 : 0;
+    return store.renew(lasting, deadline);
+  }
+  Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline) override {
+    return store.commit(std::move(transaction), deadline);
+  }
+  Async<void> end_session(TimePoint deadline) override { return store.end_session(deadline); }
+  Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override {
+    return store.changed_since(seen, deadline);
+  }
+
+  dcs::Store& store;
+  StoreLink& link;
+  bool active = false;
+};
+
 struct KeeperWorld {
   KeeperWorld() {
     boost::asio::co_spawn(world.executor(node), keeper.run(), [](std::exception_ptr failure) {
@@ -32,6 +57,17 @@ struct KeeperWorld {
     REQUIRE(world.run_until([&] { return renewed.size() > before; }, ttl * 3));
     return renewed[before] - renewed[before - 1];
   }
+  bool has_lock() const { return dcs.peek(Scope("batman"), "leader").has_value(); }
+  void take_lock() {
+    dcs::Transaction take;
+    take.put("leader", "n1", dcs::Binding::session);
+    boost::asio::co_spawn(world.executor(node),
+                          store.commit(std::move(take), now() + ttl),
+                          [](std::exception_ptr failure, const Result<dcs::Committed>&) {
+                            if (failure) std::rethrow_exception(failure);
+                          });
+    REQUIRE(world.run_until([&] { return has_lock(); }, ttl));
+  }
   bool near(Duration time, Duration expected) {
     CAPTURE(std::chrono::duration<double>(time).count());
     CHECK(time >= expected - 20ms);
@@ -43,12 +79,13 @@ struct KeeperWorld {
   NodeId node = world.add_node("n1");
   SimDcs dcs{world};
   SimStore store{dcs, node, Scope("batman")};
+  RenewalsUnanswered loss{store, dcs.link(node)};
   std::vector<TimePoint> renewed;
   std::vector<SessionId> sessions;
   int failed = 0;
   int lost = 0;
   LeaseKeeper keeper{world.executor(node),
-                     store,
+                     loss,
                      world.clock(node),
                      ttl,
                      LeaseKeeper::Listener{[this](dcs::Lease lease) {
@@ -105,6 +142,42 @@ TEST_CASE("lease keeper: a lost answer does not end the session") {
   CHECK(w.sessions.back() == w.sessions.front());
   // The second attempt is successful before the lease expires.
   CHECK(w.renewed.back() - before <= ttl * 5 / 6);
+}
+
+TEST_CASE("lease keeper: renewals that arrive, but get no answer, do not keep the lock for ever") {
+  KeeperWorld w;
+  SUBCASE("the store ends a session after its ttl") {}
+  SUBCASE("the store can take twice as long") {
+    w.dcs.linger(ttl);
+  }
+  w.take_lock();
+  w.loss.active = true;
+  const auto lock_is_free = [&] { return !w.has_lock(); };
+  CHECK_FALSE(w.world.run_until(lock_is_free, ttl * 2));
+  CHECK(w.world.run_until(lock_is_free, ttl * 2));
+  w.loss.active = false;
+  const auto healed = w.now();
+  w.next();
+  CHECK(w.now() - healed < ttl / 2);
+  CHECK(w.lost == 1);
+}
+
+TEST_CASE("lease keeper: a session that outlives an outage of the store is renewed soon after it") {
+  for (auto outage = ttl; outage < ttl * 5; outage += 700ms) {
+    CAPTURE(in_seconds(outage));
+    KeeperWorld w;
+    w.take_lock();
+    const auto before = w.dcs.back_up();
+    w.dcs.set_down(SimDcs::Down::silent);
+    w.world.run_for(outage);
+    w.dcs.restore(*before);  // like etcd after an election, this gives each session its ttl again
+    w.dcs.set_down(SimDcs::Down::no);
+    const auto back = w.now();
+    w.next();
+    CHECK(w.now() - back <= ttl / 3 + ttl / 20 + 20ms);  // one attempt, and the pause after it
+    CHECK(w.lost == 0);
+    CHECK(w.has_lock());
+  }
 }
 
 // ZooKeeper grants a short lease if the previous renewal was long ago.

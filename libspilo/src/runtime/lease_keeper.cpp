@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
+#include <optional>
 
 #include "spilo/ha/times.hpp"
 #include "spilo/runtime/pause.hpp"
@@ -10,6 +11,35 @@ namespace spilo {
 
 using namespace std::chrono_literals;
 namespace times = ha::times;
+
+namespace {
+
+// Renewals have a long and a short deadline in turn. Three of them include a long and a short one
+// between two reads.
+constexpr int most_useless_renewals = 3;
+
+// A session that is not renewed has ended after this time. Consul keeps a session for up to two ttls,
+// and ZooKeeper's adapter for up to 2.2 ttls.
+constexpr Duration longest_expiry(Duration ttl) noexcept {
+  return 3 * ttl;
+}
+
+// Whether a key is bound to the session. No value: the store does not answer.
+boost::asio::awaitable<std::optional<bool>> has_bound_key(dcs::Store& store,
+                                                          SessionId session,
+                                                          TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  const auto snapshot = co_await store.read(dcs::Freshness::linearizable, deadline);
+  if (snapshot.has_error()) co_return std::nullopt;
+  co_return std::ranges::count(snapshot->all(), session, &dcs::Entry::owner) > 0;
+}
+
+boost::asio::awaitable<bool> is_cancelled() {
+  const auto state = co_await boost::asio::this_coro::cancellation_state;
+  co_return state.cancelled() != boost::asio::cancellation_type::none;
+}
+
+}  // namespace
 
 void LeaseKeeper::set_ttl(Duration ttl) {
   if (ttl < ttl_) wake_.notify();
@@ -57,7 +87,9 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
   // its sessions.
   Duration granted = Duration::max();
   TimePoint valid_until{};
+  SessionId session;
   int unanswered = 0;  // renewals without an answer, in a row
+  int useless = 0;     // those of them after the lease's end, while reads show keys of the session
   for (int lost_in_a_row = 0;;) {
     const auto sent = clock_.now();
     asked_ = false;
@@ -74,14 +106,15 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
     auto patience = std::min<Duration>(times::renewal_period(ttl_), granted / 2) /
                     (unanswered % 2 == 1 ? 2 : 1);
     if (!needed_) patience = std::min<Duration>(patience, times::idle_renewal_period(ttl_) / 2);
-    const auto deadline = sent + std::max<Duration>(patience, 300ms);
-    auto lease = co_await store_.renew(ttl_, deadline);
-    const auto state = co_await boost::asio::this_coro::cancellation_state;
-    if (state.cancelled() != boost::asio::cancellation_type::none) co_return;
+    patience = std::max<Duration>(patience, 300ms);
+    auto lease = co_await store_.renew(ttl_, sent + patience);
+    if (co_await is_cancelled()) co_return;
     unanswered = lease.has_error() && !lease.error().is(errc::session_lost) ? unanswered + 1 : 0;
+    if (unanswered == 0) useless = 0;
     auto next = clock_.now() + times::store_retry(ttl_);
     if (lease.has_value()) {
       lost_in_a_row = 0;
+      session = lease->session;
       valid_until = lease->valid_until;
       granted = valid_until - sent;
       listener_.renewed(std::move(*lease));
@@ -92,12 +125,28 @@ boost::asio::awaitable<void> LeaseKeeper::run() {
       // The next renewal opens a new session. Do it immediately, because the keys that were bound
       // to the old session must be written again.
       granted = Duration::max();
+      session = SessionId();
       if (++lost_in_a_row == 1) next = clock_.now();
       listener_.lost(lease.error());
     } else {
       listener_.failed(lease.error());
-      // A failed renewal can extend the session, too. ZooKeeper's adapter gives a session up at most 2.2 ttls after the last attempt.
-      const auto again = clock_.now() + 3 * ttl_;
+      // A renewal without an answer can extend the session, too. Once the lease has expired, it only
+      // keeps the lock from the other nodes. A read tells this case from an outage of the store.
+      const bool may_block = needed_ && !session.empty() && sent >= valid_until;
+      if (may_block && !suspended_ && !is_certain(lease.error())) {
+        const auto bound = co_await has_bound_key(store_, session, clock_.now() + patience);
+        if (co_await is_cancelled()) co_return;
+        useless = bound == true ? useless + 1 : 0;
+      }
+      const auto again = clock_.now() + longest_expiry(ttl_);
+      while (useless >= most_useless_renewals) {  // let the session expire
+        if (!co_await sleep_until(clock_, clock_.now() + times::store_retry(ttl_))) co_return;
+        const auto bound = co_await has_bound_key(store_, session, clock_.now() + patience);
+        if (co_await is_cancelled()) co_return;
+        // A leader in failsafe mode asks the members for promises only after a failure.
+        listener_.failed(lease.error());
+        if (bound == false || asked_ || clock_.now() >= again) useless = 0;
+      }
       while (suspended_ && !asked_ && clock_.now() < again) {
         const bool paused = co_await pause_until(clock_, again, wake_);
         if (!paused) co_return;
