@@ -23,3 +23,6 @@ foreach(kind configmaps endpoints)
   with_kubernetes(patroni_${kind} 200 "${${kind}}" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} patroni_and_back mixed_failovers)
   spilo_long(kubernetes_patronictl_${kind} kubernetes_patroni_${kind})
 endforeach()
+# These times are Patroni's defaults.
+with_kubernetes(idle_load 450 "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} idle_load)
+spilo_long(kubernetes_idle_load)

@@ -106,3 +106,54 @@ scenario_mixed_failovers() {
   judge
   lost_none
 }
+
+# Prints what an idle node asks of the API server, for Patroni and for libspilo. examples/kubernetes/README.md has the figures.
+scenario_idle_load() {
+  [ -z "$WORK" ] || end_cluster
+  local node port requests
+  cluster_create n1 n2 n3
+  free_port port
+  "$here/../kubernetes/counting_proxy.py" "$WORK/kubernetes" "$port" "$STORE_PORT" >>"$WORK/traffic" &
+  COUNTING_PROXY=$!
+  proxies_end() { kill "$COUNTING_PROXY"; }
+  sed -i "s/:$STORE_PORT/:$port/" "$WORK"/kubernetes/{admin,node}.conf
+  has_proxy() { ! port_is_free "$port"; }
+  need "the proxy listens" soon has_proxy
+  for node in "${NODES[@]}"; do patroni_start "$node"; done
+  need "all replicas stream" soon replicas_stream
+  count_traffic "Patroni $(value_of "$LEADER" version), ttl $TTL"
+  replicas
+  for node in "$REPLICA" "$OTHER" "$LEADER"; do
+    node_kill "$node" TERM
+    need "Patroni ends on $node" node_gone "$node"
+  done
+  # Nodes that start in the same millisecond would also renew together, and repeat the writes that collide.
+  node_start "$LEADER"
+  need "$LEADER leads" soon leader_is "$LEADER"
+  for node in "$REPLICA" "$OTHER"; do
+    node_start "$node"
+    need "$node streams" soon streams "$node"
+  done
+  count_traffic "libspilo, ttl $TTL"
+  check "a node sends at most 12 requests a minute" test "$requests" -le 54
+  set_config '{"ttl": 10, "loop_wait": 2, "retry_timeout": 4}' '"ttl": 10'
+  count_traffic "libspilo, ttl 10"
+  http POST "$STORE_PORT2" /v3/kv/range "{\"key\": \"$(printf /registry/configmaps/default/demo-leader | base64)\"}"
+  need "etcd has the lock object" test "$HTTP_STATUS" = 200
+  say "each write of libspilo stores $(jq -r '.kvs[0].value' <<<"$HTTP_BODY" | base64 -d | wc -c) bytes in etcd"
+}
+count_traffic() { # count_traffic TITLE: sets `requests` to those of all nodes in 90 s
+  local seconds=90
+  a_while 40 # the log of a new primary moves for some time
+  : >"$WORK/traffic"
+  a_while $seconds
+  cp "$WORK/traffic" "$WORK/counted"
+  grep '^request' "$WORK/counted" | sort | uniq -c
+  requests=$(grep -c '^request' "$WORK/counted")
+  need "the nodes use the proxy" test "$requests" -gt 0
+  awk -v title="$1" -v share=$((seconds * ${#NODES[@]})) '
+    function rate(count) { return count * 60 / share }
+    $1 == "request" { all++; writes += $2 != "GET"; next } { bytes[$1] += $2 }
+    END { printf "%s, for each node and minute: %.1f requests, of which %.1f are writes; %.1f kB sent, %.1f kB received\n",
+                 title, rate(all), rate(writes), rate(bytes["sent"]) / 1000, rate(bytes["received"]) / 1000 }' "$WORK/counted"
+}
