@@ -216,7 +216,11 @@ int start(const Configuration& configuration,
       checked = checked || major != 0;
       return major == 0 ? std::string() : version_problem(engines, major, programs->scalar_text());
     };
-  return supervise(std::move(work));
+  const int status = supervise(std::move(work));
+  // The Pod's network ends with the container, but kube-proxy sends clients here for up to a second
+  // more. Such a client must be refused, or it waits for its timeout before it tries the new leader.
+  if (status == 0 && configuration.document.find("kubernetes") != nullptr) ::sleep(2);
+  return status;
 }
 
 }  // namespace

@@ -49,6 +49,7 @@ spec:
       image: "$image"
       imagePullPolicy: IfNotPresent
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+      resources: {requests: {cpu: 250m}} # without a request, a Pod that starts nearby can take all its processor time
       env: [{name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db-passwords, key: PGPASSWORD_SUPERUSER}}}]
       command: [sh, -c]
       args:
