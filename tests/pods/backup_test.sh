@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# backup_test.sh BUILD_DIR: the values `backups` and `clone` of the chart.
+# backup_test.sh BUILD_DIR: the values `backups` and `clone` of the chart, and its checks that protect existing data.
 set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
@@ -29,3 +29,31 @@ k create secret generic own --from-literal PGPASSWORD_SUPERUSER=one --from-liter
 install copy "clone.host=db.$namespace.svc,envSecret=source,passwordSecret=own"
 copied() { [ "$(k exec db-0 -- env PGPASSWORD=one psql -h copy -XAtc "SELECT count(*) FROM precious")" = 10 ]; }
 await 120 copied
+h uninstall rescue copy --wait >/dev/null
+
+refused() { # refused TEXT HELM_ARGUMENT…
+  local said
+  said=$(h "${@:2}" 2>&1) && die "helm has accepted: ${*:2}"
+  [[ $said = *"$1"* ]] || die "$said"
+}
+
+say "fewer nodes must not remove the leader"
+upgrade --set nodes=2
+await 300 is_whole 2
+lead() { await 120 k exec service/db -- spiloctl switchover --force --candidate "$1" && await 60 is_led_by "$1" && await 300 is_whole 2; }
+is_led_by() { [ "$(leader)" = "$1" ]; }
+lead db-1
+refused "nodes=1 would remove the leader db-1" upgrade db "$chart" --reuse-values --set nodes=1
+lead db-0
+upgrade --set nodes=1
+
+say "old volumes need their passwords"
+h uninstall db --cascade foreground --wait >/dev/null
+k get secret db-passwords -o json | jq '.metadata = {name: "kept"}' | k create -f -
+k delete secret db-passwords
+refused "the volume data-db-0 exists, but the Secret db-passwords does not" install db "$chart"
+
+say "an install over old state writes its settings"
+install db backups.claim=shared,passwordSecret=kept,settings.ttl=17
+same "the ttl" "$(k exec db-0 -- spiloctl show-config -f json | jq .ttl)" 17
+await 120 answers "SELECT count(*) FROM precious" 10

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# primaries_test.sh BUILD_DIR: five schedules in which two servers must never accept writes at the same time.
+# primaries_test.sh BUILD_DIR: schedules in which two servers must never accept writes at the same time.
 # spilo-writer writes to each Pod directly, from a network that no schedule cuts. Replication is asynchronous, so only the fence stops an old primary.
 set -euo pipefail
 # shellcheck source=checks.sh
@@ -7,7 +7,6 @@ source "$(dirname "$0")/checks.sh"
 in_cluster 3
 h install db "$chart" --wait --timeout 10m >/dev/null
 await 300 is_whole 3
-query "CREATE TABLE spilo_writes (n bigint PRIMARY KEY, node int)"
 
 # Each node gives its Pods the addresses from 2 on. The writer also tries those of later Pods.
 addresses=(10.78.{1,2,3}.{2,3,4}) acks=${CLUSTER:?}/acks writer=$build/bin/spilo-writer servers=()
@@ -101,9 +100,16 @@ answer_lost() {
   for _ in {1..10}; do writes_go_on; done
   mend
 }
-# Without failsafe mode, only the lease counts. The other members count it from a renewal of which the leader does not know.
-last_answer_lost() {
+# Without failsafe mode, only the lease counts. The leader can read, and its renewals arrive. It must stop them, or no member gets the lock.
+all_answers_lost() {
   k exec "$pod" -- spiloctl edit-config --force --quiet --set failsafe_mode=false
+  lose_answer
+  await 180 another_writes
+  writes_go_on
+  mend
+}
+# The other members count the lease from a renewal of which the leader does not know.
+last_answer_lost() {
   lose_answer
   drop PREROUTING -p tcp --sport 6443 -d "$address"
   await 120 another_writes
@@ -116,5 +122,6 @@ schedule "a node is cut off" cut_off
 schedule "the lock object is deleted" lock_deleted
 schedule "a leading Pod is deleted by force" deleted_by_force
 schedule "an answer is lost after a write" answer_lost
-schedule "the same, and then the leader gets no answer at all" last_answer_lost
+schedule "the answers to all writes are lost" all_answers_lost
+schedule "an answer is lost, and then the leader gets no answer at all" last_answer_lost
 say "done"
