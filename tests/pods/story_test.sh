@@ -40,11 +40,13 @@ address=$(field "pod/$(leader)" .status.podIP) started=$(query "SELECT pg_postma
 in_failsafe_mode() { curl -sf -m 5 "http://$address:8008/metrics" | grep '^patroni_failsafe_mode_is_active.* 1$'; }
 "$cluster" kill-api
 await 60 in_failsafe_mode
-end=$((SECONDS + 15)) # longer than the ttl
-while [ $SECONDS -lt $end ]; do
-  curl -sf -m 5 -o /dev/null "http://$address:8008/{liveness,primary}" --fail-early || die "a probe of the primary has failed"
-  sleep 1
-done
+failed_probes=0
+lease_is_long_over() { # the ttl is 10 s
+  curl -sf -m 5 "http://$address:8008/{liveness,primary}" --fail-early || failed_probes=$((failed_probes + 1))
+  curl -s -m 5 "http://$address:8008/patroni" | jq -en 'input | now - .dcs_last_seen > 20'
+}
+await 120 lease_is_long_over
+same "failed probes of the primary" "$failed_probes" 0
 "$cluster" start-api
 await 300 is_whole 3
 await 60 goes_on "$(rows)"
