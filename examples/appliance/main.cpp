@@ -205,6 +205,9 @@ int start(const Configuration& configuration,
   work.jobs = configuration.jobs;
   work.tls = configuration.tls;
   work.json = json;
+  // The Pod's network ends with the container, but kube-proxy sends clients here for up to a second
+  // more. Such a client must be refused, or it waits for its timeout before it tries the new leader.
+  if (configuration.document.find("kubernetes") != nullptr) work.linger_seconds = 2;
   // A node without data uses the newest version of PostgreSQL. Check this choice only once: an
   // operator can upgrade the data later.
   if (empty)
@@ -216,11 +219,7 @@ int start(const Configuration& configuration,
       checked = checked || major != 0;
       return major == 0 ? std::string() : version_problem(engines, major, programs->scalar_text());
     };
-  const int status = supervise(std::move(work));
-  // The Pod's network ends with the container, but kube-proxy sends clients here for up to a second
-  // more. Such a client must be refused, or it waits for its timeout before it tries the new leader.
-  if (status == 0 && configuration.document.find("kubernetes") != nullptr) ::sleep(2);
-  return status;
+  return supervise(std::move(work));
 }
 
 }  // namespace

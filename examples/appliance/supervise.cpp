@@ -106,6 +106,15 @@ class Follower {
   off_t at_ = 0;
 };
 
+// Waits for this time, or for another request to stop. The caller has blocked these signals.
+void linger(int seconds) {
+  sigset_t stops;
+  ::sigemptyset(&stops);
+  for (const int signal : {SIGTERM, SIGINT, SIGQUIT}) ::sigaddset(&stops, signal);
+  const timespec longest{.tv_sec = seconds, .tv_nsec = 0};
+  ::sigtimedwait(&stops, nullptr, &longest);
+}
+
 }  // namespace
 
 int supervise(Work work) {
@@ -190,6 +199,7 @@ int supervise(Work work) {
         while (follower.copy()) {
         }
       if (must_end) return 1;
+      if (told_to_stop) linger(work.linger_seconds);
       return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     }
     std::array<char, 4096> events{};

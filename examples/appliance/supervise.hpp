@@ -21,6 +21,7 @@ struct Work {
   // Returns the reason if the container must end, or an empty text. It is called when a file beside
   // the logs changes.
   std::function<std::string()> reason_to_end;
+  int linger_seconds = 0;  // how long the container outlives an agent that was told to stop
 };
 
 // Runs the agent until it ends, and returns the agent's exit status.
