@@ -1,6 +1,7 @@
 // spilo-sim: runs real supervisors on virtual time, with random faults. Everything else is
 // simulated.
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
@@ -16,6 +17,7 @@
 #include <vector>
 
 #include "spilo/testing/sim_swarm.hpp"
+#include "testing/fence_schedule.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;
@@ -35,6 +37,7 @@ struct Arguments {
   bool trace = false;
   bool verbose = false;
   bool keep_going = false;
+  std::string fence;  // a synchronous mode; empty: the long schedules
 };
 
 struct Totals {
@@ -60,8 +63,9 @@ struct Totals {
 };
 
 struct Outcome {
-  SwarmPlan plan;
+  std::string plan;
   SwarmReport report;
+  FenceCounts counts;
 };
 
 // Runs a simulation for each seed, several at a time in different threads. Returns the results in
@@ -100,16 +104,23 @@ class Runs {
 
   Outcome run(std::uint64_t seed) const {
     Outcome outcome;
-    outcome.plan = draw_plan(seed,
-                             args_.nodes != 0 ? std::optional(args_.nodes) : std::nullopt,
-                             *parse_plant(args_.plant));
-    for (const auto& name : args_.faults) give_fault(outcome.plan, name);
+    const auto nodes = args_.nodes != 0 ? std::optional(args_.nodes) : std::nullopt;
     std::function<void(std::string_view)> sink;
-    if (args_.trace) {
-      fmt::print("{}\n", outcome.plan.text());
-      sink = [](std::string_view line) { fmt::print("{}\n", line); };
+    if (args_.trace) sink = [](std::string_view line) { fmt::print("{}\n", line); };
+    const auto announce = [&](const auto& plan) {
+      outcome.plan = plan.text();
+      if (sink) sink(outcome.plan);
+    };
+    if (args_.fence.empty()) {
+      auto plan = draw_plan(seed, nodes, *parse_plant(args_.plant));
+      for (const auto& name : args_.faults) give_fault(plan, name);
+      announce(plan);
+      outcome.report = run_swarm(plan, sink);
+    } else {
+      const auto plan = draw_fence_plan(seed, args_.fence, nodes, args_.plant);
+      announce(plan);
+      outcome.report = run_fence_schedule(plan, outcome.counts, sink);
     }
-    outcome.report = run_swarm(outcome.plan, sink);
     // Drop `last_lines`, which is printed only after a failure.
     if (!outcome.report.failed()) outcome.report.last_lines.clear();
     return outcome;
@@ -124,15 +135,16 @@ class Runs {
   std::vector<std::jthread> threads_;
 };
 
-void print_failure(const SwarmPlan& plan, const SwarmReport& report, const Arguments& args) {
+void print_failure(std::uint64_t seed, const Outcome& outcome, const Arguments& args) {
+  const auto& report = outcome.report;
   if (!args.trace)
     for (const auto& line : report.last_lines) fmt::print("{}\n", line);
-  fmt::print("FAILED {}\n", plan.text());
+  fmt::print("FAILED {}\n", outcome.plan);
   for (const auto& text : report.violations) fmt::print("  {}\n", text);
-  std::string faults;
+  std::string faults = args.fence.empty() ? "" : " --fence " + args.fence;
   for (const auto& name : args.faults) faults += " --fault " + name;
   fmt::print("  to see all of it: spilo-sim --seeds 1 --seed {} --trace{}{}{}\n",
-             plan.cluster.seed,
+             seed,
              args.nodes != 0 ? fmt::format(" --nodes {}", args.nodes) : "",
              args.plant != "none" ? " --plant " + args.plant : "",
              faults);
@@ -152,10 +164,16 @@ int main(int argc, char** argv) {
   app.add_option("--seed", args.first, "The first seed")->capture_default_str();
   app.add_option("--nodes", args.nodes, "Nodes of each cluster; drawn from the seed when absent")
       ->check(CLI::Range(1, 9));
-  app.add_option("--plant", args.plant, "A mistake to put in: " + plant_names())
-      ->check([](const std::string& text) {
-        return parse_plant(text) ? std::string() : "there is no plant named " + text;
-      });
+  auto* fence = app.add_option("--fence",
+                               args.fence,
+                               "Run short schedules of failovers in this synchronous mode. They "
+                               "check that no acknowledged commit is lost, even without a guard")
+                    ->check(CLI::IsMember({"on", "strict", "quorum"}));
+  app.add_option("--plant",
+                 args.plant,
+                 fmt::format("A mistake to put in: {}. With --fence: {}",
+                             plant_names(),
+                             fmt::join(fence_plant_names(), ", ")));
   app.add_option("--fault",
                  args.faults,
                  "A kind of fault that every run is to have, whatever the seed says: pause, "
@@ -164,7 +182,8 @@ int main(int argc, char** argv) {
       ->check([](const std::string& name) {
         SwarmWeights weights;
         return set_weight(weights, name, 1) ? std::string() : "there is no fault named " + name;
-      });
+      })
+      ->excludes(fence);
   app.add_option(
          "--jobs",
          args.jobs,
@@ -180,6 +199,10 @@ int main(int argc, char** argv) {
   app.add_flag("--keep-going", args.keep_going, "Go on after a failure");
   try {
     app.parse(argc, argv);
+    const bool known = args.fence.empty() ? parse_plant(args.plant).has_value()
+                                          : std::ranges::count(fence_plant_names(), args.plant) > 0;
+    if (!known && args.plant != "none")
+      throw CLI::ValidationError("--plant", "there is no plant named " + args.plant);
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? 0 : 2;
   }
@@ -187,14 +210,15 @@ int main(int argc, char** argv) {
   std::setvbuf(stdout, nullptr, _IOLBF, 1 << 16);
   const auto started = std::chrono::steady_clock::now();
   Totals totals;
+  FenceCounts reached;
   bool found_expected = false;
   Runs runs(args);
   for (std::uint64_t seed = args.first; seed < args.first + args.seeds; ++seed) {
     const auto outcome = runs.wait_for(seed);
-    const auto& plan = outcome.plan;
     const auto& report = outcome.report;
     totals.add(report);
-    if (args.verbose && !args.trace) fmt::print("{}\n", plan.text());
+    for (const auto& [what, count] : outcome.counts) reached[what] += count;
+    if (args.verbose && !args.trace) fmt::print("{}\n", outcome.plan);
     if (args.verbose)
       fmt::print("  {} steps, {} faults, {} promotions, {} rows, recovery {:.1f}s, hash {:016x}\n",
                  report.steps,
@@ -213,7 +237,7 @@ int main(int argc, char** argv) {
           "{} with seed {}: {}\n", found_expected ? "found" : "found something else", seed, first);
       break;
     }
-    print_failure(plan, report, args);
+    print_failure(seed, outcome, args);
     std::fflush(stdout);
     if (!args.keep_going) break;
   }
@@ -239,6 +263,7 @@ int main(int argc, char** argv) {
       totals.requests,
       std::chrono::duration<double>(totals.slowest_recovery).count(),
       totals.hash);
+  for (const auto& [what, count] : reached) fmt::print("{:8} {}\n", count, what);
   if (!args.expect.empty()) return found_expected ? 0 : 1;
   return totals.failed == 0 ? 0 : 1;
 }

@@ -147,4 +147,7 @@ class Nemesis {
   std::vector<std::shared_ptr<const SimDcs::Backup>> store_backups_;
 };
 
+// Runs `schedule` on the cluster, and adds the violations and the figures to its report.
+SwarmReport report_of(SimCluster& cluster, const std::function<void(SwarmReport&)>& schedule);
+
 }  // namespace spilo::testing

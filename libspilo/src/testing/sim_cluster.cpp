@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <boost/asio/co_spawn.hpp>
 #include <exception>
+#include <limits>
 #include <utility>
 
 #include "../runtime/election_facts.hpp"
@@ -20,6 +21,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 constexpr const char* scope_name = "sim";
+constexpr int any_drift = std::numeric_limits<int>::max();
 
 std::int64_t whole_seconds(Duration span) {
   return std::chrono::duration_cast<seconds>(span).count();
@@ -137,7 +139,7 @@ SimCluster::SimCluster(Options options)
       dcs_(world_,
            SimDcs::Options{.session_ttl_is_fixed = options_.store_ttl_is_fixed,
                            .clock_drift_ppm = options_.store_drift_ppm,
-                           .drift_allowance_ppm = 5000}),
+                           .drift_allowance_ppm = options_.checks_leases ? 5000 : any_drift}),
       truth_{world_, dcs_, Scope(scope_name), TimePoint{}},
       split_brain_(truth_),
       token_(truth_),
@@ -156,6 +158,7 @@ SimCluster::SimCluster(Options options)
       rng_(world_.rng().fork("cluster")) {
   truth_.servers = &servers_;
   truth_.book = &book_;
+  if (!options_.checks_leases) truth_.promises_broken_until = TimePoint::max();
   dcs_.on_change([this](const Scope&) {
     token_.store_changed(servers_.find(truth_.holder()));
     position_.store_changed();
@@ -164,7 +167,7 @@ SimCluster::SimCluster(Options options)
   watchers_.add(token_);
   watchers_.add(promotion_);
   watchers_.add(commits_);
-  if (!options_.synchronous_mode.empty()) watchers_.add(sync_commits_);
+  if (!options_.synchronous_mode.empty() && options_.checks_leases) watchers_.add(sync_commits_);
   watchers_.add(divergence_);
   watchers_.add(pause_);
   watchers_.add(standby_);
@@ -480,11 +483,12 @@ void SimCluster::after_step(std::size_t host,
                             const ha::Decision& decision) {
   ++steps_;
   pause_.after_step(node(host), machine, decision);
-  lease_.after_step(node(host), machine, guard(host));
-  failsafe_.after_step(node(host), machine);
+  if (options_.checks_leases) {
+    lease_.after_step(node(host), machine, guard(host));
+    failsafe_.after_step(node(host), machine);
+  }
   standby_.after_step(server(host), machine);
   sync_commits_.after_step(node(host), machine);
-  std::string effects;
   for (const auto& effect : decision.effects) {
     // Two equal questions would overlap, and the older answer could replace the newer one.
     const bool asks = std::holds_alternative<ha::ProbePeer>(effect) ||
@@ -492,6 +496,10 @@ void SimCluster::after_step(std::size_t host,
                       std::holds_alternative<ha::ReadCluster>(effect);
     if (asks && std::ranges::count(decision.effects, effect) > 1)
       world_.violation(fmt::format("{} decides twice: {}", name(host), ha::to_text(effect)));
+  }
+  if (!options_.records_decisions) return;
+  std::string effects;
+  for (const auto& effect : decision.effects) {
     effects += effects.empty() ? "" : "; ";
     effects += ha::to_text(effect);
   }

@@ -106,7 +106,8 @@ void SimServer::copy_from(SimServer& source, Child done) {
     const auto waiting = done.lock();
     if (!waiting) return;
     if (!network_.connected(host_, source.host_) || !source.serves() ||
-        source.process_ != Process::running || source.faults.refuses_replication) {
+        source.process_ != Process::running || source.faults.refuses_replication ||
+        source.is_walled_off(*this)) {
       waiting->set(failed(fmt::format("pg_basebackup: lost the connection to {}", source.name_)));
     } else if (fails || faults.disk_full || faults.disk_hangs) {
       waiting->set(failed("pg_basebackup: no space left on device (planned)"));
@@ -125,7 +126,7 @@ void SimServer::rewind_from(SimServer& source, Child done, bool keep) {
   const auto usable = [this, &source] {
     return network_.connected(host_, source.host_) && source.process_ == Process::running &&
            source.serves() && !source.in_recovery_ && seen_down() && place().initialized &&
-           source.data_.system_id == place().system_id;
+           source.data_.system_id == place().system_id && !source.is_walled_off(*this);
   };
   if (!usable()) {
     if (const auto waiting = done.lock())

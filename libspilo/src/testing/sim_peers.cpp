@@ -46,7 +46,7 @@ boost::asio::awaitable<T> SimPeers::ask(
                         refused,
                         question] {
     const auto* line = book.find(machine);
-    if (line == nullptr) {
+    if (line == nullptr || network.refuses(host, line->host)) {
       reply(host, refused);
       return;
     }

@@ -176,6 +176,10 @@ Async<bool> SimPostgres::member_leads(NodeName member, std::string conn_url, Tim
   if (other != nullptr && !other->faults.address_of.empty())
     other = servers_.find(other->faults.address_of);
   const auto ask = [&server = server_, other, answer, member] {
+    if (other != nullptr && other->is_walled_off(server)) {
+      answer->set(Error(errc::unavailable, "its address refuses the connection"));
+      return;
+    }
     if (other != nullptr && other->process() == NodeView::Process::hung) return;
     if (other != nullptr && other->refuses_to_tell(server)) {
       answer->set(Error(errc::command_failed, "simulated PostgreSQL: the connection is refused"));
@@ -227,10 +231,13 @@ Async<void> SimPostgres::perform(ha::Task task) {
 Async<void> SimPostgres::perform_unguarded(ha::Task task) {
   if (server_.faults.volume_missing)
     co_return Error(errc::unavailable, "simulated PostgreSQL: the volume is not mounted");
-  if (task.fences != 0 && (server_.faults.disk_full || server_.faults.disk_hangs))
-    co_return Error(errc::command_failed, "simulated PostgreSQL: the fence can't be written");
-  if (task.fences != 0 || !task.upstream.conn_url.empty() || task.kind == ha::TaskKind::promote)
-    server_.note_fence(task.fences);
+  if (task.fences != 0) {
+    const auto begin = [this, grant = task.fences](SimServer::Done done) {
+      server_.fence_standby(grant, done);
+    };
+    const Step erased(begin);
+    co_return co_await step(erased, seconds(5), "fence");
+  }
   switch (task.kind) {
     case ha::TaskKind::bootstrap: {
       auto made = co_await bootstrap();

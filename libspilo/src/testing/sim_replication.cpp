@@ -1,5 +1,7 @@
 // Commits of clients on a simulated server, and the standbys that receive and confirm them.
 #include <algorithm>
+#include <iterator>
+#include <span>
 
 #include "spilo/core/assert.hpp"
 #include "spilo/testing/sim_server.hpp"
@@ -127,6 +129,7 @@ Duration SimServer::replay_left() const noexcept {
 }
 
 Lsn SimServer::replayed() const {
+  if (faults.replay_paused_at != Lsn{}) return faults.replay_paused_at;
   if (!replays()) return data_.end();
   const auto all = data_.wal.end();
   const auto first = std::ranges::upper_bound(data_.wal, replay_from_, {}, &WalRecord::end);
@@ -141,6 +144,8 @@ void SimServer::pull() {
   if (replays_own_log_ && replays()) return schedule_pull(replay_ends_ - world_.now());
   replays_own_log_ = false;
   auto& up = *upstream_;
+  if (!streaming_ && dropped_upstream_ != nullptr) return follow(nullptr);
+  if (!streaming_ && up.is_walled_off(*this)) return schedule_pull(receiver_retry);
   if (faults.disk_hangs) return schedule_pull(receiver_retry);
   if (faults.disk_full) {
     stop_streaming();
@@ -185,11 +190,7 @@ void SimServer::pull() {
   if (waits_for_primary_ && rng_.chance(200)) return open_standby();
   const bool news = data_.wal.size() != up.data_.wal.size();
   if (news) begin_replay(data_.end());
-  data_.wal.insert(data_.wal.end(),
-                   up.data_.wal.begin() + static_cast<std::ptrdiff_t>(data_.wal.size()),
-                   up.data_.wal.end());
-  data_.history = up.data_.history;
-  data_.newest_seen = std::max(data_.newest_seen, up.data_.newest_seen);
+  receive_wal(up.data_);
   if (!streaming_) {
     streaming_ = true;
     if (wake_) wake_();
@@ -197,15 +198,70 @@ void SimServer::pull() {
   if (news) {
     wake_downstreams();
     if (!up.unacknowledged_.empty()) {
-      up.later(network_.delay(), [&up] { up.acknowledge_waiting(); });
+      // The confirmation arrives even if this standby stops its stream meanwhile.
+      if (up.flushed_by_standbys(data_.end())) up.confirmed_ = std::max(up.confirmed_, data_.end());
+      up.later(network_.delay() + up.faults.confirmation_delay,
+               [&up] { up.acknowledge_waiting(); });
     }
   }
-  schedule_pull(receiver_heartbeat);
+  const bool has_all = data_.wal.size() == up.data_.wal.size();
+  schedule_pull(has_all ? receiver_heartbeat : network_.delay() + faults.replication_lag);
+}
+
+void SimServer::receive_wal(const SimDataDir& source) {
+  auto count = source.wal.size() - data_.wal.size();
+  if (faults.records_at_once != 0) count = std::min(count, faults.records_at_once);
+  std::ranges::copy(std::span(source.wal).subspan(data_.wal.size(), count),
+                    std::back_inserter(data_.wal));
+  data_.history = source.history;
+  while (data_.end() < source.end() && data_.history.size() > 1 &&
+         data_.end() <= data_.history.back().begin)
+    data_.history.pop_back();
+  data_.newest_seen = std::max(data_.newest_seen, source.newest_seen);
+}
+
+void SimServer::reset_stream() {
+  if (!streaming_) return;
+  stop_streaming();
+  schedule_pull(rng_.between(milliseconds(5), milliseconds(30)));
+}
+
+void SimServer::fence_standby(std::uint64_t grant, Child done) {
+  const auto waiting = done.lock();
+  if (faults.disk_full || faults.disk_hangs || seen_down())
+    return waiting->set(failed("the fence can't be written"));
+  answer_at_end(waiting, false);
+  data_.fenced_in = grant;
+  on_host(rng_.between(milliseconds(1), milliseconds(10)), [this, done] {
+    if (!done.expired()) drop_upstream(done);
+  });
+}
+
+// Empties primary_conninfo. PostgreSQL stops the WAL receiver only when the replay has nothing left
+// to do. Until then the standby confirms commits, unless the agent signals the receiver.
+void SimServer::drop_upstream(Child done) {
+  if (upstream_ != nullptr) dropped_upstream_ = upstream_;
+  const auto stop_receiver = [this] {
+    if (dropped_upstream_ != nullptr) follow(nullptr);
+  };
+  if (faults.replay_paused_at == Lsn{})
+    later(replay_left() + rng_.between(milliseconds(1), milliseconds(30)), stop_receiver);
+  on_host(rng_.between(milliseconds(1), faults.fence_max), [this, done, stop_receiver] {
+    const auto waiting = done.lock();
+    if (!waiting || hung_) return;
+    if (!faults.fence_ends_early) stop_receiver();
+    waiting->set({});
+  });
 }
 
 void SimServer::follow(SimServer* upstream) {
   SPILO_ASSERT(upstream != this, name_ + " can't follow itself");
-  if (upstream_ == upstream || out_of_sight()) return;
+  if (out_of_sight()) return;
+  if (upstream != nullptr) {
+    dropped_upstream_ = nullptr;
+    data_.fenced_in = 0;
+  }
+  if (upstream_ == upstream) return;
   upstream_ = upstream;
   stop_streaming();
   if ((running() || waits_for_primary_) && in_recovery_ && upstream_ != nullptr)

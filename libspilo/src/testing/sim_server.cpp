@@ -64,6 +64,7 @@ void SimServer::later(Duration delay, std::function<void()> continuation) {
 void SimServer::enter(Process process) {
   ++epoch_;
   replay_ends_ = TimePoint{};
+  faults.replay_paused_at = Lsn{};
   waits_for_primary_ = false;
   heard_later_ = {};
   process_ = process;
@@ -134,6 +135,8 @@ void SimServer::launch(bool as_primary, Done done) {
   if (data_.torn) return refuse("the directory is inconsistent after an interrupted pg_rewind");
   const bool crashed = process_ == Process::crashed;
   if (as_primary) watcher_.promotion_began(*this);
+  if (faults.forgets_fence && !as_primary && dropped_upstream_ != nullptr)
+    upstream_ = std::exchange(dropped_upstream_, nullptr);
   ++pid_;
   in_recovery_ = true;
   enter(Process::starting);
@@ -269,7 +272,9 @@ void SimServer::finish_promotion(TimelineId timeline_min, Done done) {
   data_.newest_seen = next;
   data_.standby = false;
   data_.control_state = "in production";
-  upstream_ = nullptr;
+  data_.fenced_in = 0;
+  faults.replay_paused_at = Lsn{};
+  upstream_ = dropped_upstream_ = nullptr;
   in_recovery_ = waits_for_primary_ = false;
   process_ = Process::running;
   replay_ends_ = TimePoint{};

@@ -26,6 +26,10 @@ bool SimServer::refuses_to_tell(const SimServer& asker) const noexcept {
   return faults.refuses_replication || process_ == Process::starting;
 }
 
+bool SimServer::is_walled_off(const SimServer& asker) const noexcept {
+  return network_.refuses(asker.host_, host_);
+}
+
 NodeView SimServer::view() const {
   NodeView v;
   v.can_fence = true;
@@ -63,7 +67,7 @@ NodeView SimServer::view() const {
   const bool shut_down = process_ == Process::stopped || process_ == Process::stopping;
   v.checkpoint_end = shut_down ? data_.checkpoint_end : Lsn{};
   v.slots = slots_;
-  if (upstream_ != nullptr) v.upstream = upstream_->name_ + ":5432";
+  if (upstream_ != nullptr && dropped_upstream_ == nullptr) v.upstream = upstream_->name_ + ":5432";
   // While a server starts, its data directory decides which role to show. `in_recovery_` does not:
   // it is also true during the crash recovery of a primary.
   const bool standby = running() ? in_recovery_ : data_.standby;
@@ -78,9 +82,10 @@ NodeView SimServer::view() const {
   v.server_version = 150004;
   v.start_time = fmt::format("2026-01-01 00:00:00.{:06}+00", pid_);
   if (standby) {
-    v.replays = replays();
-    v.replays_own_log = v.replays && replays_own_log_;
     v.replayed = replayed();
+    v.replay_paused = faults.replay_paused_at != Lsn{};
+    v.replays = replays() || v.replayed < data_.end();
+    v.replays_own_log = replays() && replays_own_log_;
     v.received = v.replays_own_log ? Lsn{} : data_.end();
     v.streaming = streaming_;
     // Without a WAL receiver, the agent finds the timeline in the WAL that the server has replayed.

@@ -233,12 +233,35 @@ void expect_switchover(SimCluster& cluster, const SwarmPlan& plan) {
 
 }  // namespace
 
-SwarmReport run_swarm(const SwarmPlan& plan, std::function<void(std::string_view)> trace) {
+SwarmReport report_of(SimCluster& cluster, const std::function<void(SwarmReport&)>& schedule) {
   SwarmReport report;
+  auto& world = cluster.world();
+  try {
+    schedule(report);
+    report.violations = world.violations();
+  } catch (const std::exception& failure) {
+    report.violations = world.violations();
+    report.violations.push_back(fmt::format("exception: {}", failure.what()));
+  }
+  report.last_lines.assign(world.last_lines().begin(), world.last_lines().end());
+  report.hash = world.hash();
+  report.steps = cluster.steps();
+  report.promotions = cluster.promotions();
+  report.rows = cluster.rows();
+  report.acknowledged = cluster.commits().acknowledged_count() + cluster.commits().lost_count();
+  report.lost = cluster.commits().lost_count();
+  report.requests = cluster.requests().answered_count();
+  for (std::size_t host = 0; host < cluster.size(); ++host)
+    report.guard_fired += cluster.guard(host).fired();
+  report.virtual_time = world.now() - TimePoint();
+  return report;
+}
+
+SwarmReport run_swarm(const SwarmPlan& plan, std::function<void(std::string_view)> trace) {
   SimCluster cluster(plan.cluster);
   auto& world = cluster.world();
   if (trace) world.trace_to(std::move(trace));
-  try {
+  return report_of(cluster, [&](SwarmReport& report) {
     cluster.dcs().linger(plan.linger_max);
     if (plan.adopted) adopt_database(cluster);
     cluster.start_all();
@@ -258,23 +281,7 @@ SwarmReport run_swarm(const SwarmPlan& plan, std::function<void(std::string_view
       expect_switchover(cluster, plan);
       cluster.requests().check_all_answered();
     }
-    report.violations = world.violations();
-  } catch (const std::exception& failure) {
-    report.violations = world.violations();
-    report.violations.push_back(fmt::format("exception: {}", failure.what()));
-  }
-  report.last_lines.assign(world.last_lines().begin(), world.last_lines().end());
-  report.hash = world.hash();
-  report.steps = cluster.steps();
-  report.promotions = cluster.promotions();
-  report.rows = cluster.rows();
-  report.acknowledged = cluster.commits().acknowledged_count() + cluster.commits().lost_count();
-  report.lost = cluster.commits().lost_count();
-  report.requests = cluster.requests().answered_count();
-  for (std::size_t host = 0; host < cluster.size(); ++host)
-    report.guard_fired += cluster.guard(host).fired();
-  report.virtual_time = world.now() - TimePoint();
-  return report;
+  });
 }
 
 }  // namespace spilo::testing

@@ -9,7 +9,6 @@
 #include <boost/asio/error.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
-#include <cstdlib>
 #include <stdexcept>
 #include <type_traits>
 
@@ -45,12 +44,12 @@ TimePoint SimClock::to_world(TimePoint local) const noexcept {
   constexpr auto far = TimePoint(std::chrono::hours(24 * 365 * 100));
   if (local >= far) return far;
   const auto wanted = (local - anchor_local_).count();
-  auto guess = anchor_world_ + Duration(wanted - scaled(wanted, ppm_));
-  // The first guess is slightly too early: its relative error is the square of the drift. Approach
-  // the exact time from below, so that the result is the first time at which the node's clock shows
-  // `local`.
-  for (Duration left = local - to_local(guess); left > Duration(0); left = local - to_local(guess))
-    guess += std::max(left - Duration(std::abs(scaled(left.count(), ppm_))), Duration(1));
+  const std::int64_t rate = 1'000'000 + ppm_;
+  const auto passed = wanted / rate * 1'000'000 + wanted % rate * 1'000'000 / rate;
+  // Both directions round. So approach the exact time from below: the result is the first time at
+  // which the node's clock shows `local`.
+  auto guess = anchor_world_ + Duration(passed - 1'000'000 / rate - 1);
+  while (to_local(guess) < local) guess += Duration(1);
   return guess;
 }
 

@@ -52,6 +52,9 @@ class SimCluster {
     bool synchronous_mode_strict = false;
     int synchronous_node_count = 1;
     bool standby = false;  // a standby cluster that follows outside()
+    // False: the checkers do not rely on leases. They accept two primaries, and clocks of any rate.
+    bool checks_leases = true;
+    bool records_decisions = true;  // false: the record of the run lacks them, which saves time
   };
 
   explicit SimCluster(Options options);

@@ -23,8 +23,15 @@ class SimNetwork {
     cut(a, b);
     cut(b, a);
   }
-  void heal() { cut_.clear(); }
-  bool whole() const noexcept { return cut_.empty(); }
+  // A firewall refuses new connections from `from` to the agent and the server of `to`. A stream of
+  // WAL that exists goes on.
+  void refuse(std::size_t from, std::size_t to) { refused_.insert({from, to}); }
+  bool refuses(std::size_t from, std::size_t to) const { return refused_.contains({from, to}); }
+  void heal() {
+    cut_.clear();
+    refused_.clear();
+  }
+  bool whole() const noexcept { return cut_.empty() && refused_.empty(); }
 
   Duration latency_min = std::chrono::microseconds(100);
   Duration latency_max = std::chrono::milliseconds(2);
@@ -33,6 +40,7 @@ class SimNetwork {
  private:
   Rng rng_;
   std::set<std::pair<std::size_t, std::size_t>> cut_;
+  std::set<std::pair<std::size_t, std::size_t>> refused_;
 };
 
 }  // namespace spilo::testing

@@ -125,6 +125,15 @@ struct ServerFaults {
   // The volume of the data directory is listed in /etc/fstab, but not mounted. The agent finds an
   // empty directory, and creates no files there. Set this only while the server is down.
   bool volume_missing = false;
+  // The standby receives at most this many records in each `replication_lag`. Zero: no limit.
+  std::size_t records_at_once = 0;
+  Duration confirmation_delay{};  // from a standby's confirmation until the client gets its answer
+  Lsn replay_paused_at{};         // a restart or a promotion ends the pause; zero: there is none
+  Duration fence_max = std::chrono::milliseconds(20);  // until the signal to the WAL receiver
+  // Planted mistakes: the fence is reported as complete while the WAL receiver still runs, and a
+  // start of the server brings back the upstream from before the fence.
+  bool fence_ends_early = false;
+  bool forgets_fence = false;
 };
 
 class SimServer {
@@ -148,7 +157,6 @@ class SimServer {
   const json::Value& kept_config() const noexcept { return directory().config; }
   void keep_config(json::Value document) { place().config = std::move(document); }
   void remember(ClusterMemory memory) { place().memory = std::move(memory); }
-  void note_fence(std::uint64_t grant) { place().fenced_in = grant; }
   NodeView::Process process() const noexcept { return hung_ ? NodeView::Process::hung : process_; }
   bool down() const noexcept {
     return process_ == NodeView::Process::stopped || process_ == NodeView::Process::crashed;
@@ -190,7 +198,12 @@ class SimServer {
   void promote(TimelineId timeline_min, Done done);
   void checkpoint(Done done);
   void follow(SimServer* upstream);
-  bool follows(const SimServer& upstream) const noexcept { return upstream_ == &upstream; }
+  bool follows(const SimServer& upstream) const noexcept {
+    return upstream_ == &upstream && dropped_upstream_ == nullptr;
+  }
+  // The steps of a fence, as Task::fences describes it. The agent takes no further step once it no
+  // longer waits for `done`.
+  void fence_standby(std::uint64_t grant, Child done);
   void set_slots(const SlotPlan& plan);
   // Kills all processes of the server.
   void kill(std::string_view why);
@@ -207,8 +220,12 @@ class SimServer {
   // server is running there.
   bool refuses_to_tell(const SimServer& asker) const noexcept;
 
+  // Whether a firewall refuses the new connections of `asker`.
+  bool is_walled_off(const SimServer& asker) const noexcept;
+
   // ---- faults ----
   ServerFaults faults;
+  void reset_stream();           // the connection to the upstream breaks
   void hang(Duration how_long);  // the server runs, but answers nothing and commits nothing
   void hang_no_more();
   void disk_works();  // ends ServerFaults::disk_hangs
@@ -252,6 +269,8 @@ class SimServer {
   void pull();
   bool serves() const noexcept;
   void stop_streaming();
+  void drop_upstream(Child done);
+  void receive_wal(const SimDataDir& source);
   void settle_stop(TimePoint give_up, std::uint64_t epoch, Done done);
   void finish_promotion(TimelineId timeline_min, Done done);
   void stop_now(bool was_starting, Done done);
@@ -325,6 +344,8 @@ class SimServer {
     Lsn end;
   };
   std::vector<Waiting> unacknowledged_;
+  // The upstream that a fence has removed from the settings. A stream from it may still run.
+  SimServer* dropped_upstream_ = nullptr;
 };
 
 // All servers of one SimWorld. They find each other here. This class also gives unique numbers to

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "base/inquiry.hpp"
+#include "base/mistakes.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/sync_names.hpp"
 

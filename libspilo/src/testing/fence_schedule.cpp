@@ -1,0 +1,322 @@
+#include "fence_schedule.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "nemesis.hpp"
+#include "spilo/model/keys.hpp"
+
+namespace spilo::testing {
+namespace {
+
+using namespace std::chrono_literals;
+using std::chrono::milliseconds;
+
+// A commit that any primary acknowledges, at any time, is in the WAL with which each later timeline
+// began. Timelines are ordered like the grants of the lock, even if a promotion comes late.
+class KeptCommitChecker final : public ServerWatcher {
+ public:
+  KeptCommitChecker(SimCluster& cluster, FenceCounts& counts)
+      : cluster_(cluster), counts_(counts) {}
+
+  void became_writable(SimServer& server) override {
+    const auto timeline = server.data().timeline();
+    if (!began_.try_emplace(timeline, server.data()).second) return;
+    for (const auto& [row, on] : rows_)
+      if (on < timeline) expect(server.data(), row);
+    for (std::size_t host = 0; host < cluster_.size(); ++host) {
+      const auto& other = cluster_.server(host);
+      if (other.writable() && other.data().timeline() < timeline)
+        ++counts_["promotions beside an old primary that takes writes"];
+    }
+  }
+
+  void acknowledged(SimServer& server, std::uint64_t row) override {
+    const auto timeline = server.data().timeline();
+    rows_.emplace_back(row, timeline);
+    const auto first = began_.upper_bound(timeline);
+    if (first != began_.end()) ++counts_["commits acknowledged after the next promotion"];
+    for (auto later = first; later != began_.end(); ++later) expect(later->second, row);
+  }
+
+  void expect_all(const SimServer& leader) {
+    for (const auto& [row, on] : rows_) expect(leader.data(), row);
+  }
+  // Whether `server` has acknowledged a row that clients have sent after the row `after`.
+  bool has_acknowledged(const SimServer& server, std::uint64_t after) const {
+    return !rows_.empty() && rows_.back().first > after &&
+           rows_.back().second == server.data().timeline();
+  }
+
+ private:
+  void expect(const SimDataDir& data, std::uint64_t row) {
+    if (data.has_row(row)) return;
+    cluster_.world().violation(fmt::format(
+        "fence: timeline {} lacks the acknowledged row {}", to_int(data.timeline()), row));
+  }
+
+  SimCluster& cluster_;
+  FenceCounts& counts_;
+  std::map<TimelineId, SimDataDir> began_;
+  std::vector<std::pair<std::uint64_t, TimelineId>> rows_;
+};
+
+class FenceSchedule {
+ public:
+  FenceSchedule(const FencePlan& plan, SimCluster& cluster, FenceCounts& counts)
+      : plan_(plan),
+        cluster_(cluster),
+        world_(cluster.world()),
+        counts_(counts),
+        commits_(cluster, counts),
+        rng_(world_.rng().fork("fence")) {
+    cluster.watchers().add(commits_);
+  }
+
+  void run(SwarmReport& report) {
+    if (!install()) return world_.violation("liveness: no healthy start: " + cluster_.unhealthy());
+    weaken();
+    for (int left = 3; left > 0 && world_.violations().empty(); --left) {
+      lose_leader();
+      ++report.faults;
+      const auto previous = leader_;
+      if (!watch_election()) break;
+      const bool second = has("second") && left > 1 && (left == 3 || rng_.chance(300));
+      world_.run_for(up_to(second && rng_.chance(500) ? 50ms : 2000ms));
+      if (!second) break;
+      if (has("oldreturns")) restart_machine(previous);
+    }
+    const auto healed = world_.now();
+    if (world_.violations().empty()) expect_recovery();
+    report.recovery = world_.now() - healed;
+  }
+
+ private:
+  bool has(std::string_view fault) const { return plan_.faults.contains(fault); }
+  Duration up_to(Duration most) { return rng_.between(milliseconds(1), most); }
+  Duration ttl() const { return plan_.cluster.timing.ttl; }
+  StoreLink& link(std::size_t host) { return cluster_.dcs().link(cluster_.node(host)); }
+  void say(std::string_view what, std::size_t host) {
+    world_.trace("NEMESIS", fmt::format("{}: {}", what, cluster_.name(host)));
+  }
+  std::optional<dcs::Entry> lock() { return cluster_.dcs().peek(cluster_.scope(), keys::leader); }
+
+  // Gives the agents a primary that runs, and copies of it.
+  bool install() {
+    auto& first = cluster_.server(0);
+    first.install(SystemId("7000000000000000001"));
+    first.launch(true, std::make_shared<SimAnswer<Result<void>>>(world_, cluster_.node(0)));
+    world_.run_for(400ms);
+    cluster_.start_agent(0);
+    world_.run_for(100ms);
+    for (std::size_t host = 1; host < cluster_.size(); ++host)
+      cluster_.server(host).install_copy_of(first);
+    cluster_.start_all();
+    const auto started = world_.now();
+    if (!cluster_.run_until_healthy(30s)) return false;
+    while (cluster_.size() > 1 && cluster_.sync_standbys().empty()) {
+      if (world_.now() > started + 30s) return false;
+      world_.run_for(50ms);
+    }
+    // In failsafe mode an agent waits for a silent leader during its first ttl.
+    if (plan_.cluster.failsafe && rng_.chance(800)) world_.run_until(started + ttl());
+    leader_ = *cluster_.leader();
+    return true;
+  }
+
+  void weaken() {
+    const auto slow = rng_.below(cluster_.size());
+    for (std::size_t host = 0; host < cluster_.size(); ++host) {
+      auto& server = cluster_.server(host);
+      auto& faults = server.faults;
+      faults.fence_ends_early = plan_.mistake == ha::Mistake::vote_while_receiving;
+      faults.forgets_fence = plan_.mistake == ha::Mistake::fence_not_durable;
+      faults.fence_max = rng_.chance(200) ? 300ms : 20ms;
+      faults.recovery_max = faults.copy_max = 300ms;
+      faults.promote_max = 200ms;
+      if (has("lag") && rng_.chance(600)) {
+        faults.replication_lag = up_to(400ms);
+        faults.records_at_once = rng_.below(4);
+      }
+      if (has("replay") && rng_.chance(600)) faults.replay_max = 1s;
+      if (has("pausereplay") && server.in_recovery() && rng_.chance(600))
+        faults.replay_paused_at = server.data().end();
+      if (has("lateanswers")) faults.confirmation_delay = up_to(600ms);
+      if (has("lostanswers")) link(host).lose_answer_permille = 100;
+      if (has("slowstore") && host == slow && host != leader_) {
+        link(host).latency_min = 50ms;
+        link(host).latency_max = 400ms;
+      }
+    }
+    world_.run_for(up_to(1s));
+    if (!plan_.cluster.no_guard) return;
+    for (std::size_t host = 0; host < cluster_.size(); ++host) {
+      const bool is_slow = rng_.chance(host == leader_ ? 700 : 300);
+      const auto drift = is_slow ? -rng_.between(0, 900'000) : rng_.between(0, 2'000'000);
+      if (rng_.chance(700)) world_.clock(cluster_.node(host)).set_drift(static_cast<int>(drift));
+    }
+  }
+
+  void lose_leader() {
+    std::vector<std::string_view> ways;
+    for (const auto* way : {"kill", "freeze", "silence", "firewall", "deletekey"})
+      if (has(way)) ways.emplace_back(way);
+    const auto way = ways.empty() ? "firewall" : rng_.pick(ways);
+    say(way, leader_);
+    cluster_.restart_after = Duration{};
+    if (way == "kill") return cluster_.kill_host(leader_);
+    if (way == "freeze") {
+      cluster_.server(leader_).hang(1min);
+      cluster_.guard(leader_).freeze();
+      return cluster_.freeze_agent(leader_, 1min);
+    }
+    for (std::size_t host = 0; host < cluster_.size(); ++host) {
+      if (host == leader_) continue;
+      if (way == "silence") {
+        cluster_.network().cut_both(host, leader_);
+      } else if (way == "firewall" && (!has("some") || rng_.chance(500))) {
+        cluster_.network().refuse(host, leader_);
+        if (!has("keepstreams")) cluster_.server(host).reset_stream();
+      }
+    }
+    if (way == "deletekey") cluster_.dcs().erase(cluster_.scope(), keys::leader);
+    if (has("cutstore") || way == "silence") link(leader_).cut = true;
+    if (has("stall")) cluster_.freeze_agent(leader_, 1min);
+    if (has("orphan")) cluster_.crash_agent(leader_);
+  }
+
+  void restart_machine(std::size_t host) {
+    cluster_.restart_after = up_to(100ms);
+    cluster_.kill_host(host);
+    link(host).cut = false;
+  }
+
+  void restart_voter(std::size_t host) {
+    cluster_.restart_after = up_to(100ms);
+    const auto what = rng_.below(3);
+    if (what == 0) cluster_.crash_agent(host);
+    if (what == 1) cluster_.server(host).kill("kill -9");
+    if (what == 2) cluster_.kill_host(host);
+  }
+
+  // Runs `fault` after a short time, so that the others may have heard the vote.
+  void soon(std::function<void()> fault) {
+    world_.after(up_to(40ms), [this, fault = std::move(fault)] {
+      if (!is_over_) fault();
+    });
+  }
+
+  void after_note(std::size_t host) {
+    if (!has("restartbefore") || rng_.chance(500)) return;
+    ++counts_["restarts of a voter during its fence"];
+    restart_voter(host);
+  }
+
+  void after_vote(std::size_t host) {
+    ++counts_["votes"];
+    // A stalled leader wakes up when each voter may have voted.
+    if (has("stall") && (link(host).latency_max > 100ms || !has("slowstore")))
+      world_.resume(cluster_.node(leader_));
+    if (has("reconnect") && !has("flap")) soon([this] { cluster_.network().heal(); });
+    if (rng_.chance(400)) return;
+    if (has("voterloses")) soon([this, host] { link(host).cut = true; });
+    if (has("restartafter"))
+      soon([this, host] {
+        ++counts_["restarts of a voter after its vote"];
+        restart_voter(host);
+      });
+  }
+
+  void after_grant(std::size_t host) {
+    if (host == leader_) ++counts_["keys that the leader has taken again"];
+    if (host == leader_ && has("flap")) {
+      link(host).cut = true;
+      world_.after(rng_.between(100ms, 500ms), [this] {
+        if (!is_over_) cluster_.dcs().erase(cluster_.scope(), keys::leader);
+      });
+    }
+    if (host == leader_) return;
+    if (has("reconnect")) cluster_.network().heal();
+    if (has("slowwinner")) cluster_.freeze_agent(host, up_to(ttl() * 2));
+  }
+
+  bool is_revoking() {
+    for (std::size_t host = 0; host < cluster_.size(); ++host)
+      if (cluster_.agent_runs(host) && cluster_.board(host).get()->rule == "revoke-lock")
+        return true;
+    return false;
+  }
+
+  // Adds the faults that belong to the steps of an election. Returns true if it has ended with the
+  // promotion of another member, which is `leader_` then.
+  bool watch_election() {
+    std::set<std::pair<std::size_t, std::uint64_t>> notes, votes;
+    auto before = lock();
+    bool revokes = false;
+    const auto end = world_.now() + ttl() + 1500ms;
+    while (world_.now() < end && world_.violations().empty()) {
+      world_.run_for(rng_.between(milliseconds(1), milliseconds(3)));
+      const auto key = lock();
+      const bool revoked = std::exchange(revokes, is_revoking()) || revokes;
+      if (before && !key) ++counts_[revoked ? "revocations" : "keys that were lost otherwise"];
+      if (key && (!before || key->version != before->version))
+        after_grant(cluster_.host_of(key->value));
+      before = key;
+      for (std::size_t host = 0; host < cluster_.size(); ++host) {
+        const auto& server = cluster_.server(host);
+        if (host != leader_ && key && key->value == server.name() && server.writable()) {
+          leader_ = host;
+          return true;
+        }
+        const auto grant = server.data().fenced_in;
+        if (grant != 0 && notes.emplace(host, grant).second) after_note(host);
+        const bool voted = grant != 0 && cluster_.agent_runs(host) &&
+                           cluster_.board(host).get()->ballot.fenced_in == grant;
+        if (voted && votes.emplace(host, grant).second) after_vote(host);
+      }
+    }
+    return false;
+  }
+
+  void expect_recovery() {
+    is_over_ = true;
+    world_.trace("NEMESIS", "heals everything");
+    for (std::size_t host = 0; host < cluster_.size(); ++host)
+      world_.clock(cluster_.node(host)).set_drift(0);
+    cluster_.restart_after = 1s;
+    cluster_.heal();
+    const auto sent = cluster_.rows();
+    for (const auto end = world_.now() + 2min; world_.now() < end; world_.run_for(20ms)) {
+      const auto leader = cluster_.leader();
+      if (leader && commits_.has_acknowledged(cluster_.server(*leader), sent))
+        return commits_.expect_all(cluster_.server(*leader));
+      if (!world_.violations().empty()) return;
+    }
+    world_.violation("liveness: no primary acknowledges commits: " + cluster_.unhealthy());
+  }
+
+  const FencePlan& plan_;
+  SimCluster& cluster_;
+  SimWorld& world_;
+  FenceCounts& counts_;
+  KeptCommitChecker commits_;
+  Rng rng_;
+  std::size_t leader_ = 0;
+  bool is_over_ = false;
+};
+
+}  // namespace
+
+SwarmReport run_fence_schedule(const FencePlan& plan,
+                               FenceCounts& counts,
+                               std::function<void(std::string_view)> trace) {
+  auto options = plan.cluster;
+  options.records_decisions = trace != nullptr;
+  SimCluster cluster(std::move(options));
+  if (trace) cluster.world().trace_to(std::move(trace));
+  FenceSchedule schedule(plan, cluster, counts);
+  return report_of(cluster, [&](SwarmReport& report) { schedule.run(report); });
+}
+
+}  // namespace spilo::testing
