@@ -1,0 +1,156 @@
+// Simulates whole clusters in a synchronous mode whose leader dies, freezes or loses a link.
+#include "cluster_bench.hpp"
+#include "spilo/model/codec.hpp"
+#include "spilo/model/keys.hpp"
+
+using namespace spilo;
+using namespace spilo::test;
+
+namespace {
+
+SimCluster::Options fenced_options(std::string_view mode, std::size_t nodes = 3) {
+  auto chosen = options(65);
+  chosen.nodes = nodes;
+  chosen.synchronous_mode = mode == "strict" ? "on" : mode;
+  chosen.synchronous_mode_strict = mode == "strict";
+  return chosen;
+}
+
+// Its agents have run for a ttl, so they have no promise of an earlier run to wait for.
+struct SettledCluster : HealthyCluster {
+  explicit SettledCluster(Options chosen) : HealthyCluster(std::move(chosen)) {
+    world().run_for(options().timing.ttl);
+    first = *leader();
+    restart_after = 0s;
+  }
+
+  std::size_t voter() { return host_of(sync_standbys().at(0).str()); }
+  bool has_key(const std::string& key) { return dcs().peek(scope(), key).has_value(); }
+  bool acknowledges_within(Duration at_most) {
+    const auto since = world().now();
+    return world().run_until([&] { return commits().last_acknowledged() > since; }, at_most);
+  }
+  // Kills all processes of the leader. A lease that is not revoked lasts for two thirds of the ttl.
+  bool revokes_after_kill() {
+    kill_host(first);
+    return world().run_until([&] { return !has_key(keys::leader); }, options().timing.ttl / 2);
+  }
+  void wall_off(std::size_t standby) {
+    network().refuse(standby, first);
+    server(standby).reset_stream();
+  }
+
+  std::size_t first = 0;  // the leader at the beginning
+};
+
+}  // namespace
+
+TEST_CASE("fence: a leader whose processes are killed is replaced long before its lease ends") {
+  for (const std::string mode : {"on", "strict", "quorum"}) {
+    CAPTURE(mode);
+    SettledCluster cluster(fenced_options(mode));
+    const auto killed = cluster.world().now();
+    REQUIRE(cluster.revokes_after_kill());
+    REQUIRE(new_leader(cluster, cluster.first, 1min));
+    REQUIRE(cluster.acknowledges_within(1min));
+    CHECK(in_seconds(cluster.world().now() - killed) < 1.5);
+    CHECK_FALSE(cluster.has_key(keys::member(NodeName(cluster.name(cluster.first)))));
+    check_clean(cluster);
+  }
+}
+
+TEST_CASE("fence: one broken link of one standby does not cost a healthy leader its role") {
+  for (const std::string mode : {"on", "strict", "quorum"})
+    for (const std::size_t nodes : {2U, 3U})
+      for (const bool refuses : {true, false}) {
+        INFO(mode, ", ", nodes, " nodes, refuses: ", refuses);
+        auto chosen = fenced_options(mode, nodes);
+        chosen.timing = {.ttl = 5s, .loop_wait = 1s, .retry_timeout = 2s};
+        SettledCluster cluster(chosen);
+        const auto promotions = cluster.promotions();
+        if (refuses) cluster.wall_off(cluster.voter());
+        if (!refuses) cluster.network().cut_both(cluster.voter(), cluster.first);
+        cluster.world().run_for(2 * chosen.timing.ttl);
+        cluster.network().heal();
+        CHECK(cluster.run_until_healthy(1min));
+        CHECK(cluster.leader() == cluster.first);
+        CHECK(cluster.promotions() == promotions);
+        check_clean(cluster);
+      }
+}
+
+TEST_CASE("fence: a frozen leader is replaced when its lease ends") {
+  SettledCluster cluster(fenced_options("quorum"));
+  cluster.truth().unfenced.insert(cluster.name(cluster.first));
+  cluster.server(cluster.first).hang(1h);
+  cluster.guard(cluster.first).freeze();
+  cluster.freeze_agent(cluster.first, 1h);
+  const auto frozen = cluster.world().now();
+  REQUIRE(cluster.world().run_until([&] { return !cluster.has_key(keys::leader); }, 1min));
+  CHECK(cluster.world().now() > frozen + cluster.options().timing.ttl / 2);
+  CHECK(new_leader(cluster, cluster.first, 2s));
+  CHECK(cluster.acknowledges_within(5s));
+  check_clean(cluster);
+}
+
+TEST_CASE("fence: the lock of a dead leader is not revoked in asynchronous mode") {
+  SettledCluster cluster(fenced_options(""));
+  CHECK_FALSE(cluster.revokes_after_kill());
+}
+
+TEST_CASE("fence: the lock of a dead leader is not revoked") {
+  SettledCluster cluster(fenced_options("quorum"));
+  SUBCASE("with fast_failover: false") {
+    REQUIRE(cluster.configure("fast_failover", false));
+  }
+  SUBCASE("during a pause") {
+    REQUIRE(cluster.configure("pause", true));
+  }
+  SUBCASE("under a failsafe promise") {
+    auto& link = cluster.dcs().link(cluster.node(cluster.first));
+    link.cut = true;
+    const auto promised = [&] { return cluster.board(cluster.voter()).get()->failsafe_active; };
+    REQUIRE(cluster.world().run_until(promised, 1min));
+    link.cut = false;  // the leader renews its session, and the promise still lasts
+    cluster.world().run_for(2s);
+    REQUIRE(promised());
+  }
+  SUBCASE("while a member can't fence itself") {
+    const Member older{.name = NodeName("older"), .api_url = "http://older:8008/patroni"};
+    cluster.dcs().put(cluster.scope(), keys::member(older.name), codec::dump_member(older));
+  }
+  cluster.world().run_for(1s);
+  CHECK_FALSE(cluster.revokes_after_kill());
+}
+
+TEST_CASE("fence: a standby that has voted gives no promise, and does not follow without a key") {
+  auto chosen = fenced_options("quorum");
+  chosen.checks_leases = false;
+  chosen.no_guard = true;
+  SettledCluster cluster(chosen);
+  auto& world = cluster.world();
+  const auto voter = cluster.voter();
+  const auto other = 3 - voter - cluster.first;
+  // The leader's clock is slow, so it asks for promises long after the revocation. The other
+  // standby gives no vote, so no node is elected.
+  world.clock(cluster.node(cluster.first)).set_drift(-500'000);
+  for (const auto host : {cluster.first, other}) cluster.dcs().link(cluster.node(host)).cut = true;
+  for (const auto host : {voter, other}) cluster.wall_off(host);
+  REQUIRE(world.run_until([&] { return cluster.board(voter).get()->ballot.fenced_in != 0; }, 2s));
+  SUBCASE("in the same run of its agent") {}
+  SUBCASE("after a restart of its machine") {
+    cluster.kill_host(voter);
+    cluster.start_agent(voter);
+  }
+  cluster.network().heal();
+  const auto promised = [&](std::size_t host) {
+    return cluster.board(host).get()->failsafe_active;
+  };
+  const auto gives_in = [&] {
+    return promised(voter) || cluster.server(voter).upstream() != nullptr;
+  };
+  world.run_until([&] { return gives_in() || cluster.server(cluster.first).down(); }, 1min);
+  CHECK(promised(other));  // so the leader has asked
+  CHECK_FALSE(gives_in());
+  check_clean(cluster);
+}

@@ -1,0 +1,165 @@
+// Table tests of the fence before an election, and of the revocation of a dead leader's lock.
+#include <doctest/doctest.h>
+
+#include "last_leader_cases.hpp"
+
+using namespace spilo;
+using namespace spilo::tables;
+
+namespace {
+
+// n2 leads, and its commits wait for any one of n1 and n3. All members can fence themselves.
+void can_all_fence(Case& c) {
+  c.config().synchronous_mode = c.config().quorum_mode = true;
+  c.cluster().sync = {.leader = NodeName("n2"),
+                      .voters = {NodeName("n1"), NodeName("n3")},
+                      .quorum = 1,
+                      .version = {9, 9}};
+  c.node().can_fence = true;
+  for (auto& member : c.cluster().members) {
+    member.can_fence = true;
+    c.facts.known_members[member.name] = member;
+  }
+}
+
+void before_fence(Case& c) {
+  can_all_fence(c);
+  all_answer(c);
+  c.node().streaming = false;
+}
+
+void after_fence(Case& c, std::uint64_t grant = 3) {
+  before_fence(c);
+  c.node().upstream.clear();
+  c.node().fenced_in = grant;
+  c.facts.last_task = ha::FinishedTask{.task = {.kind = ha::TaskKind::follow, .fences = grant},
+                                       .finished = t0 - 60ms};
+  c.answered("n3", 900).ballot.fenced_in = 3;
+}
+
+// The stream of n1 has just ended. Both addresses of n2 have refused n1 and n3 since.
+void leader_is_gone(Case& c) {
+  can_all_fence(c);
+  ha::Machine machine(c.id);
+  look(machine, c, t0 - 1s);
+  c.node().streaming = false;
+  c.node().observed_at = t0 - 20ms;
+  machine.step(t0 - 20ms, {}, ha::PostgresObserved{c.node()});
+  c.memory.suspicion = machine.memory().suspicion;
+  c.unreachable("n2", t0 - 1ms);
+  c.facts.peers[NodeName("n2")].refused = true;
+  c.facts.last_primary_asked_at = t0;
+  c.facts.last_primary_instead = ha::LastPrimaryAnswered::refused;
+  c.answered("n3", 900).ballot.reaches_leader = false;
+}
+
+template <void (*base)(Case&)>
+auto but(std::function<void(Case&)> change) {
+  return [change](Case& c) {
+    base(c);
+    change(c);
+  };
+}
+
+}  // namespace
+
+TEST_CASE("decide: the fence") {
+  const std::vector<std::string> fences = {"start-task follow fence=3"};
+  check({
+      {"a voter fences itself when the leader key is gone", before_fence, "fence", fences},
+      {"a voter that must not lead fences itself too",
+       but<before_fence>([](Case& c) { c.id.tags.nofailover = true; }),
+       "fence",
+       fences},
+      {"a voter without a guard fences itself too",
+       but<before_fence>([](Case& c) { c.facts.guard_ready = false, c.facts.guard_tried_at = t0; }),
+       "fence",
+       fences},
+      {"a voter does not block a leader whose lease may still last",
+       but<before_fence>([](Case& c) { c.memory.lease_may_last = t0 + 5s; }),
+       "race-deleted",
+       {}},
+      {"a voter does not block a leader that has its promise",
+       but<before_fence>([](Case& c) { c.memory.promises[NodeName("n2")].until = t0 + 5s; }),
+       "race-promised",
+       {}},
+      {"a fenced voter with a fenced vote takes the lock",
+       [](Case& c) { after_fence(c); },
+       "acquire-lock",
+       {R"(acquire-lock term=3 sync={"leader":"n1","quorum":1,"sync_standby":"n2,n3",)"
+        R"("replayed":{"n1":1000,"n2":1000}})"}},
+      {"a position from before the fence is no vote",
+       [](Case& c) {
+         after_fence(c);
+         c.answered("n3", 900, t0 - 50ms).ballot = {};
+       },
+       "acquire-lock",
+       {"probe n3"}},
+      {"a vote from an earlier term does not count",
+       [](Case& c) {
+         after_fence(c);
+         c.answered("n3", 900).ballot.fenced_in = 2;
+       },
+       "acquire-lock",
+       {}},
+      {"a voter repeats a fence of an earlier term",
+       [](Case& c) { after_fence(c, 2); },
+       "fence",
+       fences},
+      {"a restarted agent repeats the fence that its note shows",
+       [](Case& c) {
+         after_fence(c);
+         c.facts.last_task.reset();
+       },
+       "fence",
+       fences},
+      {"a voter whose fence has failed waits before the next attempt",
+       [](Case& c) {
+         after_fence(c);
+         c.facts.last_task->failure = Error(errc::command_failed, "no space left on device");
+       },
+       "fence",
+       {}},
+  });
+}
+
+TEST_CASE("decide: the grant after a fence requires an unchanged configuration") {
+  auto c = healthy();
+  after_fence(c);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* order = effect_of<ha::AcquireLock>(decision);
+  REQUIRE(order != nullptr);
+  CHECK(order->config_version == c.cluster().config_version);
+}
+
+TEST_CASE("decide: the revocation") {
+  const auto unless = [](const char* sentence, std::function<void(Case&)> change) {
+    return Row{sentence, but<leader_is_gone>(std::move(change)), "secondary", {}};
+  };
+  const auto peer = [](Case& c, const char* name) -> PeerStatus& {
+    return c.facts.peers[NodeName(name)];
+  };
+  check({
+      {"a voter revokes the lock of a leader that is gone",
+       leader_is_gone,
+       "revoke-lock",
+       {"erase leader"}},
+      unless("a silent agent is no evidence", [&](Case& c) { peer(c, "n2").refused = false; }),
+      unless("a silent server is no evidence",
+             [](Case& c) { c.facts.last_primary_instead.clear(); }),
+      unless("a member that streams from the leader prevents the revocation",
+             [&](Case& c) { peer(c, "n3").streaming = true; }),
+      unless("a member that may reach the leader prevents the revocation",
+             [&](Case& c) { peer(c, "n3").ballot.reaches_leader = true; }),
+      unless("the promise of another member prevents the revocation",
+             [&](Case& c) { peer(c, "n3").promised = true; }),
+      unless("a standby that is no voter revokes no lock",
+             [](Case& c) { c.cluster().sync.voters = {NodeName("n3")}; }),
+      unless("fast_failover switches the revocation off",
+             [](Case& c) { c.config().fast_failover = false; }),
+      unless("a member that can't fence itself switches the revocation off",
+             [](Case& c) { c.facts.known_members[NodeName("n3")].can_fence = false; }),
+      unless("a new grant ends the suspicion",
+             [](Case& c) { c.memory.remembered.newest_grant = ++c.cluster().term.number; }),
+  });
+}
