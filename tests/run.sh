@@ -32,6 +32,7 @@ trap clean_up EXIT
 
 stage "packages"
 install_packages "${build_packages[@]}" "${test_packages[@]}"
+[ "$long" = 0 ] || install_packages "${long_packages[@]}"
 install_consul
 install_newer
 install_monitoring

@@ -11,6 +11,7 @@ pod_packages=(containerd runc containernetworking-plugins busybox-static iptable
 test_packages=(clang libclang-rt-dev lld clang-format clang-tidy shellcheck mypy openssl iproute2 iptables e2fsprogs mount etcd-server haproxy locales pgbackrest patroni python3-etcd python3-consul python3-kazoo
   python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian podman runc netavark aardvark-dns docker-compose mmdebstrap less nano
   "${pod_packages[@]}")
+long_packages=(spin) # only for tests with the label `long`
 
 is_installed() {
   case "$1" in
