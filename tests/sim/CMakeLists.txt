@@ -15,6 +15,7 @@ spilo_test(conformance_sim SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/../conformance/co
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warnings spilo_sanitizers)
+target_include_directories(spilo-sim PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
 
 # spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
 function(spilo_seeds name first all)
@@ -34,6 +35,10 @@ endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
 foreach(fault coldstore mount promote handover)
   spilo_seeds(sim_seeds_${fault} 10 60 --fault ${fault})
+endforeach()
+# Short schedules of failovers in each synchronous mode.
+foreach(mode on strict quorum)
+  spilo_seeds(sim_fence_${mode} 100 20000 --fence ${mode})
 endforeach()
 # With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer also checks that simulations in different threads share no
 # data.
@@ -86,3 +91,14 @@ spilo_plant(no-config-check "standby cluster: ")
 set(first_seed 55)
 spilo_plant(no-mount-check "standby cluster: ")
 spilo_plant(no-pause-wait "pause: " "split brain: ")
+
+# The mistakes that ../model plants in the fence.
+function(spilo_fence_plant plant mode)
+  add_test(NAME sim_plant_${plant} COMMAND spilo-sim --fence ${mode} --plant ${plant} --seeds 2000 --expect "fence: ")
+  set_tests_properties(sim_plant_${plant} PROPERTIES LABELS sim TIMEOUT 400)
+endfunction()
+foreach(plant vote-while-receiving fence-not-durable one-vote-too-few follow-without-key relax-before-write vote-of-earlier-term
+    ignore-timelines last-leader-no-voter)
+  spilo_fence_plant(${plant} quorum)
+endforeach()
+spilo_fence_plant(complete-too-early on)

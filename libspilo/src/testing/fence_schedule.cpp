@@ -126,7 +126,7 @@ class FenceSchedule {
   }
 
   void weaken() {
-    const auto slow = rng_.below(cluster_.size());
+    const auto slow = 1 + rng_.below(cluster_.size() - 1);
     for (std::size_t host = 0; host < cluster_.size(); ++host) {
       auto& server = cluster_.server(host);
       auto& faults = server.faults;
@@ -144,8 +144,8 @@ class FenceSchedule {
         faults.replay_paused_at = server.data().end();
       if (has("lateanswers")) faults.confirmation_delay = up_to(600ms);
       if (has("lostanswers")) link(host).lose_answer_permille = 100;
-      if (has("slowstore") && host == slow && host != leader_) {
-        link(host).latency_min = 50ms;
+      if (has("slowstore") && host == slow) {
+        link(host).latency_min = 250ms;
         link(host).latency_max = 400ms;
       }
     }
@@ -232,7 +232,7 @@ class FenceSchedule {
     if (host == leader_) ++counts_["keys that the leader has taken again"];
     if (host == leader_ && has("flap")) {
       link(host).cut = true;
-      world_.after(rng_.between(100ms, 500ms), [this] {
+      world_.after(up_to(has("slowstore") ? 1200ms : 300ms), [this] {
         if (!is_over_) cluster_.dcs().erase(cluster_.scope(), keys::leader);
       });
     }
@@ -254,14 +254,17 @@ class FenceSchedule {
     std::set<std::pair<std::size_t, std::uint64_t>> notes, votes;
     auto before = lock();
     bool revokes = false;
-    const auto end = world_.now() + ttl() + 1500ms;
+    bool granted = false;
+    auto end = world_.now() + ttl() + 1500ms;
     while (world_.now() < end && world_.violations().empty()) {
       world_.run_for(rng_.between(milliseconds(1), milliseconds(3)));
       const auto key = lock();
       const bool revoked = std::exchange(revokes, is_revoking()) || revokes;
       if (before && !key) ++counts_[revoked ? "revocations" : "keys that were lost otherwise"];
-      if (key && (!before || key->version != before->version))
+      if (key && (!before || key->version != before->version)) {
         after_grant(cluster_.host_of(key->value));
+        if (!std::exchange(granted, true)) end = std::max(end, world_.now() + 2s);
+      }
       before = key;
       for (std::size_t host = 0; host < cluster_.size(); ++host) {
         const auto& server = cluster_.server(host);
