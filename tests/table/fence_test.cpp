@@ -83,6 +83,15 @@ TEST_CASE("decide: the fence") {
        but<before_fence>([](Case& c) { c.memory.promises[NodeName("n2")].until = t0 + 5s; }),
        "race-promised",
        {}},
+      {"a voter that is not fenced yet takes no lock with the votes of others",
+       but<before_fence>([](Case& c) {
+         c.cluster().sync.quorum = 0;
+         c.answered("n3", 900).ballot.fenced_in = 3;
+         c.facts.last_task = ha::FinishedTask{.task = {.kind = ha::TaskKind::follow, .fences = 3},
+                                              .finished = t0 - 60ms};
+       }),
+       "acquire-lock",
+       {}},
       {"a fenced voter with a fenced vote takes the lock",
        [](Case& c) { after_fence(c); },
        "acquire-lock",

@@ -109,8 +109,8 @@ bool has_newer_log(const Situation& s, const PeerStatus& peer) {
 bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless) {
   const auto& sync = s.cluster->sync;
   if (!s.synchronous || s.id.plant.no_sync_check) return false;
-  const bool unfenced = owes_fence(s);
-  if (sync.quorum == 0 && !unfenced) return false;
+  if (owes_fence(s)) return s.ask("no node leads; this standby must stop receiving WAL first");
+  if (sync.quorum == 0) return false;
   // A synchronous standby that is not ahead of this node votes for it, even if it can't lead.
   const auto behind_us = std::ranges::count_if(probes.answers, [&](const PeerStatus* peer) {
     return peer->reachable && may_vote(s, *peer) && !lacks_fence(s, *peer) && is_behind(s, *peer);
@@ -118,7 +118,7 @@ bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless) {
   const bool has_own = has_its_commits(s, s.id.node, s.node->home, end_of_own_files(s));
   const bool knows_all =
       (sync.leader == s.id.node && has_own) || (has_whole_log(s) && !on_old_timeline(s));
-  const int needed = sync.quorum + (sync.names(s.id.node) && has_own && !unfenced ? 0 : 1);
+  const int needed = sync.quorum + (sync.names(s.id.node) && has_own ? 0 : 1);
   if (knows_all || behind_us + makes(s.id, Mistake::one_vote_too_few) >= needed) return false;
   if (const auto* peer = await_fences(s, probes))
     return s.ask("no node leads; waiting until {} has stopped receiving WAL", peer->node.str());
