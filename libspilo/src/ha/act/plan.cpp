@@ -4,12 +4,13 @@
 #include "lease/lease.hpp"
 
 namespace spilo::ha {
-namespace {
 
-Situation survey(const Identity& id, const Facts& f, const Draft& draft) {
-  const auto& mem = draft.memory;
+Situation survey(const Identity& id,
+                 const Facts& f,
+                 const Memory& mem,
+                 const DynamicConfig& local) {
   const auto* cluster = f.cluster ? &*f.cluster : nullptr;
-  const auto& config = cluster != nullptr && cluster->config ? *cluster->config : draft.local;
+  const auto& config = cluster != nullptr && cluster->config ? *cluster->config : local;
   const auto* standby = site::standby_in_force(config, f);
   const bool locked = cluster != nullptr && cluster->leader;
   const bool has_our_name = lease::lock_has_our_name(id, f);
@@ -42,10 +43,9 @@ Situation survey(const Identity& id, const Facts& f, const Draft& draft) {
           .deadline = guard_deadline(id, f, mem)};
 }
 
-}  // namespace
-
 Plan::Plan(const Identity& identity, const Facts& known, const Memory& before)
-    : Draft{before, store::local_config(identity, known)}, Inquiry(survey(identity, known, *this)) {
+    : Draft{before, store::local_config(identity, known)},
+      Inquiry(survey(identity, known, memory, local)) {
   wake = now + t.loop_wait;
 }
 

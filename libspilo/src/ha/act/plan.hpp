@@ -11,6 +11,9 @@ struct Draft {
   const DynamicConfig local;  // applies while the store has no configuration
 };
 
+// The result refers to all arguments. Unlike a Plan, it needs no copy of the memory.
+Situation survey(const Identity& id, const Facts& f, const Memory& mem, const DynamicConfig& local);
+
 class Plan : public Draft, public Inquiry {
  public:
   Plan(const Identity& identity, const Facts& known, const Memory& before);

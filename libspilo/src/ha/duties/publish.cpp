@@ -168,11 +168,11 @@ bool has_renewed(const Situation& s) {
 }  // namespace
 
 std::string member_state(const Identity& identity, const Facts& facts, const Memory& memory) {
-  return state_of(Plan(identity, facts, memory));
+  return state_of(survey(identity, facts, memory, store::local_config(identity, facts)));
 }
 
 std::string member_role(const Identity& identity, const Facts& facts, const Memory& memory) {
-  return role_of(Plan(identity, facts, memory));
+  return role_of(survey(identity, facts, memory, store::local_config(identity, facts)));
 }
 
 std::string disk_problem(const Identity& identity, const Facts& facts, const Memory& memory) {
