@@ -78,8 +78,6 @@ spilo_plant(no-promise-check "split brain: " "past its lease: ")
 set(first_seed 1)
 spilo_plant(no-name-check "split brain: " "past its lease: ")
 spilo_plant(no-age-check "synchronous: " "position: ")
-spilo_plant(no-stranger-check "synchronous: ")
-spilo_plant(no-kept-copy "last copy: ")
 # After a loss of the store, a node can become the leader although others have newer data. These data are kept apart until an operator
 # decides, so the cluster does not become healthy by itself ("liveness").
 spilo_plant(no-loss-check "store lost: " "liveness: ")
@@ -91,6 +89,9 @@ spilo_plant(no-config-check "standby cluster: ")
 set(first_seed 55)
 spilo_plant(no-mount-check "standby cluster: ")
 spilo_plant(no-pause-wait "pause: " "split brain: ")
+spilo_plant(no-kept-copy "last copy: ")
+set(first_seed 85)
+spilo_plant(no-stranger-check "synchronous: ")
 
 # The mistakes that ../model plants in the fence.
 function(spilo_fence_plant plant mode)

@@ -75,11 +75,13 @@ TEST_CASE("cluster: a frozen leader whose kernel answers is replaced, and ends w
     HealthyCluster cluster(chosen);
     cluster.world().run_for(ttl);
     auto old = freeze(cluster, 4 * ttl);
-    CHECK_FALSE(new_leader(cluster, old, ttl * 3 / 2));
+    // With the fence, the others wait only for the lease.
+    const auto wait = mode.empty() ? 2 * ttl : ttl;
+    CHECK_FALSE(new_leader(cluster, old, wait - ttl / 2));
     REQUIRE(new_leader(cluster, old, ttl / 2 + 2s));
     wakes_up_harmless(cluster, old);
     // The node wakes up while the others wait for it, during their election, and during the promotion.
-    for (Duration time = ttl * 3 / 2; time <= 2 * ttl + 1s; time += 1s) {
+    for (Duration time = std::max(ttl, wait - ttl / 2); time <= wait + 1s; time += 1s) {
       cluster.world().run_for(ttl);
       wakes_up_harmless(cluster, freeze(cluster, time));
     }
