@@ -36,8 +36,9 @@ struct Members {
   }
 
   // Writes the node's file, and returns its path.
-  std::string file(const std::string& name, int ttl = 60, std::string store = {}) const {
+  std::string file(const std::string& name, int ttl = 60, std::string store = {}) {
     REQUIRE(unprivileged);
+    rest_port = free_port();
     if (store.empty()) store = fmt::format("sqlite: {{path: {}}}", dir / "store.db");
     std::filesystem::create_directory(dir / name);
     std::ofstream(dir / name + ".yml") << fmt::format(R"(scope: demo
@@ -65,14 +66,22 @@ postgresql:
                                                       name,
                                                       store,
                                                       dir / name,
-                                                      free_port(),
+                                                      rest_port,
                                                       free_port(),
                                                       programs_directory(),
                                                       ttl);
     return dir / name + ".yml";
   }
 
+  // Asks the node of the latest file.
+  std::string post(const std::string& path, const std::string& body) const {
+    const auto url = fmt::format("http://127.0.0.1:{}/{}", rest_port, path);
+    std::filesystem::remove(dir / "curl.log");
+    return run_command({"curl", "-s", "--noproxy", "*", "-d", body, url}, dir / "curl.log");
+  }
+
   TempDir dir;
+  std::uint16_t rest_port = 0;
 };
 
 Agent::OnRole roles_into(Journal& journal) {
@@ -116,15 +125,24 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   std::ofstream(dir / "n2.yml", std::ios::app) << "tags: 5\n";
   CHECK(fails(n2.reload(patience), Code::invalid_argument, "tags"));
 
-  must(n1.stop(patience));
-  CHECK_FALSE(n1.may_write());
-  CHECK(of_n1.text() == "none>primary primary>none");
-  CHECK(fails(n1.wait_for(Agent::Role::primary, patience), Code::cancelled));
-  CHECK(fails(n1.reload(patience), Code::cancelled));
+  const auto switched = [&] {
+    return post("switchover", R"({"leader": "n1", "candidate": "n2"})").starts_with("Success") ||
+           n2.role() == Agent::Role::primary;
+  };
+  REQUIRE(wait_until(switched, patience));
   must(n2.wait_for(Agent::Role::primary, patience));
   CHECK(n2.may_write());
+  CHECK_FALSE(n1.may_write());
+  CHECK(wait_until([&] { return post("restart", "{}") == "restarted successfully"; }, patience));
+  CHECK(wait_until([&] { return n2.may_write(); }, patience));
   CHECK(signal_handlers() == handlers);
+
+  must(n1.stop(patience));
+  CHECK(of_n1.text() == "none>primary primary>replica replica>none");
+  CHECK(fails(n1.wait_for(Agent::Role::primary, patience), Code::cancelled));
+  CHECK(fails(n1.reload(patience), Code::cancelled));
   must(n2.stop(patience));
+  CHECK_FALSE(n2.may_write());
   CHECK(of_n2.text() == "none>replica replica>primary primary>none");
 
   int status = 0;
@@ -171,7 +189,9 @@ TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be
 
 TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
   CHECK(fails(Agent::open(dir / "none.yml"), Code::invalid_argument, "none.yml"));
-  const auto unlinked = file("n1", 60, "kubernetes: {labels: {application: demo}}");
+  std::ofstream(dir / "empty") << "{}";
+  const auto unlinked =
+      file("n1", 60, "kubernetes: {labels: {a: b}, kubeconfig: " + dir / "empty" + "}");
   CHECK(fails(must(Agent::open(unlinked)).start(patience), Code::unsupported, "spilo::kubernetes"));
 
   ::signal(SIGCHLD, SIG_IGN);

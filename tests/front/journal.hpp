@@ -44,9 +44,9 @@ T must(Expected<T> result) {
 
 template <class T>
 bool fails(const Expected<T>& result, Code code, const std::string& part = {}) {
-  const auto& [got, message] = result.error();
-  if (!result && got == code && message.find(part) != std::string::npos) return true;
-  MESSAGE("code ", static_cast<int>(got), ": ", message);
+  const Failure& got = result.error();
+  if (!result && got.code == code && got.message.find(part) != std::string::npos) return true;
+  MESSAGE("code ", static_cast<int>(got.code), ": ", got.message);
   return false;
 }
 

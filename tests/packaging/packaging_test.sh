@@ -40,7 +40,8 @@ check_consumer() { # check_consumer PROGRAM GUARD: runs it and checks every line
 check_election() { # check_election PROGRAM: the program has linked only the store sqlite
   rm -f "$work/$step".db*
   "$1" "sqlite://$work/$step.db" | grep '^leading with token [1-9]' || die "$1 did not get the lock"
-  { "$1" zookeeper://127.0.0.1:1 2>&1 || true; } | grep 'add spilo::zookeeper' || die "$1 does not name the target that it lacks"
+  # The store would refuse this URL before it looks for a server.
+  { "$1" 'kubernetes://demo?no_such_key=1' 2>&1 || true; } | grep 'add spilo::kubernetes' || die "$1 does not name the target that it lacks"
 }
 check_agent() { # check_agent PROGRAM: a node becomes the primary only if it finds its guard
   local node said as_user=() port=$((20000 + RANDOM % 10000))

@@ -21,7 +21,8 @@ namespace spilo {
 ///
 /// **Your process.** The agent sets no signal handler, its threads receive none of your signals,
 /// and it waits only for its own children. Do the same: do not call `wait()` or `waitpid(-1, …)`,
-/// and do not change the environment while an agent runs. The process must not run as root.
+/// and do not change the environment while an agent runs. start() refuses to run as root, with
+/// SIGCHLD ignored, or with `PGSERVICE`, `PGHOSTADDR`, `PGTARGETSESSIONATTRS` or `PGOPTIONS` set.
 class Agent {
  public:
   /// The place of this node in its cluster. A restart of PostgreSQL does not change it.
