@@ -10,7 +10,6 @@ list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
 
 option(SPILO_BUILD_TESTS "Build the tests and benchmarks" ${PROJECT_IS_TOP_LEVEL})
 option(SPILO_BUILD_PROGRAMS "Build spiloctl, spilod and the other examples" ${PROJECT_IS_TOP_LEVEL})
-option(SPILO_INSTALL "Build and install all libraries, not only those that a program links" ${PROJECT_IS_TOP_LEVEL})
 option(SPILO_WERROR "Treat warnings as errors" OFF)
 set(SPILO_SANITIZE "" CACHE STRING "Sanitizers, for example address,undefined or thread")
 

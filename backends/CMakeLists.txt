@@ -40,15 +40,16 @@ spilo_store(kubernetes PUBLIC spilo_net PRIVATE spilo_config)
 
 # This library is not an adapter. It opens the store that the configuration selects, if the program has linked that store.
 spilo_backend(stores open_store PUBLIC spilo_config)
-# The same with all stores.
+# The same with strong references to all stores, so that a link line needs no -u option.
 get_property(stores GLOBAL PROPERTY SPILO_STORES)
 list(TRANSFORM stores PREPEND spilo_ OUTPUT_VARIABLE adapters)
-spilo_bundle(open_store spilo_stores ${adapters})
+spilo_backend(open_store open_store PUBLIC spilo_config ${adapters})
 # Passes the list of all stores to the C++ code, as a macro.
 list(TRANSFORM stores REPLACE "(.+)" "SPILO_STORE(\\1)" OUTPUT_VARIABLE list)
 list(JOIN list "" list)
 target_compile_definitions(spilo_config PRIVATE "SPILO_STORES=${list}")
 target_compile_definitions(spilo_stores PRIVATE "SPILO_STORES=${list}")
+target_compile_definitions(spilo_open_store PRIVATE "SPILO_STORES=${list}" SPILO_NEEDS_ALL_STORES)
 # Passes the names of all stores' sections to the C++ code. If a setting is in the wrong place, the error message can then name the right section.
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS)
 list(TRANSFORM sections REPLACE "(.+)" "SPILO_SECTION(\\1)" OUTPUT_VARIABLE list)

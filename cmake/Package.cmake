@@ -36,10 +36,6 @@ function(spilo_collect target)
   endif()
   set(externals "")
   get_target_property(links ${target} LINK_LIBRARIES)
-  if(NOT links)  # a bundle
-    get_target_property(links ${target} INTERFACE_LINK_LIBRARIES)
-  endif()
-  list(TRANSFORM links REPLACE "^\\$<LINK_ONLY:(.*)>$" "\\1")
   foreach(link IN LISTS links)
     if(link IN_LIST components)
       spilo_collect(${link})
@@ -103,12 +99,10 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo-config.cmake
 
 # In the linker's arguments, a static library must stand before the libraries that it uses.
 get_property(spilo_link_order GLOBAL PROPERTY SPILO_LINK_ORDER)
+list(REMOVE_ITEM spilo_link_order spilo_node spilo_open_store)  # spilo_member and spilo_stores have the same code
 set(spilo_pc_libs "")
 foreach(component IN LISTS spilo_link_order)
-  get_target_property(type ${component} TYPE)
-  if(NOT type STREQUAL "INTERFACE_LIBRARY")
-    string(PREPEND spilo_pc_libs "-l${component} ")
-  endif()
+  string(PREPEND spilo_pc_libs "-l${component} ")
 endforeach()
 # The linker must keep the stores: see backends/CMakeLists.txt.
 if(BUILD_SHARED_LIBS)

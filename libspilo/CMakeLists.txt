@@ -20,15 +20,6 @@ function(spilo_component name)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
 endfunction()
 
-# Adds a component without code, which links other components.
-function(spilo_bundle name)
-  add_library(spilo_${name} INTERFACE)
-  add_library(spilo::${name} ALIAS spilo_${name})
-  set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name})
-  target_link_libraries(spilo_${name} INTERFACE ${ARGN})
-  set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
-endfunction()
-
 spilo_component(core FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
 spilo_component(runtime FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
 spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
@@ -46,7 +37,10 @@ spilo_embed(spilo_member web_files.hpp spilo::page::web_file ${web_files})
 # The status page needs only these files of spilo_control. As a part of one unity object they would bring all commands into the agent.
 set_source_files_properties(src/control/phases.cpp src/control/writes.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 # The same with all stores.
-spilo_bundle(node spilo_member $<LINK_ONLY:spilo_open_store>)
+spilo_component(node PUBLIC spilo_config spilo_runtime PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)
+target_sources(spilo_node PRIVATE $<TARGET_OBJECTS:spilo_member>)
+set_target_properties(spilo_node PROPERTIES LINKER_LANGUAGE CXX)
+add_dependencies(spilo_node spilo_member)
 # What the classes of the front door share.
 spilo_component(front FILES front/callbacks.cpp front/failure.cpp front/worker.cpp PUBLIC spilo_stores)
 spilo_component(agent FILES front/agent.cpp PRIVATE spilo_front spilo_member)

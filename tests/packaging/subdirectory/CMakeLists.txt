@@ -19,3 +19,8 @@ foreach(target IN ITEMS spilod spiloctl spilo_doctest_main)
 endforeach()
 add_executable(consumer main.cpp)
 target_link_libraries(consumer PRIVATE spilo::core)
+# CMake refuses this export unless libspilo exports its targets, too.
+add_library(exported INTERFACE)
+target_link_libraries(exported INTERFACE spilo::node)
+install(TARGETS exported EXPORT exported)
+install(EXPORT exported DESTINATION lib)
