@@ -4,7 +4,7 @@ project(spilo VERSION ${spilo_version} LANGUAGES CXX
         DESCRIPTION "PostgreSQL high availability as a C++20 library")
 
 include(GNUInstallDirs)
-# Files that no `install` command assigns to the component `programs` belong to the component `library` (see cmake/Debian.cmake).
+# Files that no `install` command assigns to another component belong to the component `library` (see cmake/Debian.cmake).
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME library)
 list(APPEND CMAKE_MODULE_PATH ${CMAKE_CURRENT_SOURCE_DIR}/cmake)
 
@@ -38,6 +38,10 @@ include(Dependencies)
 include(QuickCompile)
 include(Precompiled)
 
+if(SPILO_BUILD_PROGRAMS OR SPILO_BUILD_TESTS)
+  include(CPrograms)
+endif()
+
 add_subdirectory(libspilo)
 add_subdirectory(backends)
 if(SPILO_BUILD_PROGRAMS)
@@ -51,6 +55,10 @@ if(SPILO_BUILD_TESTS)
   add_subdirectory(tests)
 endif()
 include(Package)
+if(PROJECT_IS_TOP_LEVEL)
+  add_custom_target(reference COMMENT "Writing reference/index.html"
+    COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DOUTPUT=${PROJECT_BINARY_DIR}/reference -P ${PROJECT_SOURCE_DIR}/cmake/Reference.cmake)
+endif()
 if(PROJECT_IS_TOP_LEVEL AND SPILO_BUILD_PROGRAMS AND SPILO_INSTALL)
   include(Debian)
 endif()

@@ -1,10 +1,10 @@
-# `cpack -G DEB` in the build directory makes two packages: `spilo` (agent, guard, spiloctl, systemd unit) and `libspilo-dev`. Build the target
-# `installed` first. The packages have no maintainer scripts, so installing or upgrading them starts and stops no service.
+# `cpack -G DEB` in the build directory makes three packages: `spilo` (agent, guard, spiloctl, systemd unit), `libspilo1` (the C interface) and
+# `libspilo-dev`. Build the target `installed` first. Installing or upgrading them starts and stops no service.
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@libspilo.invalid>" CACHE STRING "Maintainer of the Debian packages")
 set(CPACK_PACKAGE_VERSION ${PROJECT_VERSION})
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/packages)
-set(CPACK_COMPONENTS_ALL programs library)
+set(CPACK_COMPONENTS_ALL programs shared library)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_STRIP_FILES ON)
 # cpack first copies the files to a staging directory. With DESTDIR, the systemd unit nevertheless contains the final path of the program.
@@ -24,9 +24,20 @@ set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - age
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
 and spiloctl operates the cluster.")
 
+set(CPACK_DEBIAN_SHARED_PACKAGE_NAME libspilo1)
+set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)
+set(CPACK_DEBIAN_SHARED_PACKAGE_SHLIBDEPS ON)
+set(CPACK_DEBIAN_SHARED_PACKAGE_RECOMMENDS "spilo (= ${PROJECT_VERSION})")  # an agent needs its guard
+set(CPACK_DEBIAN_SHARED_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/triggers)
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS ON)
+set(CPACK_DEBIAN_PACKAGE_GENERATE_SHLIBS_POLICY ">=")
+set(CPACK_COMPONENT_SHARED_DESCRIPTION "high availability for PostgreSQL - shared library
+The C interface, with which programs in any language operate a cluster,
+run a node or elect a leader.")
+
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_NAME libspilo-dev)
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_SECTION libdevel)
-set(CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS "spilo (= ${PROJECT_VERSION}), libboost1.81-dev | libboost-dev (>= 1.81), \
+set(CPACK_DEBIAN_LIBRARY_PACKAGE_DEPENDS "spilo (= ${PROJECT_VERSION}), libspilo1 (= ${PROJECT_VERSION}), libboost1.81-dev | libboost-dev (>= 1.81), \
 libboost-json1.81-dev | libboost-json-dev (>= 1.81), libboost-url1.81-dev | libboost-url-dev (>= 1.81), libfmt-dev, libpq-dev, libssl-dev, \
 libsqlite3-dev, libyaml-cpp-dev, libzookeeper-st-dev")
 set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "high availability for PostgreSQL - C++20 development files

@@ -1,5 +1,5 @@
 # Installs the programs and libraries. After that, `find_package(spilo)` provides spilo::core, spilo::runtime, spilo::sqlite, …; with COMPONENTS it
-# only needs the dependencies of those components. `pkg-config spilo` links all components.
+# only needs the dependencies of those components. `pkg-config spilo` links all components, and `pkg-config spilo-c` the C interface.
 include(CMakePackageConfigHelpers)
 
 get_property(components GLOBAL PROPERTY SPILO_COMPONENTS)
@@ -8,6 +8,9 @@ get_property(spilo_stores GLOBAL PROPERTY SPILO_STORES)
 # Programs and shared libraries find our libraries by relative paths, so the installed tree can be moved.
 file(RELATIVE_PATH spilo_lib_from_bin ${CMAKE_INSTALL_FULL_BINDIR} ${CMAKE_INSTALL_FULL_LIBDIR})
 set_target_properties(${components} PROPERTIES INSTALL_RPATH "$ORIGIN")
+if(BUILD_SHARED_LIBS)
+  set_target_properties(spilo_c PROPERTIES INSTALL_RPATH "$ORIGIN")
+endif()
 foreach(program IN ITEMS spiloctl spilod spilo_appliance)
   if(TARGET ${program})
     set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/${spilo_lib_from_bin}")
@@ -20,7 +23,8 @@ target_compile_options(spilo_warnings INTERFACE "-fmacro-prefix-map=${PROJECT_SO
 
 # A project that includes this one builds only the libraries that it links. Its programs may need the shared ones at run time.
 if(NOT SPILO_INSTALL)
-  set_target_properties(${components} PROPERTIES EXCLUDE_FROM_ALL ON)
+  set_target_properties(${components} spilo_c PROPERTIES EXCLUDE_FROM_ALL ON)
+  install(TARGETS spilo_c LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT shared OPTIONAL NAMELINK_SKIP)
   if(BUILD_SHARED_LIBS)
     install(TARGETS ${components} LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT programs OPTIONAL NAMELINK_SKIP)
   endif()
@@ -59,6 +63,7 @@ foreach(component IN LISTS components)
   string(APPEND spilo_component_table "set(_spilo_needs_${name} ${externals})\n")
   list(APPEND spilo_component_names ${name})
 endforeach()
+list(APPEND spilo_component_names c)  # it needs no other package
 
 function(spilo_manual_page program summary)
   install(CODE "
@@ -73,7 +78,7 @@ if(SPILO_BUILD_PROGRAMS AND NOT CMAKE_CROSSCOMPILING)  # the programs must run h
 endif()
 
 # Builds everything that `cmake --install` copies. Tests are not part of it.
-add_custom_target(installed DEPENDS ${components} spilo_guard_program)
+add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program)
 if(SPILO_BUILD_PROGRAMS)
   add_dependencies(installed spiloctl spilod spilo_appliance)
 endif()
@@ -81,6 +86,7 @@ endif()
 install(TARGETS ${components} EXPORT spilo-targets
         ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR}
         LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT programs NAMELINK_COMPONENT library)
+install(TARGETS spilo_c EXPORT spilo-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR} COMPONENT shared NAMELINK_COMPONENT library)
 install(DIRECTORY libspilo/include/spilo DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
 file(GLOB backend_headers ${CMAKE_CURRENT_SOURCE_DIR}/backends/*/include/spilo)
 install(DIRECTORY ${backend_headers} DESTINATION ${CMAKE_INSTALL_INCLUDEDIR})
@@ -121,5 +127,7 @@ foreach(kind IN ITEMS LIBDIR INCLUDEDIR LIBEXECDIR)
   set(spilo_pc_${name} "\${prefix}")
   cmake_path(APPEND spilo_pc_${name} "${CMAKE_INSTALL_${kind}}")
 endforeach()
-configure_file(cmake/spilo.pc.in ${CMAKE_CURRENT_BINARY_DIR}/spilo.pc @ONLY)
-install(FILES ${CMAKE_CURRENT_BINARY_DIR}/spilo.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+foreach(file IN ITEMS spilo.pc spilo-c.pc)
+  configure_file(cmake/${file}.in ${CMAKE_CURRENT_BINARY_DIR}/${file} @ONLY)
+  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${file} DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)
+endforeach()

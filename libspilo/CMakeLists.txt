@@ -53,6 +53,19 @@ spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE sp
 target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
 spilo_component(client FILES front/client.cpp front/client_open.cpp front/client_state.cpp front/client_watch.cpp PRIVATE spilo_control spilo_front)
 
+# libspilo.so.1, the C interface. It contains the libraries above, and exports only the functions of spilo/spilo.h.
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/c/*.cpp)
+set(exports ${CMAKE_CURRENT_SOURCE_DIR}/src/c/exports.map)
+add_library(spilo_c SHARED ${sources})
+add_library(spilo::c ALIAS spilo_c)
+set_target_properties(spilo_c PROPERTIES EXPORT_NAME c OUTPUT_NAME spilo SOVERSION 1 VERSION 1.${PROJECT_VERSION} LINK_DEPENDS ${exports})
+target_include_directories(spilo_c PUBLIC
+  $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+target_compile_definitions(spilo_c PRIVATE SPILO_BUILDS_LIBRARY)
+spilo_link(spilo_c PRIVATE spilo_client spilo_agent spilo_election spilo_open_store)
+# nodelete: a callback that has closed its own handle may still run when the program unloads the library.
+target_link_options(spilo_c PRIVATE LINKER:--version-script=${exports} LINKER:-z,nodelete LINKER:--gc-sections)
+
 # The guard program must still work when the machine has no free memory. So it is small and static, and does not use the C++ library. It is never
 # built with sanitizers, because their runtime allocates memory.
 add_executable(spilo_guard_program src/guard_program/guard_main.cpp src/guard/end_server.cpp)

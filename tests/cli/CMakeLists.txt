@@ -7,10 +7,4 @@ if(SPILO_BUILD_PROGRAMS)
   spilo_test(cli_runs SOURCES ${runs} LIBS spilo_client spilo_etcd spilo_sqlite LABELS rest integration TIMEOUT 900 COST 30)
   target_compile_definitions(cli_runs PRIVATE SPILOCTL_PROGRAM="$<TARGET_FILE:spiloctl>")
   add_dependencies(cli_runs spiloctl)
-
-  # Runs spilo::Client on a real cluster. The small program needs neither the precompiled header nor a test framework.
-  add_executable(client_program client_program.cpp)
-  target_link_libraries(client_program PRIVATE spilo::client spilo::etcd spilo_warnings spilo_sanitizers)
-  add_test(NAME client_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/client_cluster.sh $<TARGET_FILE_DIR:spilod>)
-  set_tests_properties(client_cluster PROPERTIES LABELS slow TIMEOUT 900 COST 30)
 endif()

@@ -270,7 +270,7 @@ TEST_CASE("a client reaches etcd with TLS, and reports its outage" * doctest::sk
   etcd.process().signal(SIGCONT);
 }
 
-// client_cluster.sh runs this case. It begins with the leader n2.
+// examples/embedding_test.sh runs this case. It begins with the leader n2.
 TEST_CASE("a client operates a real cluster" * doctest::skip()) {
   const char* file = std::getenv("NODE_FILE");
   REQUIRE(file != nullptr);

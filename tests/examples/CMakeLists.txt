@@ -8,4 +8,7 @@ if(SPILO_BUILD_PROGRAMS)
     target_compile_definitions(examples_tests PRIVATE ${name}_PROGRAM="$<TARGET_FILE:${program}>")
     add_dependencies(examples_tests ${program})
   endforeach()
+
+  add_test(NAME examples_embedding COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/embedding_test.sh $<TARGET_FILE_DIR:spilod> $<TARGET_FILE_DIR:spilo_c>)
+  set_tests_properties(examples_embedding PROPERTIES LABELS slow TIMEOUT 900 COST 40)
 endif()

@@ -3,3 +3,23 @@ spilo_test(front_tests SOURCES election_test.cpp LIBS spilo::election spilo::sql
 spilo_test(front_servers SOURCES agent_test.cpp role_test.cpp stores_test.cpp
            LIBS spilo::agent spilo::election spilo::sqlite spilo::etcd spilo::consul spilo::zookeeper spilo::guard
            LABELS slow TIMEOUT 600 COST 30 BY_FILE)
+
+# The C interface. For ThreadSanitizer it is built without the agent and with one store: the other parts would double the time of that build.
+set(c_library spilo::c)
+if(SPILO_SANITIZE STREQUAL "thread")
+  get_target_property(sources spilo_c SOURCES)
+  list(FILTER sources EXCLUDE REGEX "agent")
+  add_library(spilo_c_small STATIC ${sources})
+  target_link_libraries(spilo_c_small PUBLIC spilo::client spilo::election spilo::sqlite spilo_sanitizers)
+  target_compile_definitions(spilo_c_small INTERFACE WITHOUT_AGENT)
+  set(c_library spilo_c_small)
+endif()
+spilo_c_program(c_tests c_test.c "${c_library};SQLite::SQLite3;Threads::Threads")
+add_test(NAME front_c COMMAND c_tests)
+set_tests_properties(front_c PROPERTIES LABELS "sanitized;threaded" TIMEOUT 600)
+add_dependencies(sanitized_tests c_tests)
+add_dependencies(threaded_tests c_tests)
+
+add_test(NAME front_reference COMMAND ${CMAKE_COMMAND} -DSOURCE=${PROJECT_SOURCE_DIR} -DOUTPUT=${CMAKE_CURRENT_BINARY_DIR}/reference
+                                      -P ${PROJECT_SOURCE_DIR}/cmake/Reference.cmake)
+spilo_long(front_reference)

@@ -10,7 +10,7 @@ if(NOT SPILO_SANITIZE)
   spilo_long(packaging_fetch_from_git)
   if(SPILO_BUILD_PROGRAMS)
     add_test(NAME packaging_debian COMMAND
-      ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR})
+      ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} ${CMAKE_C_COMPILER})
     set_tests_properties(packaging_debian PROPERTIES LABELS Packaging TIMEOUT 900 COST 40 SKIP_RETURN_CODE 77)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# debian_test.sh BUILD_DIR: makes the Debian packages, checks them with lintian, installs them below a temporary directory, and upgrades them
-# while an installed spilod runs. Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
+# debian_test.sh BUILD_DIR CXX CC: makes the Debian packages, checks them with lintian, builds programs with them, installs them below a temporary
+# directory, and upgrades them while an installed spilod runs.
+# Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
 set -euo pipefail
-build=$1
+build=$1 cxx=$2 cc=$3
 work=$(mktemp -d "${TMPDIR:-/tmp}/spilo-debian.XXXXXX")
 chmod 755 "$work"
 agent="" as_root=() as_user=()
@@ -24,10 +25,12 @@ until_true() { # until_true SECONDS COMMAND…
 (cd "$build" && cpack -G DEB -B "$work/packages") >"$work/cpack.log" 2>&1 || die "cpack failed"
 package=$(ls "$work"/packages/spilo_*.deb)
 library=$(ls "$work"/packages/libspilo-dev_*.deb)
-lintian --fail-on error "$package" "$library" >"$work/lintian.log" 2>&1 || die "lintian reports an error"
+shared=$(ls "$work"/packages/libspilo1_*.deb)
+lintian --fail-on error "$package" "$shared" "$library" >"$work/lintian.log" 2>&1 || die "lintian reports an error"
 [ "$(dpkg-deb -f "$package" Description | sed -n 1p)" != "$(dpkg-deb -f "$library" Description | sed -n 1p)" ] || die "the synopses are equal"
 files=$work/files
 dpkg-deb -x "$package" "$files"
+dpkg-deb -x "$shared" "$files"
 dpkg-deb -x "$library" "$files"
 version=$(dpkg-deb -f "$package" Version)
 zgrep -qF "spilo ($version) " "$files/usr/share/doc/spilo/changelog.gz" || die "cmake/debian/changelog has no entry for $version"
@@ -43,6 +46,16 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 [ "$(dpkg-deb --ctrl-tarfile "$package" | tar -t | grep -cE 'inst$|rm$')" = 0 ] || die "the package has scripts"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
   grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
+
+flags() { PKG_CONFIG_PATH=$(dirname "$(find "$files" -name spilo.pc)") pkg-config "$@"; }
+mkdir "$work/programs"
+for part in election agent client; do
+  # shellcheck disable=SC2046
+  "$cxx" -std=c++20 "$source/examples/embedding/$part.cpp" -o "$work/programs/$part" $(flags --cflags --libs spilo)
+done
+# shellcheck disable=SC2046
+"$cc" "$source/examples/embedding/members.c" -o "$work/programs/members" $(flags --cflags --libs spilo-c) -Wl,-rpath,"$(flags --variable=libdir spilo-c)"
+"$source/tests/packaging/front/check.sh" "$work/programs" "$work/programs/members"
 
 root=$work/root
 mkdir -p "$root"/var/lib/dpkg/{info,updates,triggers}

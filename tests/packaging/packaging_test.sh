@@ -8,6 +8,7 @@ work=$build/packaging
 prefix=$work/prefix
 no_zookeeper=(-DCMAKE_DISABLE_FIND_PACKAGE_ZooKeeper=ON)
 no_postgres=(-DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=ON)
+all_parts="-DPARTS=election;agent;client"
 
 die() { echo "packaging: $*" >&2; exit 1; }
 quiet() { # quiet COMMAND…: prints its output only if it fails
@@ -43,29 +44,6 @@ check_election() { # check_election PROGRAM: the program has linked only the sto
   # The store would refuse this URL before it looks for a server.
   { "$1" 'kubernetes://demo?no_such_key=1' 2>&1 || true; } | grep 'add spilo::kubernetes' || die "$1 does not name the target that it lacks"
 }
-check_agent() { # check_agent PROGRAM: a node becomes the primary only if it finds its guard
-  local node said as_user=() port=$((20000 + RANDOM % 10000))
-  node=$(mktemp -d)
-  chmod 777 "$node"
-  if [ "$(id -u)" = 0 ]; then as_user=(setpriv --reuid=postgres --regid=postgres --clear-groups); fi
-  cat >"$node/n1.yml" <<YAML
-scope: demo
-name: n1
-sqlite: {path: $node/store.db}
-restapi: {listen: "127.0.0.1:$port", connect_address: "127.0.0.1:$port"}
-bootstrap: {initdb: [{locale: C}, no-sync]}
-postgresql:
-  listen: 127.0.0.1:$((port + 1))
-  connect_address: 127.0.0.1:$((port + 1))
-  data_dir: $node/data
-  bin_dir: $(find /usr/lib/postgresql -maxdepth 2 -name bin | sort -V | tail -1)
-  authentication: {superuser: {username: postgres, password: one}, replication: {username: replicator, password: two}}
-  parameters: {unix_socket_directories: $node}
-YAML
-  said=$(cd "$node" && env -i PATH="$PATH" "${as_user[@]}" "$1" n1.yml | xargs) || true
-  rm -rf "$node"
-  [ "$said" = "primary none" ] || die "the roles of $1 were: $said"
-}
 
 install() {
   rm -rf "$work"
@@ -74,8 +52,8 @@ install() {
   # Move the installed tree, because it must also work in another directory. All other steps use the moved tree.
   mv "$work/installed" "$prefix"
   # The public headers are installed, and no others. They must not include a header of the project that is not installed.
-  diff <(cd "$source" && find libspilo/include backends/*/include -name '*.hpp' | sed 's,.*/include/,,' | sort) \
-    <(cd "$prefix/include" && find . -name '*.hpp' | sed 's,^\./,,' | sort) || die "the installed headers are not the public ones"
+  diff <(cd "$source" && find libspilo/include backends/*/include -type f | sed 's,.*/include/,,' | sort) \
+    <(cd "$prefix/include" && find . -type f | sed 's,^\./,,' | sort) || die "the installed headers are not the public ones"
   local header
   while read -r header; do
     [ -e "$prefix/include/$header" ] || die "an installed header includes $header, which is not installed"
@@ -113,38 +91,44 @@ pkg_config() {
   pc=$(dirname "$(find "$prefix" -name spilo.pc)")
   export PKG_CONFIG_PATH=$pc
   # shellcheck disable=SC2046
-  quiet "$cxx" -std=c++20 -O0 "$here/consumer/main.cpp" -o "$work/pkg_config" $(pkg-config --cflags --libs spilo)
+  quiet "$cxx" -std=c++20 -O0 -c "$here/consumer/main.cpp" -o "$work/consumer.o" $(pkg-config --cflags spilo)
+  # shellcheck disable=SC2046
+  quiet "$cxx" "$work/consumer.o" -o "$work/pkg_config" $(pkg-config --libs spilo)
   local guard
   guard=$(realpath "$(pkg-config --variable=guard_program spilo)")
   SPILO_GUARD_PATH=$guard check_consumer "$work/pkg_config" "$(realpath "$prefix")/libexec/spilo/spilo-guard"
-  # shellcheck disable=SC2046
-  quiet "$cxx" -std=c++20 -O0 "$here/front/agent.cpp" -o "$work/pkg_config_agent" $(pkg-config --cflags --libs spilo)
-  check_agent "$work/pkg_config_agent"
+  # A link line that was written by hand for a release keeps working.
+  quiet "$cxx" "$work/consumer.o" -o "$work/by_hand" -L"$pc/.." \
+    -lspilo_{node,open_store,kubernetes,zookeeper,consul,etcd,sqlite,testing,config,rest,pg,guard,net,runtime,core} \
+    -l{fmt,pq,ssl,crypto,sqlite3,yaml-cpp,zookeeper_st,boost_json,boost_url,resolv,pthread}
+  SPILO_GUARD_PATH=$guard check_consumer "$work/by_hand" "$guard"
 }
 
 front() {
-  configure "$here/front" front-election -DCMAKE_PREFIX_PATH="$prefix" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
-  quiet cmake --build "$work/front-election"
-  check_election "$work/front-election/program"
-  configure "$here/front" front-agent -DCMAKE_PREFIX_PATH="$prefix" -DPART=agent "${no_zookeeper[@]}"
-  quiet cmake --build "$work/front-agent"
-  check_agent "$work/front-agent/program"
+  configure "$here/front" front -DCMAKE_PREFIX_PATH="$prefix" -DPARTS=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+  quiet cmake --build "$work/front"
+  check_election "$work/front/election"
+  quiet cmake "$work/front" "$all_parts" -DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=OFF
+  quiet cmake --build "$work/front"
+  configure "$here/front" front-c -DCMAKE_PREFIX_PATH="$prefix" -DPARTS=c -DCMAKE_DISABLE_FIND_PACKAGE_Boost=ON
+  quiet cmake --build "$work/front-c"
+  "$here/front/check.sh" "$work/front" "$work/front-c/members"
 }
 
 fetch_content() {
   reuse
   local tree=$work/fetch_content built
-  configure "$here/front" fetch_content "${as_built[@]}" -DFETCH="SOURCE_DIR;$source" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+  configure "$here/front" fetch_content "${as_built[@]}" -DFETCH="SOURCE_DIR;$source" -DPARTS=election "${no_zookeeper[@]}" "${no_postgres[@]}"
   quiet cmake --build "$tree" -j2
-  check_election "$tree/program"
+  check_election "$tree/election"
   built=$(find "$tree" -name 'libspilo_*.a' -printf '%f\n' | sed 's/libspilo_//; s/\.a$//' | sort | xargs)
   [ "$built" = "config core election front runtime sqlite stores" ] || die "an election on SQLite has built: $built"
   quiet cmake --install "$tree" --prefix "$tree/installed"
   ! cmake --build "$tree" --target spilo_zookeeper >"$work/$step.log" 2>&1 || die "the store zookeeper was built without its package"
   grep -q '^spilo_zookeeper needs ZooKeeper' "$work/$step.log" || die "the missing package is not named: $(cat "$work/$step.log")"
-  quiet cmake "$tree" -DPART=agent -DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=OFF
+  quiet cmake "$tree" "$all_parts" -DCMAKE_DISABLE_FIND_PACKAGE_PostgreSQL=OFF
   quiet cmake --build "$tree" -j2
-  check_agent "$tree/program"
+  "$here/front/check.sh" "$tree"
   quiet cmake --install "$tree" --prefix "$tree/installed"
   [ -x "$tree/installed/libexec/spilo/spilo-guard" ] || die "the guard is not installed with the program"
 }
@@ -159,9 +143,9 @@ fetch_from_git() {
   git -C "$origin" add .
   git -C "$origin" -c user.name=test -c user.email=test@libspilo.invalid commit -qm test
   configure "$here/front" fetch_from_git -DCMAKE_UNITY_BUILD=ON -DCMAKE_UNITY_BUILD_BATCH_SIZE=0 \
-    -DFETCH="GIT_REPOSITORY;file://$origin;GIT_TAG;main" -DPART=election "${no_zookeeper[@]}" "${no_postgres[@]}"
+    -DFETCH="GIT_REPOSITORY;file://$origin;GIT_TAG;main" "$all_parts" "${no_zookeeper[@]}"
   quiet cmake --build "$work/fetch_from_git" -j2
-  check_election "$work/fetch_from_git/program"
+  "$here/front/check.sh" "$work/fetch_from_git"
 }
 
 third_party_store() {
@@ -213,9 +197,9 @@ shared() {
   guard=$(sed -n 's/^guard: //p' "$work/shared.txt")
   [ "$(realpath "$guard")" = "$(realpath "$tree")/libexec/spilo/spilo-guard" ] || die "the guard was not found beside the library: $guard"
   { grep -qx 'sqlite: wrote and read' "$work/shared.txt" && grep -qx 'a node named n1' "$work/shared.txt"; } || die "the consumer did not work"
-  configure "$here/front" shared-election -DCMAKE_PREFIX_PATH="$tree" -DPART=election
+  configure "$here/front" shared-election -DCMAKE_PREFIX_PATH="$tree" -DPARTS=election
   quiet cmake --build "$work/shared-election"
-  check_election "$work/shared-election/program"
+  check_election "$work/shared-election/election"
 }
 
 "$step"

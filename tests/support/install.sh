@@ -9,7 +9,7 @@ pod_packages=(containerd runc containernetworking-plugins busybox-static iptable
 # The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves out the one for etcd.
 # So python3-etcd is in this list.
 test_packages=(clang libclang-rt-dev lld clang-format clang-tidy shellcheck mypy openssl iproute2 iptables e2fsprogs mount etcd-server haproxy locales pgbackrest patroni python3-etcd python3-consul python3-kazoo
-  python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian podman runc netavark aardvark-dns docker-compose mmdebstrap less nano
+  python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose mmdebstrap less nano
   "${pod_packages[@]}")
 long_packages=(spin) # only for tests with the label `long`
 

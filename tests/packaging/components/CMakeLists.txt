@@ -20,7 +20,7 @@ require("NOT TARGET SQLite::SQLite3 AND NOT TARGET PostgreSQL::PostgreSQL AND NO
 find_package(spilo 0.2 REQUIRED COMPONENTS sqlite)
 require("TARGET SQLite::SQLite3 AND NOT TARGET PostgreSQL::PostgreSQL")
 find_package(spilo REQUIRED)
-foreach(component IN ITEMS core runtime net guard pg rest config testing node sqlite etcd consul zookeeper kubernetes open_store agent election)
+foreach(component IN ITEMS core runtime net guard pg rest config testing node sqlite etcd consul zookeeper kubernetes open_store agent election client c)
   require("TARGET spilo::${component}")
 endforeach()
 require("TARGET PostgreSQL::PostgreSQL")

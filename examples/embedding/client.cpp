@@ -1,4 +1,4 @@
-// A complete program: prints the members of the cluster in a node's file, and switches over.
+// client NODE_FILE: prints the members, and switches over.
 #include <cstdio>
 #include <spilo/client.hpp>
 
@@ -8,7 +8,7 @@ int fail(const spilo::Failure& failure) {
 }
 
 int main(int argc, char** argv) {
-  const auto client = spilo::Client::from_file(argc > 1 ? argv[1] : "node.yml");
+  const auto client = spilo::Client::from_file(argc > 1 ? argv[1] : "");
   if (!client) return fail(client.error());
   const auto members = client->members();
   if (!members) return fail(members.error());

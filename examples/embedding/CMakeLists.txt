@@ -1,0 +1,6 @@
+# The programs of libspilo/embedding.md, and a tool in C. tests/packaging builds the election.
+foreach(part IN ITEMS client agent)
+  add_executable(embed_${part} ${part}.cpp)
+  target_link_libraries(embed_${part} PRIVATE spilo::${part} spilo::sqlite spilo::etcd spilo_warnings spilo_sanitizers)
+endforeach()
+spilo_c_program(embed_members members.c spilo::c)

@@ -1,0 +1,270 @@
+/// \file
+/// Front door: the C interface (C99) to spilo::Client, spilo::Agent and spilo::LeaderElection. These
+/// classes describe each call in full. Link `spilo::c`, or use `pkg-config spilo-c`, or load
+/// `libspilo.so.1`. The library has all stores.
+///
+/// **Errors.** A function with a parameter `error` returns a #spilo_code. After a failure `*error`
+/// is a sentence (null if the memory is full), and each other output is null or 0. After a success
+/// `*error` is null. Pass null for an output that you do not need, except for a handle or a state.
+///
+/// **Pointers.** Each `char**` output gives you a text: free it with spilo_free(). A handle or a
+/// state is yours until you close or free it. The library copies your texts, and never frees or
+/// reads your `context`. The arguments of a callback are valid until it returns. A null handle or a
+/// missing text gives #SPILO_INVALID_ARGUMENT, or 0. Closing or freeing null does nothing.
+///
+/// **Threads.** Any thread can call any function, and so can a callback. Callbacks of one handle
+/// come one at a time on a thread of the library, and must return normally. Close a handle once,
+/// while no other thread of yours uses it; a callback can close its own handle. Closing waits for a
+/// callback that runs on another thread, and no callback begins afterwards. Then you can free the
+/// `context`. A child of `fork()` must not use the parent's handles.
+///
+/// **Time.** `limit_ms` is the longest wait in milliseconds; see spilo::TimeLimit.
+///
+/// **Later releases** add functions, numbers and flags, and members at the end of a struct. So only
+/// the library allocates a struct, and a list has pointers to structs.
+#ifndef SPILO_SPILO_H
+#define SPILO_SPILO_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/// The result of a call. The failures are those of spilo::Code.
+enum spilo_code {
+  SPILO_OK = 0,                 ///< Success.
+  SPILO_NOT_FOUND = 1,          ///< The file, cluster or member does not exist.
+  SPILO_CONFLICT = 2,           ///< A condition did not hold. Nothing was done.
+  SPILO_SESSION_LOST = 3,       ///< The lease has expired, and the lock with it.
+  SPILO_UNAVAILABLE = 4,        ///< A server could not be reached. Nothing was done.
+  SPILO_AMBIGUOUS = 5,          ///< The work may have been done. Also after a lack of memory.
+  SPILO_TIMED_OUT = 6,          ///< The time limit has passed.
+  SPILO_CANCELLED = 7,          ///< The object was stopped or closed.
+  SPILO_DENIED = 8,             ///< Authentication or authorisation has failed.
+  SPILO_PROTOCOL = 9,           ///< A server's answer cannot be understood.
+  SPILO_INVALID_ARGUMENT = 10,  ///< The call or the configuration is wrong.
+  SPILO_UNSUPPORTED = 11,       ///< The store cannot do that.
+  SPILO_COMMAND_FAILED = 12     ///< The work has begun and has failed.
+};
+
+/// The version of the loaded library: 1.2.3 is 10203.
+int spilo_version(void);
+/// Frees a text that the library has given to you.
+void spilo_free(char* text);
+
+/// \name Client
+/// @{
+
+/// A client of one cluster.
+typedef struct spilo_client spilo_client;
+/// Keeps the callback of spilo_client_watch() running. It can outlive its client.
+typedef struct spilo_watch spilo_watch;
+
+/// The part that a member has in the cluster.
+enum spilo_member_role {
+  SPILO_MEMBER_REPLICA = 0,         ///< Commits do not wait for this member.
+  SPILO_MEMBER_LEADER = 1,          ///< It holds the lock.
+  SPILO_MEMBER_STANDBY_LEADER = 2,  ///< It holds the lock of a standby cluster.
+  SPILO_MEMBER_SYNC_STANDBY = 3,    ///< Commits wait for this member.
+  SPILO_MEMBER_QUORUM_STANDBY = 4   ///< Commits wait for some of the members with this role.
+};
+
+/// A member, as it has last described itself. It belongs to its state. No text is null.
+typedef struct spilo_member {
+  const char* name;     ///< Unique in the cluster.
+  const char* host;     ///< The address of PostgreSQL. Empty: unknown.
+  int port;             ///< The port of PostgreSQL. 0: unknown.
+  int role;             ///< A #spilo_member_role.
+  const char* state;    ///< Of PostgreSQL: "running", "streaming", "stopped", …
+  const char* api_url;  ///< The address of its REST interface.
+  int64_t timeline;     ///< 0: unknown.
+  int64_t lag;          ///< The bytes of WAL that it lacks. -1: unknown, or the primary.
+  int pending_restart;  ///< 1: a changed parameter takes effect only after a restart.
+} spilo_member;
+
+/// The cluster at one moment.
+typedef struct spilo_state {
+  const spilo_member* leader;          ///< The one of `members` that holds the lock. Null: none.
+  const spilo_member* const* members;  ///< In the order of their names.
+  size_t member_count;                 ///< The length of `members`.
+  int paused;                          ///< 1: automatic failover is off.
+} spilo_state;
+
+/// Gets #SPILO_OK and the state, or a failure and its sentence. The other pointer is null.
+typedef void (*spilo_on_change)(void* context,
+                                int code,
+                                const spilo_state* state,
+                                const char* error);
+/// Gets a spilo::HandoverPhase, on the thread that waits for the handover.
+typedef void (*spilo_on_phase)(
+    void* context, const char* member, const char* name, const char* sentence, int64_t after_ms);
+
+/// The flags of spilo_client_failover().
+enum spilo_failover_flag {
+  SPILO_ACCEPT_LOSS = 1  ///< Fail over although commits would be lost.
+};
+
+/// Reads the file of a node or of `spiloctl`. If `cluster` is null, the file names the cluster.
+int spilo_client_from_file(const char* path,
+                           const char* cluster,
+                           spilo_client** client,
+                           char** error);
+/// Makes a client for a store's URL. `options` is null, or has names and values in turn and then
+/// null. The names follow spilo::ClientOptions: `store_tls` ("0" or "1"), and `members.` or `store.`
+/// before `user`, `password`, `ca_file`, `cert_file`, `key_file` or `key_password`.
+int spilo_client_from_url(const char* url,
+                          const char* cluster,
+                          const char* const* options,
+                          spilo_client** client,
+                          char** error);
+/// Frees the client.
+void spilo_client_close(spilo_client* client);
+
+/// Reads the cluster from the store.
+int spilo_client_state(spilo_client* client, int64_t limit_ms, spilo_state** state, char** error);
+/// Frees a state of spilo_client_state(), with its members.
+void spilo_state_free(spilo_state* state);
+
+/// Calls `on_change` with the present state, and then after each change. `*watch` is set before the
+/// first call. If the store is away, the callback gets one failure, and later the state.
+int spilo_client_watch(spilo_client* client,
+                       spilo_on_change on_change,
+                       void* context,
+                       spilo_watch** watch,
+                       char** error);
+/// Ends and frees the watch.
+void spilo_watch_close(spilo_watch* watch);
+
+/// Tells what would be lost if `candidate` became the leader now: a sentence about commits, and a
+/// line for each logical slot. An empty text means that no loss is known.
+int spilo_client_risks(spilo_client* client,
+                       const char* candidate,
+                       int64_t limit_ms,
+                       char** commits,
+                       char** slots,
+                       char** error);
+/// Moves the lock to `candidate` (null: the best member), and waits until `*new_leader` accepts
+/// writes. Unless `leader` is null, it does nothing if another member leads. `on_phase` can be null.
+int spilo_client_switchover(spilo_client* client,
+                            const char* leader,
+                            const char* candidate,
+                            spilo_on_phase on_phase,
+                            void* context,
+                            int64_t limit_ms,
+                            char** new_leader,
+                            char** error);
+/// Makes `candidate` the leader, even if the cluster has none. `flags` is 0 or a
+/// #spilo_failover_flag. `leader` and `on_phase` can be null, as for spilo_client_switchover().
+int spilo_client_failover(spilo_client* client,
+                          const char* leader,
+                          const char* candidate,
+                          unsigned flags,
+                          spilo_on_phase on_phase,
+                          void* context,
+                          int64_t limit_ms,
+                          char** error);
+/// Restarts the PostgreSQL server of a member, and waits until it runs again.
+int spilo_client_restart(spilo_client* client, const char* member, int64_t limit_ms, char** error);
+/// Turns automatic failover off, and waits until all members have confirmed this.
+int spilo_client_pause(spilo_client* client, int64_t limit_ms, char** error);
+/// Ends the pause, and waits until all members have confirmed this.
+int spilo_client_resume(spilo_client* client, int64_t limit_ms, char** error);
+/// Gives the configuration of the cluster as a JSON object.
+int spilo_client_config(spilo_client* client, int64_t limit_ms, char** json, char** error);
+/// Merges a JSON object into the configuration. `*warnings` has a line for each warning.
+int spilo_client_patch_config(
+    spilo_client* client, const char* json, int64_t limit_ms, char** warnings, char** error);
+/// @}
+
+/// \name Agent
+/// @{
+
+/// A member of a cluster inside your program. spilo::Agent lists what your process must not do.
+typedef struct spilo_agent spilo_agent;
+
+/// The place of an agent's node in its cluster.
+enum spilo_role {
+  SPILO_ROLE_NONE = 0,            ///< The server has not run yet, or the agent is ending.
+  SPILO_ROLE_REPLICA = 1,         ///< The node does not lead.
+  SPILO_ROLE_STANDBY_LEADER = 2,  ///< The node leads a standby cluster, which takes no writes.
+  SPILO_ROLE_PRIMARY = 3          ///< The node leads, and its server was promoted.
+};
+
+/// Gets each change of the #spilo_role once, in order.
+typedef void (*spilo_on_role)(void* context, int from, int to);
+
+/// Reads a node's file. It starts nothing yet.
+int spilo_agent_open(const char* path, spilo_agent** agent, char** error);
+/// Stops the agent without a time limit, and frees it.
+void spilo_agent_close(spilo_agent* agent);
+/// Starts the node. After #SPILO_TIMED_OUT it keeps waiting for its store. `on_role` can be null.
+int spilo_agent_start(
+    spilo_agent* agent, spilo_on_role on_role, void* context, int64_t limit_ms, char** error);
+/// The latest #spilo_role. It does not wait.
+int spilo_agent_role(spilo_agent* agent);
+/// 1 if the server is a running primary, and no other member can become one at this moment.
+int spilo_agent_may_write(spilo_agent* agent);
+/// Waits until the node has this #spilo_role.
+int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** error);
+/// Waits until the agent has ended. Successful if spilo_agent_stop() has ended it.
+int spilo_agent_wait(spilo_agent* agent, int64_t limit_ms, char** error);
+/// Reads the node's file again and applies it.
+int spilo_agent_reload(spilo_agent* agent, int64_t limit_ms, char** error);
+/// Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent.
+int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error);
+/// @}
+
+/// \name Election
+/// @{
+
+/// One participant of an election.
+typedef struct spilo_election spilo_election;
+
+/// What happens to one grant of the lock.
+enum spilo_event {
+  SPILO_EVENT_ACQUIRED = 0,  ///< This participant has got the lock.
+  SPILO_EVENT_AT_RISK = 1,   ///< The lease was not renewed in time; a third of it is left.
+  SPILO_EVENT_LOST = 2       ///< The lease has expired, or this participant has given the lock up.
+};
+
+/// Gets each #spilo_event with the token of its grant, in order.
+typedef void (*spilo_on_event)(void* context, int event, uint64_t token);
+
+/// Prepares the election `name` for the participant `self`. `store` is a URL or a YAML file. The
+/// lock of a dead holder is free after `ttl_ms`.
+int spilo_election_open(const char* store,
+                        const char* name,
+                        const char* self,
+                        int64_t ttl_ms,
+                        spilo_election** election,
+                        char** error);
+/// Stops the election with a limit of two seconds, and frees it.
+void spilo_election_close(spilo_election* election);
+/// Takes part from now on, also while the store is away. It does not wait. `on_event` can be null.
+int spilo_election_start(spilo_election* election,
+                         spilo_on_event on_event,
+                         void* context,
+                         char** error);
+/// Waits until this participant holds the lock. The token grows with each grant.
+int spilo_election_wait_for_lock(spilo_election* election,
+                                 int64_t limit_ms,
+                                 uint64_t* token,
+                                 char** error);
+/// The token if this participant holds the lock at this moment, else 0.
+uint64_t spilo_election_token(spilo_election* election);
+/// The milliseconds within which no other participant can get the lock. 0 without the lock.
+int64_t spilo_election_time_left(spilo_election* election);
+/// Asks the store for the name of the holder. Empty: the lock is free.
+int spilo_election_leader(spilo_election* election, int64_t limit_ms, char** leader, char** error);
+/// Gives the lock up, and leaves it to the others for one ttl.
+int spilo_election_resign(spilo_election* election, int64_t limit_ms, char** error);
+/// Gives the lock up and leaves the election for good.
+int spilo_election_stop(spilo_election* election, int64_t limit_ms, char** error);
+/// @}
+
+#ifdef __cplusplus
+}
+#endif
+#endif

@@ -1,0 +1,63 @@
+// The C interface to spilo::Agent. A callback can close the handle while a call waits, so no function
+// uses the handle after its call.
+#include "boundary.hpp"
+#include "spilo/agent.hpp"
+
+struct spilo_agent : spilo::Agent {};
+
+namespace spilo::c {
+
+static_assert(SPILO_ROLE_PRIMARY == static_cast<int>(Agent::Role::primary));
+
+extern "C" {
+
+int spilo_agent_open(const char* path, spilo_agent** agent, char** error) {
+  const auto open = [&] {
+    auto& out = *given(agent, "agent");
+    out = new spilo_agent{value_of(Agent::open(given(path, "path")))};
+  };
+  return guarded(error, open, agent);
+}
+
+void spilo_agent_close(spilo_agent* agent) {
+  delete agent;
+}
+
+int spilo_agent_start(
+    spilo_agent* agent, spilo_on_role on_role, void* context, int64_t limit_ms, char** error) {
+  const auto tell = [on_role, context](Agent::Role from, Agent::Role to) {
+    if (on_role != nullptr) on_role(context, static_cast<int>(from), static_cast<int>(to));
+  };
+  return guarded(error, [&] { value_of(given(agent, "agent")->start(TimeLimit(limit_ms), tell)); });
+}
+
+int spilo_agent_role(spilo_agent* agent) {
+  return static_cast<int>(agent != nullptr ? agent->role() : Agent::Role::none);
+}
+
+int spilo_agent_may_write(spilo_agent* agent) {
+  return agent != nullptr && agent->may_write();
+}
+
+int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** error) {
+  return guarded(error, [&] {
+    if (role < SPILO_ROLE_NONE || role > SPILO_ROLE_PRIMARY)
+      refuse("the argument `role` must be one of SPILO_ROLE_*");
+    value_of(given(agent, "agent")->wait_for(static_cast<Agent::Role>(role), TimeLimit(limit_ms)));
+  });
+}
+
+int spilo_agent_wait(spilo_agent* agent, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(agent, "agent")->wait(TimeLimit(limit_ms))); });
+}
+
+int spilo_agent_reload(spilo_agent* agent, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(agent, "agent")->reload(TimeLimit(limit_ms))); });
+}
+
+int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(agent, "agent")->stop(TimeLimit(limit_ms))); });
+}
+
+}  // extern "C"
+}  // namespace spilo::c

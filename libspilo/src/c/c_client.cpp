@@ -1,0 +1,256 @@
+// The C interface to spilo::Client.
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <vector>
+
+#include "boundary.hpp"
+#include "spilo/client.hpp"
+
+struct spilo_client : spilo::Client {};
+struct spilo_watch : spilo::Client::Watch {};
+
+namespace spilo::c {
+namespace {
+
+static_assert(SPILO_MEMBER_QUORUM_STANDBY == static_cast<int>(Client::Role::quorum_standby));
+
+// A spilo_state with the memory that it points to.
+class OwnedState : public spilo_state {
+ public:
+  explicit OwnedState(Client::State state) : spilo_state{}, state_(std::move(state)) {
+    rows_.reserve(state_.members.size());  // so that no row moves
+    for (const auto& one : state_.members) {
+      rows_.push_back({.name = one.name.c_str(),
+                       .host = one.host.c_str(),
+                       .port = one.port,
+                       .role = static_cast<int>(one.role),
+                       .state = one.state.c_str(),
+                       .api_url = one.api_url.c_str(),
+                       .timeline = one.timeline,
+                       .lag = one.lag,
+                       .pending_restart = one.pending_restart});
+      list_.push_back(&rows_.back());
+      if (one.name == state_.leader) leader = &rows_.back();
+    }
+    members = list_.data();
+    member_count = list_.size();
+    paused = state_.paused;
+  }
+  OwnedState(const OwnedState&) = delete;
+  OwnedState& operator=(const OwnedState&) = delete;
+
+ private:
+  Client::State state_;
+  std::vector<spilo_member> rows_;
+  std::vector<const spilo_member*> list_;
+};
+
+void tell_change(spilo_on_change on_change, void* context, const Expected<Client::State>& seen) {
+  std::optional<OwnedState> state;
+  char* error = nullptr;
+  const int code = guarded(&error, [&] { state.emplace(value_of(seen)); });
+  on_change(context, code, state ? &*state : nullptr, error);
+  spilo_free(error);
+}
+
+void set_client_option(ClientOptions& options, const std::string& name, const char* value) {
+  if (value == nullptr) refuse("the option `" + name + "` has no value");
+  if (name == "store_tls") {
+    options.store_tls = value == std::string("1");
+    if (!options.store_tls && value != std::string("0")) refuse("`store_tls` must be 0 or 1");
+    return;
+  }
+  static constexpr std::pair<const char*, std::string Access::*> fields[] = {
+      {"user", &Access::user},
+      {"password", &Access::password},
+      {"ca_file", &Access::ca_file},
+      {"cert_file", &Access::cert_file},
+      {"key_file", &Access::key_file},
+      {"key_password", &Access::key_password}};
+  for (const auto& [word, field] : fields) {
+    const bool of_store = name == std::string("store.") + word;
+    if (!of_store && name != std::string("members.") + word) continue;
+    (of_store ? options.store : options.members).*field = value;
+    return;
+  }
+  refuse("there is no option `" + name + "`; spilo/spilo.h lists the options");
+}
+
+HandoverOptions handover_options(const char* leader,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms) {
+  const auto tell = [on_phase, context](const HandoverPhase& phase) {
+    if (on_phase == nullptr) return;
+    on_phase(context,
+             phase.member.c_str(),
+             phase.name.c_str(),
+             phase.sentence.c_str(),
+             phase.after.count());
+  };
+  return {.leader = or_empty(leader), .on_phase = tell, .limit = TimeLimit(limit_ms)};
+}
+
+std::string as_lines(const std::vector<std::string>& sentences) {
+  std::string out;
+  for (const auto& sentence : sentences) out += sentence + '\n';
+  return out;
+}
+
+}  // namespace
+
+extern "C" {
+
+int spilo_client_from_file(const char* path,
+                           const char* cluster,
+                           spilo_client** client,
+                           char** error) {
+  const auto open = [&] {
+    auto& out = *given(client, "client");
+    out = new spilo_client{value_of(Client::from_file(given(path, "path"), or_empty(cluster)))};
+  };
+  return guarded(error, open, client);
+}
+
+int spilo_client_from_url(const char* url,
+                          const char* cluster,
+                          const char* const* options,
+                          spilo_client** client,
+                          char** error) {
+  const auto open = [&] {
+    auto& out = *given(client, "client");
+    ClientOptions read;
+    for (auto* pair = options; pair != nullptr && pair[0] != nullptr; pair += 2)
+      set_client_option(read, pair[0], pair[1]);
+    out = new spilo_client{
+        value_of(Client::from_url(given(url, "url"), given(cluster, "cluster"), read))};
+  };
+  return guarded(error, open, client);
+}
+
+void spilo_client_close(spilo_client* client) {
+  delete client;
+}
+
+int spilo_client_state(spilo_client* client, int64_t limit_ms, spilo_state** state, char** error) {
+  const auto read = [&] {
+    auto& out = *given(state, "state");
+    out = new OwnedState(value_of(given(client, "client")->state(TimeLimit(limit_ms))));
+  };
+  return guarded(error, read, state);
+}
+
+void spilo_state_free(spilo_state* state) {
+  delete static_cast<OwnedState*>(state);
+}
+
+int spilo_client_watch(spilo_client* client,
+                       spilo_on_change on_change,
+                       void* context,
+                       spilo_watch** watch,
+                       char** error) {
+  const auto begin = [&] {
+    given(on_change, "on_change");
+    auto& out = *given(watch, "watch");
+    auto handle = std::make_unique<spilo_watch>();
+    // The first callback can close the watch, so it waits until the program has the handle.
+    const auto gate = std::make_shared<std::mutex>();
+    const std::lock_guard closed(*gate);
+    const auto tell = [gate, on_change, context](const Expected<Client::State>& seen) {
+      { const std::lock_guard passed(*gate); }
+      tell_change(on_change, context, seen);
+    };
+    static_cast<Client::Watch&>(*handle) = value_of(given(client, "client")->watch(tell));
+    out = handle.release();
+  };
+  return guarded(error, begin, watch);
+}
+
+void spilo_watch_close(spilo_watch* watch) {
+  delete watch;
+}
+
+int spilo_client_risks(spilo_client* client,
+                       const char* candidate,
+                       int64_t limit_ms,
+                       char** commits,
+                       char** slots,
+                       char** error) {
+  const auto ask = [&] {
+    const auto risks = value_of(
+        given(client, "client")->risks(given(candidate, "candidate"), TimeLimit(limit_ms)));
+    give_text(commits, risks.commits);
+    give_text(slots, as_lines(risks.slots));
+  };
+  const int code = guarded(error, ask, commits, slots);
+  if (code != SPILO_OK && commits != nullptr) spilo_free(std::exchange(*commits, nullptr));
+  return code;
+}
+
+int spilo_client_switchover(spilo_client* client,
+                            const char* leader,
+                            const char* candidate,
+                            spilo_on_phase on_phase,
+                            void* context,
+                            int64_t limit_ms,
+                            char** new_leader,
+                            char** error) {
+  const auto hand_over = [&] {
+    const auto options = handover_options(leader, on_phase, context, limit_ms);
+    give_text(new_leader,
+              value_of(given(client, "client")->switchover(or_empty(candidate), options)));
+  };
+  return guarded(error, hand_over, new_leader);
+}
+
+int spilo_client_failover(spilo_client* client,
+                          const char* leader,
+                          const char* candidate,
+                          unsigned flags,
+                          spilo_on_phase on_phase,
+                          void* context,
+                          int64_t limit_ms,
+                          char** error) {
+  return guarded(error, [&] {
+    if ((flags & ~unsigned{SPILO_ACCEPT_LOSS}) != 0)
+      refuse("this release knows only the flag SPILO_ACCEPT_LOSS");
+    auto options = handover_options(leader, on_phase, context, limit_ms);
+    options.accept_loss = (flags & SPILO_ACCEPT_LOSS) != 0;
+    value_of(given(client, "client")->failover(given(candidate, "candidate"), options));
+  });
+}
+
+int spilo_client_restart(spilo_client* client, const char* member, int64_t limit_ms, char** error) {
+  return guarded(error, [&] {
+    value_of(given(client, "client")->restart(given(member, "member"), TimeLimit(limit_ms)));
+  });
+}
+
+int spilo_client_pause(spilo_client* client, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(client, "client")->pause(TimeLimit(limit_ms))); });
+}
+
+int spilo_client_resume(spilo_client* client, int64_t limit_ms, char** error) {
+  return guarded(error, [&] { value_of(given(client, "client")->resume(TimeLimit(limit_ms))); });
+}
+
+int spilo_client_config(spilo_client* client, int64_t limit_ms, char** json, char** error) {
+  const auto read = [&] {
+    give_text(json, value_of(given(client, "client")->config(TimeLimit(limit_ms))));
+  };
+  return guarded(error, read, json);
+}
+
+int spilo_client_patch_config(
+    spilo_client* client, const char* json, int64_t limit_ms, char** warnings, char** error) {
+  const auto patch = [&] {
+    const auto said =
+        value_of(given(client, "client")->patch_config(given(json, "json"), TimeLimit(limit_ms)));
+    give_text(warnings, as_lines(said));
+  };
+  return guarded(error, patch, warnings);
+}
+
+}  // extern "C"
+}  // namespace spilo::c

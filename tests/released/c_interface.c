@@ -1,0 +1,112 @@
+// The binary interface of libspilo.so.1. Add lines, but change none: programs that were compiled
+// with them must keep working. A declaration that differs from the header does not compile.
+#include <spilo/spilo.h>
+
+typedef void (*spilo_on_change)(void*, int, const spilo_state*, const char*);
+typedef void (*spilo_on_phase)(void*, const char*, const char*, const char*, int64_t);
+typedef void (*spilo_on_role)(void*, int, int);
+typedef void (*spilo_on_event)(void*, int, uint64_t);
+
+int spilo_version(void);
+void spilo_free(char*);
+int spilo_client_from_file(const char*, const char*, spilo_client**, char**);
+int spilo_client_from_url(const char*, const char*, const char* const*, spilo_client**, char**);
+void spilo_client_close(spilo_client*);
+int spilo_client_state(spilo_client*, int64_t, spilo_state**, char**);
+void spilo_state_free(spilo_state*);
+int spilo_client_watch(spilo_client*, spilo_on_change, void*, spilo_watch**, char**);
+void spilo_watch_close(spilo_watch*);
+int spilo_client_risks(spilo_client*, const char*, int64_t, char**, char**, char**);
+int spilo_client_switchover(
+    spilo_client*, const char*, const char*, spilo_on_phase, void*, int64_t, char**, char**);
+int spilo_client_failover(
+    spilo_client*, const char*, const char*, unsigned, spilo_on_phase, void*, int64_t, char**);
+int spilo_client_restart(spilo_client*, const char*, int64_t, char**);
+int spilo_client_pause(spilo_client*, int64_t, char**);
+int spilo_client_resume(spilo_client*, int64_t, char**);
+int spilo_client_config(spilo_client*, int64_t, char**, char**);
+int spilo_client_patch_config(spilo_client*, const char*, int64_t, char**, char**);
+int spilo_agent_open(const char*, spilo_agent**, char**);
+void spilo_agent_close(spilo_agent*);
+int spilo_agent_start(spilo_agent*, spilo_on_role, void*, int64_t, char**);
+int spilo_agent_role(spilo_agent*);
+int spilo_agent_may_write(spilo_agent*);
+int spilo_agent_wait_for(spilo_agent*, int, int64_t, char**);
+int spilo_agent_wait(spilo_agent*, int64_t, char**);
+int spilo_agent_reload(spilo_agent*, int64_t, char**);
+int spilo_agent_stop(spilo_agent*, int64_t, char**);
+int spilo_election_open(const char*, const char*, const char*, int64_t, spilo_election**, char**);
+void spilo_election_close(spilo_election*);
+int spilo_election_start(spilo_election*, spilo_on_event, void*, char**);
+int spilo_election_wait_for_lock(spilo_election*, int64_t, uint64_t*, char**);
+uint64_t spilo_election_token(spilo_election*);
+int64_t spilo_election_time_left(spilo_election*);
+int spilo_election_leader(spilo_election*, int64_t, char**, char**);
+int spilo_election_resign(spilo_election*, int64_t, char**);
+int spilo_election_stop(spilo_election*, int64_t, char**);
+
+#define NUMBER(name, value) _Static_assert(name == value, #name)
+NUMBER(SPILO_OK, 0);
+NUMBER(SPILO_NOT_FOUND, 1);
+NUMBER(SPILO_CONFLICT, 2);
+NUMBER(SPILO_SESSION_LOST, 3);
+NUMBER(SPILO_UNAVAILABLE, 4);
+NUMBER(SPILO_AMBIGUOUS, 5);
+NUMBER(SPILO_TIMED_OUT, 6);
+NUMBER(SPILO_CANCELLED, 7);
+NUMBER(SPILO_DENIED, 8);
+NUMBER(SPILO_PROTOCOL, 9);
+NUMBER(SPILO_INVALID_ARGUMENT, 10);
+NUMBER(SPILO_UNSUPPORTED, 11);
+NUMBER(SPILO_COMMAND_FAILED, 12);
+NUMBER(SPILO_MEMBER_REPLICA, 0);
+NUMBER(SPILO_MEMBER_LEADER, 1);
+NUMBER(SPILO_MEMBER_STANDBY_LEADER, 2);
+NUMBER(SPILO_MEMBER_SYNC_STANDBY, 3);
+NUMBER(SPILO_MEMBER_QUORUM_STANDBY, 4);
+NUMBER(SPILO_ACCEPT_LOSS, 1);
+NUMBER(SPILO_ROLE_NONE, 0);
+NUMBER(SPILO_ROLE_REPLICA, 1);
+NUMBER(SPILO_ROLE_STANDBY_LEADER, 2);
+NUMBER(SPILO_ROLE_PRIMARY, 3);
+NUMBER(SPILO_EVENT_ACQUIRED, 0);
+NUMBER(SPILO_EVENT_AT_RISK, 1);
+NUMBER(SPILO_EVENT_LOST, 2);
+
+#define MEMBER(type, name)                                                              \
+  _Static_assert(offsetof(spilo_##type, name) == offsetof(struct type, name) &&         \
+                     __builtin_types_compatible_p(__typeof__(((spilo_##type*)0)->name), \
+                                                  __typeof__(((struct type*)0)->name)), \
+                 #name)
+
+struct member {
+  const char* name;
+  const char* host;
+  int port;
+  int role;
+  const char* state;
+  const char* api_url;
+  int64_t timeline;
+  int64_t lag;
+  int pending_restart;
+};
+MEMBER(member, name);
+MEMBER(member, host);
+MEMBER(member, port);
+MEMBER(member, role);
+MEMBER(member, state);
+MEMBER(member, api_url);
+MEMBER(member, timeline);
+MEMBER(member, lag);
+MEMBER(member, pending_restart);
+
+struct state {
+  const spilo_member* leader;
+  const spilo_member* const* members;
+  size_t member_count;
+  int paused;
+};
+MEMBER(state, leader);
+MEMBER(state, members);
+MEMBER(state, member_count);
+MEMBER(state, paused);
