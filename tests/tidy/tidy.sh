@@ -24,6 +24,7 @@ mapfile -t public < <(find libspilo/include backends/*/include -name '*.hpp')
 mapfile -t library < <(find libspilo backends -name '*.?pp')
 mapfile -t pages < <(find README.md libspilo backends cli examples tests -name '*.md')
 mapfile -t all < <(find libspilo backends cli examples tests -name '*.?pp')
+mapfile -t in_c < <(find libspilo/include examples/embedding tests/front tests/released -name '*.[ch]')
 
 rule "the pure layers touch no Asio, thread, clock, chance, file or environment" \
   'boost/asio|<thread>|<random>|<fstream>|<filesystem>|steady_clock|system_clock|[^_a-z]getenv\(' "${pure[@]}"
@@ -76,12 +77,17 @@ rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybod
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
 tests/tidy/words.sh "${pages[@]}" || bad=1
+for program in examples/embedding/*.cpp; do
+  [ "$(wc -l <"$program")" -le 20 ] && [[ $(<libspilo/embedding.md) == *$'```cpp\n'"$(<"$program")"$'\n```'* ]] && continue
+  printf '%s has at most 20 lines, and libspilo/embedding.md shows it unchanged\n\n' "$program"
+  bad=1
+done
 rule "nothing is left for later" '\b(TODO|FIXME|XXX)\b' "${all[@]}"
 
 # Each version of clang-format breaks lines in its own way. This project follows version 14, which is in Debian 12.
 if [[ $(clang-format --version) != *' 14.'* ]]; then
   echo "tidy: the format is not checked, because this is not clang-format 14"
-elif ! unformatted=$(printf '%s\n' "${all[@]}" | xargs -P "$(nproc)" -n 30 clang-format --dry-run -Werror 2>&1); then
+elif ! unformatted=$(printf '%s\n' "${all[@]}" "${in_c[@]}" | xargs -P "$(nproc)" -n 30 clang-format --dry-run -Werror 2>&1); then
   printf 'not as .clang-format says; `clang-format -i` on these mends it:\n%s\n\n' \
     "$(grep -oE '^[^:]+:[0-9]+' <<<"$unformatted" | sort -u | head -50)"
   bad=1

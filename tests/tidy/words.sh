@@ -12,5 +12,6 @@ at_most() { # at_most WORDS NAME PAGE…
   bad=1
 }
 at_most 6000 "the pages of the guarantees" libspilo/{guarantees,procedures,limits}.md
+at_most 650 "the page for embedders and its programs" libspilo/embedding.md
 at_most 30000 "all pages together" "${@:?name the pages}"
 exit "$bad"
