@@ -1,6 +1,6 @@
 // Conformance cases for the rule that all fencing relies on: whatever happens to the servers of the
 // store, no client gets a key before the lease of the key's holder has expired by the holder's
-// clock. And a holder that renews in time keeps its key.
+// clock. And a holder that renews in time keeps its key, unless another client deletes that key.
 #include <algorithm>
 #include <array>
 
@@ -220,6 +220,46 @@ awaitable<void> ousted_leader(Bench& b) {
   co_await b.subject().reunite();
 }
 
+awaitable<Result<Committed>> erase_lock_at(Bench& b, Store& store, Version version) {
+  Transaction change;
+  change.require("leader", Condition::at(version)).erase("leader");
+  co_return co_await store.commit(std::move(change), b.soon());
+}
+
+// A standby deletes the key of a leader that seems gone, while the leader's session is still valid.
+awaitable<void> revocation(Bench& b) {
+  Store& holder = b.client();
+  Store& revoker = b.client();
+  Store& successor = b.client();
+  const Lease first = co_await b.open_session(holder);
+  const Lease second = co_await b.open_session(successor);
+  const Version stale = co_await b.put(holder, "leader", "n1", Binding::session);
+  co_await b.put(holder, "leader", "n1 again", Binding::session);
+  auto refused = co_await erase_lock_at(b, revoker, stale);
+  must_fail(refused, errc::conflict, "deleting another session's key at a stale version");
+
+  const Snapshot read = co_await b.read(revoker);
+  const Version held = b.held(read, "leader", holder).version;
+  const Snapshot before = co_await b.read(holder);
+  auto erased = co_await erase_lock_at(b, revoker, held);
+  must(std::move(erased), "deleting another session's key");
+  auto changed = co_await holder.changed_since(before.index(), b.soon());
+  must(std::move(changed), "the holder's changed_since() after the deletion");
+  const Lease renewed = co_await b.open_session(holder);
+  expect(renewed.session == first.session, "the deletion of a key ended its session");
+  const auto lost = co_await b.get(holder, "leader");
+  expect(!lost.has_value(), "the holder still reads its deleted key");
+
+  auto created = co_await b.create(successor, "leader", "n2", Binding::session);
+  const Committed taken = must(std::move(created), "creating the key right after its deletion");
+  co_await b.end_session(holder);
+  const Snapshot after = co_await b.read(revoker);
+  const Entry& kept = b.held(after, "leader", successor);
+  expect(kept.owner == second.session && kept.version == taken.version_of("leader"),
+         "the end of the first session changed the successor's key");
+  expect(kept.version.era > held.era, "the successor's key has no greater era");
+}
+
 }  // namespace
 
 std::span<const Case> takeover_cases() noexcept {
@@ -254,6 +294,12 @@ std::span<const Case> takeover_cases() noexcept {
            alone,
            Fault::oust_leader,
            ousted_leader},
+      Case{"revocation",
+           "a client deletes the key of a living session at the version that it has read, and a "
+           "successor creates the key at once and keeps it",
+           beside,
+           {},
+           revocation},
   };
   return list;
 }
