@@ -51,18 +51,17 @@ bool allows_revocation(const Situation& s) {
 
 // Asks the leader's agent, and then its server, until both have refused the connection.
 bool both_refuse(Inquiry& s, const Member& leader, TimePoint since) {
-  const auto pause = growing_pause(s.now - since);
   const auto agent = probe(s, {&leader}, since).answers;
   if (agent.empty()) return false;
   if (!agent.front()->refused) {
-    ask_again(s, leader.name, pause);
+    ask_again(s, leader.name, growing_pause(s.now - since));
     return false;
   }
   if (s.busy(InFlight::ask_last_primary)) return false;
   const auto asked_at = s.f.last_primary_asked_at;
   const bool asked = asked_at >= agent.front()->asked_at;
   if (asked && s.f.last_primary_instead == LastPrimaryAnswered::refused) return true;
-  if (!asked || !s.waits_until(asked_at + pause))
+  if (!asked || !s.waits_until(asked_at + growing_pause(asked_at - since)))
     s.ask_server({.conn_url = leader.conn_url, .patience = 200ms, .member = leader.name});
   return false;
 }
