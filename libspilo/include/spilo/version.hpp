@@ -1,3 +1,4 @@
+// Front door.
 // The version of libspilo. The build, the programs and the packages take it from the three numbers below.
 #pragma once
 

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Opens the store that a configuration names, for spilod, spiloctl and programs that embed
 // libspilo.
 #pragma once

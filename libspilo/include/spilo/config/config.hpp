@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The configuration of one node as typed values. config/load.hpp reads it from Patroni's YAML keys
 // and PATRONI_* variables.
 //

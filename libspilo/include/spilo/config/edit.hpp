@@ -1,3 +1,4 @@
+// Internal.
 // Changes a configuration document in the same way as the options of `spiloctl edit-config`. No
 // I/O.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // Finds the PostgreSQL versions that were installed from packages of Debian or Ubuntu.
 #pragma once
 

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Reads configuration files and environment variables into a Config. Reports all problems at once,
 // not only the first one.
 //

@@ -1,3 +1,4 @@
+// Internal.
 // The example configuration that `spilod --generate-sample-config` writes.
 #pragma once
 

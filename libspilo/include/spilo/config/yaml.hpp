@@ -1,3 +1,4 @@
+// Internal.
 // Converts YAML to json::Value and back. The rules are those of YAML 1.1, as in Patroni: on, off,
 // yes and no are booleans, 010 is 8, 0x1F is 31, 1:30 is 90, 1_000 is 1000, 1e3 is text, dates are
 // text. Quoted scalars are text. The functions have no state.

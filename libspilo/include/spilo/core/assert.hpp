@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Assertions are checked in every build. If an agent's state is inconsistent, the agent must end.
 // Its guard then ends PostgreSQL before the lease expires.
 #pragma once

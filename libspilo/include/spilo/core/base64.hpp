@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Base64 with padding (RFC 4648). The JSON interfaces of etcd and Consul encode keys and values in
 // this way.
 #pragma once

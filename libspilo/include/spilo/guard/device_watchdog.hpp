@@ -1,3 +1,4 @@
+// Internal.
 // The device /dev/watchdog, which is used in addition to the guard. It resets the whole machine if
 // neither the agent nor the guard can act, for example because the machine is frozen.
 #pragma once

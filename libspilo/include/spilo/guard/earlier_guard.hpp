@@ -1,3 +1,4 @@
+// Internal.
 // Keeps the deadline of the previous agent's guard in force until this agent adopts that guard.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Ends a PostgreSQL server with SIGKILL. All fencing relies on this code.
 //
 // It uses only system calls, and no Boost, heap, locks or global state. So the guard program can

@@ -1,3 +1,4 @@
+// Internal.
 // The guard as a separate process. It needs no special device.
 //
 // A small program, spilo-guard, runs beside each data directory and has one deadline on the

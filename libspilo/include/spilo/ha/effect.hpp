@@ -1,3 +1,4 @@
+// Internal.
 // Effects: the actions that a decision of ha::Machine orders.
 //
 // The supervisor starts the effects of a decision in their order, and does not wait for their end.

@@ -1,3 +1,4 @@
+// Internal.
 // Events: everything that can happen to a node. Most events report the end of an effect (see
 // effect.hpp). The other events come from outside.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // The input of each decision: what is known about the node and its cluster (Facts), and what
 // earlier decisions have noted (Memory). Both are plain values without callbacks or a clock, so
 // they can be copied, printed and compared.

@@ -1,3 +1,4 @@
+// Internal.
 // Decides what a node does. Machine collects all events as facts, and the pure function decide()
 // derives effects from the facts. An effect is something that the node does, such as a write to the
 // store. No I/O, no clock, no threads.

@@ -1,3 +1,4 @@
+// Internal.
 // Long work on PostgreSQL. At most one task runs at a time. The lease is renewed meanwhile.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The safety margins of the lease, and the times that the agent waits for something. The drawing of
 // the lease in libspilo/README.md has the same names. Some rules wait for one whole `ttl`, which
 // has no constant here. After that time, every earlier lease and promise has expired.

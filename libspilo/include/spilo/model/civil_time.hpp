@@ -1,3 +1,4 @@
+// Internal.
 // Dates and times as people type them and as programs print them.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Converts the values of the keys in the store (libspilo/interfaces.md) from and to text. The parse
 // functions accept any text: what can't be parsed counts as absent. The dump functions write the
 // form that Patroni expects.

@@ -1,3 +1,4 @@
+// Internal.
 // The cluster's configuration, which the store keeps in the key `config`, parsed and checked.
 #pragma once
 

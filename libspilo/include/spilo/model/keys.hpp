@@ -1,3 +1,4 @@
+// Internal.
 // The names of the keys below a cluster's scope (libspilo/interfaces.md).
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The result of one observation: what the local PostgreSQL answers, and what its data directory
 // shows.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // What an election needs to know about another node, from that node's REST interface.
 #pragma once
 

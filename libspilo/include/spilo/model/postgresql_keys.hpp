@@ -1,3 +1,4 @@
+// Internal.
 // The known keys of the `postgresql` section, in a node's file and in the cluster's configuration.
 // With this list, a misspelled key can be told from a key that the user has added on purpose.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // Parts of the `postgresql` section that both a node's file and the cluster's configuration may
 // have. A value of the wrong type counts as absent.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // PostgreSQL's parameters for a recovery, and mistakes in the recovery target of a bootstrap method.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Tells the user where a setting belongs, if it was written in a place where it has no effect.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The parameters of PostgreSQL that must be the same on all nodes of a cluster. They are set in the
 // cluster's configuration only.
 #pragma once

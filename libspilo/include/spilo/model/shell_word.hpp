@@ -1,3 +1,4 @@
+// Internal.
 // Quotes text for a shell.
 #pragma once
 

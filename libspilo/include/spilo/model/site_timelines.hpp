@@ -1,3 +1,4 @@
+// Internal.
 // Tells the timelines of the other site from those that a standby cluster has given up.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The replication slots that a node should have (libspilo/interfaces.md, "Slots").
 #pragma once
 

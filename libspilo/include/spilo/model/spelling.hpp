@@ -1,3 +1,4 @@
+// Internal.
 // Helps messages about configuration to suggest a name ("did you mean …?") and to describe a value.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The standbys that a commit waits for: PostgreSQL's parameter synchronous_standby_names.
 #pragma once
 

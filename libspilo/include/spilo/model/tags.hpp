@@ -1,3 +1,4 @@
+// Internal.
 // The `tags` of a member (libspilo/interfaces.md, "Tags").
 #pragma once
 

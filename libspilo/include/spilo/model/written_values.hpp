@@ -1,3 +1,4 @@
+// Internal.
 // Reads switches, numbers, times and sizes in the forms that users write. The files of nodes, the
 // cluster's configuration, tags and requests all use these functions.
 #pragma once

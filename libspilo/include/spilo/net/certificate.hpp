@@ -1,3 +1,4 @@
+// Internal.
 // Warnings before a certificate expires.
 #pragma once
 

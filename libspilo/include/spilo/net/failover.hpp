@@ -1,3 +1,4 @@
+// Internal.
 // The earlier name of ServerChoice, for programs that use it.
 #pragma once
 

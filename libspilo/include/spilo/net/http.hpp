@@ -1,3 +1,4 @@
+// Internal.
 // A small HTTP/1.1 client for stores with a JSON interface, for the REST interface of other nodes,
 // and for spiloctl.
 //

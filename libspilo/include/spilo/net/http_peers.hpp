@@ -1,3 +1,4 @@
+// Internal.
 // Implements the Peers port with the REST interface of the other nodes.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Chooses one of several servers of the same service: which server to ask, how long to wait for its
 // answer, and when to ask the next server. No I/O. All stores that use HTTP share this code.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // Allows only one agent for each data directory. Two agents would end each other's PostgreSQL
 // server, and overwrite each other's new copy of the data.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // Writes the log to standard error, or to files that are rotated by size.
 #pragma once
 

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // One complete member of a cluster: the store, PostgreSQL, its guard, the other members, the REST
 // interface, and the supervisor that runs them. spilod is this class with a main(). One process can
 // have several nodes.

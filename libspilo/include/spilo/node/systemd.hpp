@@ -1,3 +1,4 @@
+// Internal.
 // Tells systemd the state of a service with Type=notify, without libsystemd.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Runs child programs: initdb, pg_basebackup, pg_rewind, scripts of the user. Each program gets a
 // session of its own, so that it can be killed together with its children. Its output is read up to
 // a limit. No call blocks.

@@ -1,3 +1,4 @@
+// Internal.
 // One libpq connection on Asio. It never blocks, and every operation has a deadline. A connection
 // that does not answer is closed, never cancelled, because PQcancel() connects synchronously and
 // would block the event loop.

@@ -1,3 +1,4 @@
+// Internal.
 // Reads the file global/pg_control directly, so that an observation of the server need not start
 // the program pg_controldata. The layout is that of PostgreSQL 13 to 18 on a 64-bit little-endian
 // machine. A file with another layout is recognized by its version or its checksum.

@@ -1,3 +1,4 @@
+// Internal.
 // The Postgres port for a real PostgreSQL server on this node, with libpq, signals, child programs
 // and files. It supports PostgreSQL 13 to 18. The server runs as the agent's user, which must not
 // be root.

@@ -1,3 +1,4 @@
+// Internal.
 // Finds out whether a cluster that had a primary of its own can begin to follow an external server
 // without losing commits. Commits that the external server lacks would be lost. No I/O: the
 // decision depends only on the timelines and log positions of both servers.

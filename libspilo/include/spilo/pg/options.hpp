@@ -1,3 +1,4 @@
+// Internal.
 // The settings of the PostgreSQL controller: Patroni's sections `postgresql` and `bootstrap` as
 // typed values. The code in config/ fills them in; nothing here reads files or the environment.
 #pragma once

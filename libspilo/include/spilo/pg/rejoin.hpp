@@ -1,3 +1,4 @@
+// Internal.
 // Decides how a server that is down gets back into its cluster: start as a replica with the data as
 // they are, pg_rewind, or a full copy. No I/O: the decision depends only on facts such as the
 // control file and the timeline histories of this server and its upstream.

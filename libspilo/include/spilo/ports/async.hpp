@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The return type of every asynchronous operation of the library.
 #pragma once
 

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The guard port: a process that ends PostgreSQL at a deadline, also if the agent hangs or has
 // died.
 #pragma once

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The peers port: questions to the other nodes of the cluster, over their REST interface.
 #pragma once
 

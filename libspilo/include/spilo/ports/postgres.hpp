@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The PostgreSQL port: the one server on this node.
 #pragma once
 

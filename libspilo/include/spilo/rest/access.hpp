@@ -1,3 +1,4 @@
+// Internal.
 // Decides which clients may send requests that change something, such as POST /switchover
 // (libspilo/rest.md).
 #pragma once

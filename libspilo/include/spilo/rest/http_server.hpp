@@ -1,3 +1,4 @@
+// Internal.
 // A small HTTP/1.1 server for the node's REST interface. It needs no proxy in front of it:
 // everything that a client can use up (bytes, connections, time) has a limit, and each limit is an
 // option.

@@ -1,3 +1,4 @@
+// Internal.
 // The paths of the REST interface: one table for routing, for access control and for the page
 // libspilo/rest.md.
 #pragma once

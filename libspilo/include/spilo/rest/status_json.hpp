@@ -1,3 +1,4 @@
+// Internal.
 // The answers of the REST interface, as pure functions of the node's published status. No I/O and
 // no clock: the caller gives the time.
 #pragma once

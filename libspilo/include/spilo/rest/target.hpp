@@ -1,3 +1,4 @@
+// Internal.
 // Parses the target of an HTTP request: path and parameters. No I/O.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // Starts coroutines without waiting for them, and keeps a list of those that still run, so that
 // they can be cancelled. Such a coroutine is named a call.
 #pragma once

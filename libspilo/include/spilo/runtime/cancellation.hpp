@@ -1,3 +1,4 @@
+// Internal.
 // Cancels a coroutine that was started with co_spawn(), with cancellation_type::terminal.
 //
 //   co_spawn(executor,

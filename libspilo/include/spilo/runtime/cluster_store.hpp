@@ -1,3 +1,4 @@
+// Internal.
 // Reads and writes the cluster's keys in any store. All code that knows the names of the keys, the
 // form of their values and the conditions of a leader's writes is here.
 #pragma once

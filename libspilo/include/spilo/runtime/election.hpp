@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Leader election on any dcs::Store, for programs that need only this part of libspilo. The nodes
 // of a PostgreSQL cluster do not use this class. But they use the same LeaseKeeper, and calculate
 // the deadline in the same way.

@@ -1,3 +1,4 @@
+// Internal.
 // Finds out whether a path is on a disk of this machine, or on a file system that other machines
 // can mount, too.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // Keeps a session with the store alive. The renewals never wait for SQL, a disk or a child process.
 #pragma once
 

@@ -1,3 +1,4 @@
+// Internal.
 // The earlier name of CallSet, for programs that use it.
 #pragma once
 

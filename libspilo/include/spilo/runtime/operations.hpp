@@ -1,3 +1,4 @@
+// Internal.
 // An operator's actions on a whole cluster, and their results. The REST interface uses this class,
 // and so can programs that embed the library. Requests go through the store, so the caller can run
 // on any node, or on a machine without a node.

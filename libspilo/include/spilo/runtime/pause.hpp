@@ -1,3 +1,4 @@
+// Internal.
 // Waits until a given time, or until a Signal ends the wait earlier.
 #pragma once
 

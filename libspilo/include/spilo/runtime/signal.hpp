@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // A signal that wakes up a waiting coroutine and is never lost: after a notify() without a waiter,
 // the next wait() returns immediately. Several notifications before a wait count as one.
 #pragma once

@@ -1,3 +1,4 @@
+// Internal.
 // The status that a node shows to the outside. The supervisor publishes a new object after every
 // step, and never changes an old one. REST handlers only read this object. So health checks get an
 // answer even if the store or PostgreSQL hangs.

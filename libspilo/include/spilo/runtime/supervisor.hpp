@@ -1,3 +1,4 @@
+// Internal.
 // Runs one node of a cluster: passes events to its ha::Machine, and carries out the machine's
 // decisions through the ports.
 #pragma once

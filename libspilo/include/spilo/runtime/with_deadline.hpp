@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // All timeouts of the library use these functions. Asio has no fitting function in Boost 1.81:
 // cancel_after is missing, and operator|| waits for the first success instead of the first result.
 #pragma once

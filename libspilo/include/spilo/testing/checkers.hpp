@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Each checker tests one rule that no simulated cluster may ever break. It uses the real state of
 // the simulated world: the commits that servers acknowledged, the holder of the lock, and the end
 // of sessions. It does not use what the nodes believe. The exceptions are rules about these

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The common part of all conformance Subjects for stores with real files or servers: a real
 // io_context and the real clock.
 //

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The only source of random numbers in a simulation. It gives the same numbers for a seed on every
 // compiler and platform, unlike the distributions of <random>.
 #pragma once

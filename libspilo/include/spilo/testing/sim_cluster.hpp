@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // A whole cluster in virtual time. Each node has a host with a simulated PostgreSQL server and its
 // guard, and an agent: the real Supervisor with simulated ports. Clients commit rows to every
 // server that accepts them, and the checkers watch.

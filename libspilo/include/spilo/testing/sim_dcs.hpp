@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // A simulated consensus store: one linearizable server (SimDcs), and a client for each simulated
 // process (SimStore, which implements dcs::Store). The network between them can have faults.
 //

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The Guard port, and the guard itself: a separate process that ends one simulated server if its
 // agent fails. The agent gives the guard a deadline, and moves it regularly. When the deadline has
 // passed on the host's boot clock, the guard kills the server. It also kills each server that is

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Which simulated hosts can reach each other, in each direction, and how long a message takes.
 #pragma once
 

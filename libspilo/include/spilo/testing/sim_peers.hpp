@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The Peers port over the simulated network. The node that is asked computes its answer itself, as
 // in its REST handler, so a frozen node does not answer.
 #pragma once

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The Postgres port over a SimServer. Each agent that starts gets a new SimPostgres. Steps that the
 // agent itself has to take, such as those of a rejoin, run on its node and stop when the agent is
 // frozen or crashes. The server continues without the agent.

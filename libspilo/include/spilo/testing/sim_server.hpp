@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // A simulated PostgreSQL server with its data directory; each host has one. It is a part of the
 // environment: it keeps running while its agent is frozen, crashed or restarted. SimPostgres
 // (sim_postgres.hpp) is the agent's port to it.

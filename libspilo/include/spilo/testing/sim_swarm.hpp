@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // One run of a simulated cluster with random faults. A seed decides everything, even the cluster's
 // options and the kinds of faults. So some runs have many faults of one kind, and none of another.
 // In the first phase there are faults, and only safety is checked. Then everything is repaired.

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // A deterministic world with virtual time and any number of simulated processes ("nodes"). A seed
 // decides the order in which they run.
 //

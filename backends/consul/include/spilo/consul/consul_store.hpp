@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // dcs::Store on Consul 1.8 or later, through the HTTP interface of its agents and servers.
 //
 // A dcs::Version is the CreateIndex and ModifyIndex of a key. A dcs::Index is the X-Consul-Index of

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Registers a node in Consul's service catalogue, like Patroni's `register_service: true`. The
 // service is named after the scope and tagged with the node's role, so that
 // "primary.batman.service.consul" is the primary's address. Consul's agent checks the node's REST

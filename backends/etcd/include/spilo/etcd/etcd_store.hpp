@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // dcs::Store on etcd 3.3 or later, through the JSON gateway that every etcd server has built in.
 //
 // A dcs::Index is a revision of etcd. A dcs::Version is the create_revision and mod_revision of a

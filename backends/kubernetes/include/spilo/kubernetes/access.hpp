@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // Finds Kubernetes' API server and the credentials for it: those of the Pod, or those in a
 // kubeconfig.
 #pragma once

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // The store port on Kubernetes' API.
 //
 // One object decides: the ConfigMap SCOPE-leader, or the Endpoints SCOPE. Its annotations hold all

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // dcs::Store in one SQLite file: an embedded store for clusters whose nodes all run on one machine.
 // Several processes share the file. Their sessions expire as in any other store, and the processes
 // wake one another through the kernel, without polling.

@@ -1,3 +1,4 @@
+// For authors of stores and tests.
 // dcs::Store on ZooKeeper 3.5 or later, through ZooKeeper's single-threaded C client.
 //
 // A key is a znode, and its dcs::Version is (czxid, dataVersion). A session is a ZooKeeper session,
