@@ -169,7 +169,7 @@ bootstrap:
     postgresql:
       use_pg_rewind: true
       parameters: {max_connections: 50}
-  initdb: [{encoding: UTF8}, {locale: C}, data-checksums]
+  initdb: [{encoding: UTF8}, {locale: C}, {wal-segsize: ${WAL_SEGMENT_MB:-16}}, data-checksums]
 postgresql:
   listen: $host:${PG_PORT[$node]}
   connect_address: $host:${PG_PORT[$node]}
@@ -276,11 +276,18 @@ cluster_start() {
 
 server_kill() { # kills the postmaster first, or it would start its children again
   local pids pid
-  pid=$(postmaster "$1") && server_runs "$1" && kill -9 "$pid"
+  pid=$(postmaster "$1") && server_runs "$1" && { kill -9 "$pid" 2>/dev/null || :; }
   while mapfile -t pids < <(server_pids "$1") && [ ${#pids[@]} != 0 ]; do
-    kill -9 "${pids[@]}" 2>/dev/null
+    kill -9 "${pids[@]}" 2>/dev/null || : # a process may have ended by itself
     nap 0.1
   done
+}
+kill_node() { # kills the agent, the guard and the server of a node at the same time
+  local pids
+  mapfile -t pids < <(guard_pid "$1" || :; ! server_runs "$1" || postmaster "$1")
+  kill -9 "${SPILOD[$1]}" "${pids[@]}"
+  server_kill "$1"
+  node_gone "$1"
 }
 cluster_destroy() {
   local node pid

@@ -7,7 +7,7 @@ if [ -z "${NETWORK_NAME:-}" ]; then
   [ "$(id -u)" = 0 ] || become_root=(sudo)
   "${become_root[@]}" ip netns add "$NETWORK_NAME" || die "network namespaces need root or sudo"
   exec "${become_root[@]}" ip netns exec "$NETWORK_NAME" env "NETWORK_NAME=$NETWORK_NAME" "NETWORK=$NETWORK" "MEMBERS=${MEMBERS:-}" \
-    "RESULTS=${RESULTS:-}" "CI=${CI:-}" "TMPDIR=${TMPDIR:-/tmp}" "$0" "$BIN" "$STORE" "$@"
+    "RESULTS=${RESULTS:-}" "ROUNDS=${ROUNDS:-}" "TTL=$TTL" "PATH=$PATH" "CI=${CI:-}" "TMPDIR=${TMPDIR:-/tmp}" "$0" "$BIN" "$STORE" "$@"
 fi
 NETWORK_OF_NODES=10.77.0.0/24
 MEMBER_HOST=10.77.0.2
@@ -31,6 +31,15 @@ node_host_up() {
   name=$(namespace_of "$1")
   ip netns add "$name" && ip link add "to-$1" type veth peer name eth0 netns "$name" && ip link set "to-$1" master bridge up &&
     ip -n "$name" link set lo up && ip -n "$name" addr add "$(node_host "$1")/24" dev eth0 && ip -n "$name" link set eth0 up
+  [ -n "${MEMBERS:-}" ] || forward_store "$name"
+}
+# A store of examples/stores listens on 127.0.0.1 of the bridge's namespace. A node's connections to that address go there through MEMBER_HOST.
+forward_store() { # forward_store NAMESPACE
+  local to_store=(-p tcp --dport "$STORE_PORT") loopback=(tee /proc/sys/net/ipv4/conf/all/route_localnet)
+  "${loopback[@]}" <<<1 >/dev/null && ip netns exec "$1" "${loopback[@]}" <<<1 >/dev/null &&
+    ip netns exec "$1" iptables -w -t nat -A OUTPUT "${to_store[@]}" -d 127.0.0.1 -j DNAT --to-destination "$MEMBER_HOST" &&
+    ip netns exec "$1" iptables -w -t nat -A POSTROUTING "${to_store[@]}" -j MASQUERADE &&
+    iptables -w -t nat -A PREROUTING "${to_store[@]}" -d "$MEMBER_HOST" -j DNAT --to-destination 127.0.0.1
 }
 on_node_host() { # enters the namespace, then changes the user
   local node=$1
@@ -45,6 +54,11 @@ cut() { # cut NODE ADDRESS…
   for address in "$@"; do
     ip netns exec "$name" iptables -w -A INPUT -s "$address" -j DROP && ip netns exec "$name" iptables -w -A OUTPUT -d "$address" -j DROP
   done
+}
+# A firewall before the node answers packets for its PostgreSQL and its agent with a reset, as if both had ended.
+refuse() { # refuse NODE ADDRESS[,ADDRESS…] [MATCH…]: MATCH selects among the packets from these addresses, in the words of iptables
+  ip netns exec "$(namespace_of "$1")" iptables -w -A INPUT -s "$2" -p tcp -m multiport --dports "${REST_PORT[$1]},${PG_PORT[$1]}" "${@:3}" \
+    -j REJECT --reject-with tcp-reset
 }
 mend() { ip netns exec "$(namespace_of "$1")" iptables -w -F; } # mend NODE
 

@@ -6,7 +6,7 @@
 # scenario begins when the cluster is healthy again. The scenarios are in scenarios/*.sh.
 #
 # Variables: MEMBERS=3 uses a store of three members (members.sh). NETWORK=1 gives each node its own host (network.sh). RESULTS=FILE writes the result
-# of each call of `outcome` to that file.
+# of each call of `outcome` to that file. ROUNDS=N runs each scenario N times.
 set -uo pipefail
 BIN=$1 STORE=$2
 shift 2
@@ -142,8 +142,10 @@ for SCENARIO in "$@"; do
   type "scenario_$SCENARIO" >/dev/null 2>&1 || die "no scenario $SCENARIO"
 done
 for SCENARIO in "$@"; do
-  say "== $SCENARIO on $STORE (${SECONDS}s)"
-  "scenario_$SCENARIO"
+  for ((repeated = 0; repeated < ${ROUNDS:-1}; repeated++)); do
+    say "== $SCENARIO on $STORE (${SECONDS}s)"
+    "scenario_$SCENARIO"
+  done
 done
 SCENARIO=end
 [ ! -f "$WORK/acks" ] || settle

@@ -123,40 +123,48 @@ scenario_agent_frozen() {
   waited_for_lease
 }
 
-# Agent, guard and server of the leader are frozen together, as by `docker pause`. The kernel still accepts connections for them. When they
-# continue, the old server may answer a client before its guard has ended it. With synchronous replication it can't acknowledge a commit then.
-scenario_node_frozen() { node_frozen waits_for_frozen_leader $((LEASE + TTL + 20)); }
-waits_for_frozen_leader() {
-  check "the standby leads" soon leader_is "$STANDBY"
-  check "it has said why it waited" grep -q "seems frozen" "$WORK/$STANDBY.log"
+# Freezes agent, guard and server together, as `docker pause` does. The kernel still accepts connections for them.
+freeze_node() {
+  # The search takes seconds on a busy machine. A server that sends WAL for so long after its agent's last renewal counts as running without it.
+  mapfile -t FROZEN < <(guard_pid "$1" && server_pids "$1")
+  need "the agent is frozen" freeze_between_writes "$1"
+  kill -STOP "${FROZEN[@]}" 2>/dev/null
+  mapfile -t FROZEN < <(guard_pid "$1" && server_pids "$1") # the postmaster may have started further processes
+  kill -STOP "${FROZEN[@]}" 2>/dev/null
 }
-# An operator names a candidate while the frozen leader still has the lock.
-scenario_node_frozen_named() { node_frozen names_candidate $((LEASE + 20)); }
-names_candidate() {
-  check "the command succeeds" ctl_says 0 failover --candidate "$STANDBY" --force
-  check "the standby leads" soon leader_is "$STANDBY"
-  check "because it was named" grep -q "race-by-request" <(ctl why)
+# The backends continue before the guard, which is the worst order: the old server may answer a client before its guard has ended it.
+thaw_node() { kill -CONT "${FROZEN[@]:1}" "${FROZEN[0]}" "${SPILOD[$1]}" 2>/dev/null; }
+
+# With asynchronous replication, the replicas give a frozen leader a second ttl to answer. The client is stopped meanwhile, because the woken server
+# could acknowledge a row. fence.sh has this scenario for the synchronous modes.
+scenario_node_frozen() {
+  shared_cluster
+  writer_stop
+  freeze_node "$OLD"
+  need "another node leads" soon new_leader "$OLD"
+  check "it has said why it waited" grep -q "seems frozen" "$WORK/$LEADER.log"
+  thaw_node "$OLD"
+  need "all replicas stream" soon replicas_stream
+  check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
+  client_start
 }
-node_frozen() { # node_frozen FUNCTION SECONDS: FUNCTION runs while the leader is frozen; SECONDS limits the outage
-  local before frozen
+# An operator names a candidate while the frozen leader still has the lock. The woken server can't acknowledge a commit without a standby.
+scenario_node_frozen_named() {
   shared_cluster
   set_config '{"synchronous_mode": true}'
   need "a standby that may lead" soon standby_ready sync
   since
-  need "the agent is frozen" freeze_between_writes "$OLD"
-  kill -STOP "$(guard_pid "$OLD")" "$(postmaster "$OLD")"
-  mapfile -t frozen < <(guard_pid "$OLD" && server_pids "$OLD")
-  kill -STOP "${frozen[@]}" 2>/dev/null
-  "$1"
-  before=$(acks)
-  check "the client writes to the new leader" soon acks_grow "$before"
-  # The backends continue before the guard, which is the worst order.
-  kill -CONT "${frozen[@]:1}" "${frozen[0]}" "${SPILOD[$OLD]}" 2>/dev/null
+  freeze_node "$OLD"
+  check "the command succeeds" ctl_says 0 failover --candidate "$STANDBY" --force
+  check "the standby leads" soon leader_is "$STANDBY"
+  check "because it was named" grep -q "race-by-request" <(ctl why)
+  check "the client writes to the new leader" soon acks_grow "$(acks)"
+  thaw_node "$OLD"
   settle
   check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
   judge
   lost_none
-  outage_below "$2"
+  waited_for_lease
   set_config '{"synchronous_mode": false}'
 }
 
@@ -274,15 +282,6 @@ scenario_agent_stopped() {
   judge
   lost_none
   waited_for_no_lease
-}
-
-# Kills the agent, the guard and the server of a node at the same time, by their process ids.
-kill_node() {
-  local pid
-  node_kill "$1" KILL
-  pid=$(guard_pid "$1") && kill -9 "$pid"
-  server_kill "$1"
-  node_gone "$1"
 }
 
 # The servers of both replicas crash. Then the primary writes more rows and fails. When it comes back, it must remove these rows with pg_rewind,
