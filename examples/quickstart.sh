@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Shows what libspilo does, on a fresh Debian 12 or 13 and from a clean clone, as root or as a user with sudo.
 # It installs missing packages, builds, and starts three PostgreSQL nodes and a client that keeps writing. Then it
-# switches over, kills a primary, and kills another primary's agent. Each time it tells what the client noticed.
+# switches over, kills a whole node, and kills another primary's agent. Each time it tells what the client noticed.
 #
 #   examples/quickstart.sh [--store NAME] [--keep] [--build DIRECTORY]
 #
@@ -68,20 +68,28 @@ trap 'exit 130' INT TERM
 
 ctl() { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" "$@"; }
 
-title "three nodes on $store_title"
+# True if commits wait for a quorum of both replicas.
+has_quorum() {
+  local node
+  replicas_stream || return 1
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || role_is "$node" quorum || return 1; done
+}
+
+title "three nodes on $store_title, with synchronous_mode: quorum"
 cluster_create n1 n2 n3
 cluster_start
+ctl edit-config --force -q -s synchronous_mode=quorum >/dev/null
+wait_for 60 has_quorum || die "commits do not wait for the replicas after 60 s"
 ctl list
 
 title "a client writes, one row after the other, through whichever node is the primary"
 writer_start
-sleep 2
+sleep "$TTL" # an agent takes no part in a failover during its first ttl
 echo "$(acks) rows are acknowledged so far"
 
-# tell SINCE TITLE MAY_LOSE: prints the write outage and the number of missing rows that the client has noticed since SINCE. If MAY_LOSE is `none`, a
-# missing row is an error.
+# tell SINCE TITLE: prints the write outage and the number of missing rows that the client has noticed since SINCE. A missing row is an error.
 tell() {
-  wait_for 90 replicas_stream || die "not every replica streams after 90 s"
+  wait_for 90 has_quorum || die "not every replica streams after 90 s"
   local before report
   before=$(acks)
   wait_for 30 acks_grow "$before" || die "the client can't write"
@@ -91,7 +99,7 @@ tell() {
   missing=$(sed -E 's/.*"missing": ([0-9]+).*/\1/' <<<"$report")
   double=$(sed -E 's/.*"side_by_side": ([0-9]+).*/\1/' <<<"$report")
   printf '%-34s write outage %5s ms, acknowledged rows missing: %s\n' "$2" "$gap" "$missing"
-  if [ "$3" = none ] && [ "$missing" != 0 ]; then die "rows are missing where none may be: $report"; fi
+  [ "$missing" = 0 ] || die "acknowledged rows are missing: $report"
   [ "$double" = 0 ] || die "two primaries at the same time: $report"
 }
 
@@ -100,14 +108,17 @@ find_leader
 old=$LEADER since=$(now)
 ctl switchover --force
 wait_for 30 new_leader "$old" || die "no other node leads"
-tell "$since" "switchover from $old to $LEADER:" none
+tell "$since" "switchover from $old to $LEADER:"
 
-title "the primary's server is killed with kill -9"
+title "the primary's whole node is killed with kill -9: agent, guard and server"
 find_leader
 old=$LEADER since=$(now)
-kill -9 "$(postmaster "$old")"
-wait_for $((TTL + 30)) new_leader "$old" || die "no other node leads"
-tell "$since" "server of $old killed, $LEADER leads:" some
+wait_for 30 acks_grow "$(acks)" || die "the client can't write"
+kill_node "$old"
+wait_for $((LEASE + 30)) new_leader "$old" || die "no other node leads"
+(cd "$WORK" && grep -E "revoking the lock of $old|fencing: .* of $old" n?.log | sort -t: -k2)
+node_start "$old"
+tell "$since" "$old killed, $LEADER leads:"
 
 title "another primary's agent is killed with kill -9, its server still runs"
 find_leader
@@ -116,12 +127,14 @@ node_kill "$old" KILL
 wait_for $((TTL + 30)) new_leader "$old" || die "no other node leads"
 echo "its guard: $(tail -n 1 "$WORK/$old/data.guard.log" | sed "s#$WORK/##")"
 node_start "$old"
-tell "$since" "agent of $old killed, $LEADER leads:" some
+tell "$since" "agent of $old killed, $LEADER leads:"
 
 cat <<'TEXT'
 
-Replication is asynchronous here, as by default: a server that is killed may take rows with it that it
-had not sent yet. A switchover loses none, and at no time did two nodes acknowledge rows.
+No acknowledged row was lost, and at no time did two nodes acknowledge rows. If a leader's server and
+agent both refuse connections, a replica revokes the lock at once. A server without an agent, or a silent
+machine, keeps the lock until its lease expires. Without synchronous_mode, which is off by default, a
+killed node also costs the lease, and a failover may lose the last rows.
 TEXT
 
 title "the end"
