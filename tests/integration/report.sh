@@ -8,7 +8,6 @@ cat <<'TEXT'
 # Scenarios on real clusters
 
 Each scenario runs three `spilod` nodes with PostgreSQL on a real store. A client commits one row after the other on an open
-- `fence.sh`: failovers in the synchronous modes, also while the old primary still runs
 connection, and its record decides whether the scenario passes. `scenario.sh` tells how to run one by hand. Each file in `scenarios` begins with its subject.
 
 ## A store in trouble
