@@ -77,6 +77,11 @@ rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybod
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
 tests/tidy/words.sh "${pages[@]}" || bad=1
+unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
+if [ -n "$unmarked" ]; then
+  printf 'an installed header begins with "// Front door.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"
+  bad=1
+fi
 for program in examples/embedding/*.cpp; do
   [ "$(wc -l <"$program")" -le 20 ] && [[ $(<libspilo/embedding.md) == *$'```cpp\n'"$(<"$program")"$'\n```'* ]] && continue
   printf '%s has at most 20 lines, and libspilo/embedding.md shows it unchanged\n\n' "$program"
