@@ -41,14 +41,22 @@ Result<pid_t> start_plugin(const CredentialPlugin& plugin, int output) {
   ::posix_spawn_file_actions_adddup2(&files, output, STDOUT_FILENO);
   ::posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
   ::posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
+  // The threads of the front door block all signals, and the program would inherit that.
+  posix_spawnattr_t attributes;
+  sigset_t none;
+  ::sigemptyset(&none);
+  ::posix_spawnattr_init(&attributes);
+  ::posix_spawnattr_setsigmask(&attributes, &none);
+  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
   pid_t pid = 0;
   const int failure = ::posix_spawnp(&pid,
                                      words.front().c_str(),
                                      &files,
-                                     nullptr,
+                                     &attributes,
                                      pointers_to(words).data(),
                                      pointers_to(variables).data());
   ::posix_spawn_file_actions_destroy(&files);
+  ::posix_spawnattr_destroy(&attributes);
   if (failure == 0) return pid;
   return Error(errc::denied,
                fmt::format("can't be started: {}{}{}",
