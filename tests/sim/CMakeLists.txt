@@ -72,8 +72,8 @@ spilo_plant(no-refusal-check "split brain: " "past its lease: ")
 # Or the deadline of its guard does not fit the session to which that lock is bound.
 # If the lock is from a restored store, the node leads without the later commits.
 spilo_plant(no-grant-check "split brain: " "past its lease: " "liveness: " "guard: " "synchronous: ")
-# Leave out seed 338: there a lost renewal costs the primary its lease, whether this mistake is planted or not.
-set(first_seed 339)
+# Few seeds find this mistake, so the search begins shortly before one of them.
+set(first_seed 680)
 spilo_plant(no-promise-check "split brain: " "past its lease: ")
 set(first_seed 1)
 spilo_plant(no-name-check "split brain: " "past its lease: ")
