@@ -230,6 +230,7 @@ struct PgController::Impl {
 
   // ---- upstream/upstream.cpp ----
   Async<Following> following(ha::Upstream upstream, bool answers = true);
+  boost::asio::awaitable<void> ensure_slot(ha::Upstream upstream, std::string slot);
   Async<void> follow(ha::Task task);
   NewFile upstream_history_file(const std::vector<TimelineEnd>& history) const;
   Async<void> exclude_left_segments(ha::Upstream upstream);
@@ -471,7 +472,7 @@ struct PgController::Impl {
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.
   bool without_remote_slot = false;
-  bool slot_was_missing = false;  // the last call of following() had to create the slot
+  bool slot_was_missing = false;  // the last call of ensure_slot() had to create the slot
   LostSlots lost_slots{log};
   TimePoint replay_looked_at{};
   TimelineId restarted_for{};  // the upstream's timeline when must_stop() last asked for a restart

@@ -43,14 +43,19 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
   out.slot = !upstream.remote      ? codec::slot_name(options.name)
              : without_remote_slot ? ""
                                    : upstream.slot;
-  if (out.slot.empty() || !answers) co_return out;
-  auto ready = co_await others.ensure_slot(upstream, out.slot, answer_due());
+  if (answers) co_await ensure_slot(std::move(upstream), out.slot);
+  co_return out;
+}
+
+boost::asio::awaitable<void> PgController::Impl::ensure_slot(ha::Upstream upstream,
+                                                             std::string slot) {
+  if (slot.empty()) co_return;
+  auto ready = co_await others.ensure_slot(upstream, slot, answer_due());
   slot_was_missing = ready.has_value() && *ready;
   // Continue without the slot. The upstream might still be starting, and it also creates the slots
   // of its members itself.
   if (ready.has_error())
-    log.info("slot {} on {}: {}", out.slot, upstream.name.str(), ready.error().text());
-  co_return out;
+    log.info("slot {} on {}: {}", slot, upstream.name.str(), ready.error().text());
 }
 
 std::optional<Following> PgController::Impl::followed_now() const {
@@ -125,7 +130,8 @@ Async<void> PgController::Impl::follow(ha::Task task) {
     const auto excluded = co_await exclude_left_segments(task.upstream);
     if (excluded.has_error()) co_return excluded.error().in("follow");
   }
-  auto made = co_await following(task.upstream);
+  // A member usually has our slot, and commits may wait for this standby. So connect before the check.
+  auto made = co_await following(task.upstream, task.upstream.remote);
   if (made.has_error()) co_return made.error();
   if (co_await cancelled()) co_return Error(errc::cancelled, "follow");
   const Following wanted = std::move(*made);
@@ -136,6 +142,10 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   if (loaded.has_error()) co_return loaded.error().in("follow");
   pending.ask_again();
   reload_changed = true;
+  if (!task.upstream.remote && !wanted.slot.empty()) {
+    co_await ensure_slot(task.upstream, wanted.slot);
+    if (slot_was_missing) wake_startup_process(startup_process_of(file->pid).pid);
+  }
   // The other processes of the server read the new settings a little later than the postmaster.
   // Wait until a session shows them.
   const auto deadline = clock.now() + 10s;
