@@ -49,6 +49,23 @@ TEST_CASE(
        [&](Case& c) { unmatched(c); },
        "follow",
        {"start-task rejoin upstream=n2"}},
+      {"a fenced standby that has not streamed since its start compares histories",
+       [&](Case& c) {
+         followed(c, 1000);
+         unmatched(c);
+         c.node().fenced_in = 2;
+         c.node().received = Lsn{};
+       },
+       "follow",
+       {"start-task rejoin upstream=n2"}},
+      {"a fenced standby whose stream has told the end of its log follows without a comparison",
+       [&](Case& c) {
+         followed(c, 1000);
+         unmatched(c);
+         c.node().fenced_in = 2;
+       },
+       "follow",
+       {"start-task follow upstream=n2"}},
       {"a synchronous standby does not compare histories before the new leader is promoted",
        [&](Case& c) {
          unmatched(c);

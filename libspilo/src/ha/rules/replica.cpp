@@ -76,8 +76,10 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
   // `term` has no position if a person has promoted the leader, or has deleted that key.
   if (s.paused && term.lsn == Lsn{})
     return (waited_for || node.may_have_split_record) && !at_leader() && may_exceed_history(s);
-  // A fenced standby has no upstream either, but its position shows what it has.
-  if (node.upstream.empty() && node.fenced_in == 0 && !s.paused) return true;
+  // A fenced standby has no upstream either, but its position shows what it has. That needs a stream
+  // since the server's start: otherwise only its files show a split record.
+  const bool knows_end = node.fenced_in != 0 && node.received != Lsn{};
+  if (node.upstream.empty() && !knows_end && !s.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
   const auto* failed = s.failed_task(TaskKind::follow);
   if (failed && failed->failure->is(errc::unavailable) && !s.paused && !at_leader()) return true;
