@@ -49,6 +49,15 @@ TEST_CASE(
        [&](Case& c) { unmatched(c); },
        "follow",
        {"start-task rejoin upstream=n2"}},
+      {"a standby that still streams from the old primary fences itself before it follows",
+       [&](Case& c) {
+         followed(c, 1000);
+         c.config().synchronous_mode = true;
+         c.cluster().sync.leader = NodeName("n2");
+         c.node().can_fence = c.node().streaming = true;
+       },
+       "follow",
+       {"start-task follow fence=2"}},
       {"a fenced standby that has not streamed since its start compares histories",
        [&](Case& c) {
          followed(c, 1000);

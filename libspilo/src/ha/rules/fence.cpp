@@ -1,5 +1,5 @@
-// The two steps before an election in a synchronous mode: a voter revokes the lock of a leader that
-// is gone, and each voter fences itself.
+// The steps around an election in a synchronous mode: a voter revokes the lock of a leader that is
+// gone, and the standbys fence themselves.
 #include "rules/rules.hpp"
 #include "spilo/model/keys.hpp"
 
@@ -35,6 +35,22 @@ bool fence_standby(Plan& plan) {
   return plan.say("fencing: this standby confirms no further commit of {}, the leader of term {}",
                   term.holder.str(),
                   term.number);
+}
+
+// A standby whose vote was not needed can still stream from the old primary. It could then get WAL
+// beyond the start of the new timeline after its position was checked: see is_unmatched().
+bool leave_old_primary(Plan& plan) {
+  const auto& term = plan.cluster->term;
+  const auto& node = *plan.node;
+  const bool replaced = term.number > 1 && node.timeline < data::timeline_of_holder(term);
+  if (!plan.synchronous || plan.paused || !replaced) return false;
+  const auto* last = plan.last_task(TaskKind::follow);
+  if (!node.streaming || !node.can_fence || (last && last->task.fences != 0)) return false;
+  plan.start(Task{.kind = TaskKind::follow,
+                  .reason = "its upstream may send WAL that the new leader lacks",
+                  .fences = term.number - 1});
+  return plan.say("fencing: this standby still streams, and must stop before it follows {}",
+                  term.holder.str());
 }
 
 }  // namespace spilo::ha

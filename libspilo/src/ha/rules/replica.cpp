@@ -76,8 +76,8 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
   // `term` has no position if a person has promoted the leader, or has deleted that key.
   if (s.paused && term.lsn == Lsn{})
     return (waited_for || node.may_have_split_record) && !at_leader() && may_exceed_history(s);
-  // A fenced standby has no upstream either, but its position shows what it has. That needs a stream
-  // since the server's start: otherwise only its files show a split record.
+  // A fenced standby has no upstream either, but its position shows what it has. That needs a
+  // stream since the server's start: otherwise only its files show a split record.
   const bool knows_end = node.fenced_in != 0 && node.received != Lsn{};
   if (node.upstream.empty() && !knows_end && !s.paused) return true;
   // The task `follow` fails if it finds a split record from the archive. Only a rejoin removes it.
@@ -291,6 +291,7 @@ bool follow(Plan& plan) {
                     plan.cluster->leader->holder.str());
   const bool same = server::follows(plan, upstream);
   if (same && !streams_as_stranger(plan, upstream)) return follow_again(plan, upstream);
+  if (!same && leave_old_primary(plan)) return true;
   const bool unmatched = is_unmatched(plan, upstream);
   // Wait after a failure only if the failed attempt was with the same upstream server.
   const auto& last = plan.f.last_task;

@@ -61,6 +61,7 @@ bool race_excluded(Plan& plan);
 // ---- fence.cpp
 bool revoke_lock(Plan& plan);
 bool fence_standby(Plan& plan);
+bool leave_old_primary(Plan& plan);
 
 // ---- handover.cpp
 bool handover_release(Plan& plan);
