@@ -169,7 +169,7 @@ bootstrap:
     postgresql:
       use_pg_rewind: true
       parameters: {max_connections: 50}
-  initdb: [{encoding: UTF8}, {locale: C}, {wal-segsize: ${WAL_SEGMENT_MB:-16}}, data-checksums]
+  initdb: [{encoding: UTF8}, {locale: C}, {wal-segsize: '${WAL_SEGMENT_MB:-16}'}, data-checksums]
 postgresql:
   listen: $host:${PG_PORT[$node]}
   connect_address: $host:${PG_PORT[$node]}
