@@ -72,10 +72,6 @@ spilo_plant(no-refusal-check "split brain: " "past its lease: ")
 # Or the deadline of its guard does not fit the session to which that lock is bound.
 # If the lock is from a restored store, the node leads without the later commits.
 spilo_plant(no-grant-check "split brain: " "past its lease: " "liveness: " "guard: " "synchronous: ")
-# Few seeds find this mistake, so the search begins shortly before one of them.
-set(first_seed 680)
-spilo_plant(no-promise-check "split brain: " "past its lease: ")
-set(first_seed 1)
 spilo_plant(no-name-check "split brain: " "past its lease: ")
 spilo_plant(no-age-check "synchronous: " "position: ")
 # After a loss of the store, a node can become the leader although others have newer data. These data are kept apart until an operator

@@ -1,4 +1,4 @@
-// Simulates whole clusters in which an operator revokes the lease of a leader that is cut off.
+// Simulates whole clusters in which a leader that is cut off still leads after its key has gone.
 #include "cluster_bench.hpp"
 
 using namespace spilo;
@@ -28,7 +28,30 @@ bool finds_two_primaries(bool planted) {
   return false;
 }
 
+// The leader loses the store, gets the members' promises, and loses the members before its key expires.
+bool promotes_beside_promised_primary(bool planted) {
+  for (Duration alone_after = 4s; alone_after < 10s; alone_after += 500ms) {
+    auto chosen = options(23);
+    chosen.plant.no_promise_check = planted;
+    chosen.commit_interval = {};  // no clients: recent WAL would show that the leader lives
+    HealthyCluster cluster(chosen);
+    cluster.world().run_for(15s);
+    const auto first = *cluster.leader();
+    cluster.dcs().link(cluster.node(first)).cut = true;
+    cluster.world().run_for(alone_after);
+    isolate(cluster, first);
+    REQUIRE(new_leader(cluster, first, 2min));
+    if (cluster.server(first).writable()) return true;
+  }
+  return false;
+}
+
 }  // namespace
+
+TEST_CASE("plant no-promise-check: a replica takes the lock of a leader that has its promise") {
+  CHECK_FALSE(promotes_beside_promised_primary(false));
+  CHECK(promotes_beside_promised_primary(true));
+}
 
 TEST_CASE("plant no-lease-report: a replica takes a revoked lease for an expired one") {
   CHECK_FALSE(finds_two_primaries(false));
