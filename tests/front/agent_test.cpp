@@ -111,37 +111,37 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   Journal of_n2;
   auto n1 = must(Agent::open(file("n1")));
   CHECK_FALSE(n1.may_write());
-  must(n1.start(patience, roles_into(of_n1)));
-  must(n1.wait_for(Agent::Role::primary, patience));
+  must(n1.start(generous, roles_into(of_n1)));
+  must(n1.wait_for(Agent::Role::primary, generous));
   CHECK(n1.may_write());
   auto n2 = must(Agent::open(file("n2")));
-  must(n2.start(patience, roles_into(of_n2)));
-  must(n2.wait_for(Agent::Role::replica, patience));
+  must(n2.start(generous, roles_into(of_n2)));
+  must(n2.wait_for(Agent::Role::replica, generous));
   CHECK_FALSE(n2.may_write());
   CHECK(fails(n2.wait_for(Agent::Role::primary, 0ms), Code::timed_out, "is replica"));
   CHECK(fails(n2.wait(0ms), Code::timed_out));
-  CHECK(fails(n2.start(patience), Code::conflict));
-  must(n2.reload(patience));
+  CHECK(fails(n2.start(generous), Code::conflict));
+  must(n2.reload(generous));
   std::ofstream(dir / "n2.yml", std::ios::app) << "tags: 5\n";
-  CHECK(fails(n2.reload(patience), Code::invalid_argument, "tags"));
+  CHECK(fails(n2.reload(generous), Code::invalid_argument, "tags"));
 
   const auto switched = [&] {
     return post("switchover", R"({"leader": "n1", "candidate": "n2"})").starts_with("Success") ||
            n2.role() == Agent::Role::primary;
   };
-  REQUIRE(wait_until(switched, patience));
-  must(n2.wait_for(Agent::Role::primary, patience));
+  REQUIRE(wait_until(switched, generous));
+  must(n2.wait_for(Agent::Role::primary, generous));
   CHECK(n2.may_write());
   CHECK_FALSE(n1.may_write());
-  CHECK(wait_until([&] { return post("restart", "{}") == "restarted successfully"; }, patience));
-  CHECK(wait_until([&] { return n2.may_write(); }, patience));
+  CHECK(wait_until([&] { return post("restart", "{}") == "restarted successfully"; }, generous));
+  CHECK(wait_until([&] { return n2.may_write(); }, generous));
   CHECK(signal_handlers() == handlers);
 
-  must(n1.stop(patience));
+  must(n1.stop(generous));
   CHECK(of_n1.text() == "none>primary primary>replica replica>none");
-  CHECK(fails(n1.wait_for(Agent::Role::primary, patience), Code::cancelled));
-  CHECK(fails(n1.reload(patience), Code::cancelled));
-  must(n2.stop(patience));
+  CHECK(fails(n1.wait_for(Agent::Role::primary, generous), Code::cancelled));
+  CHECK(fails(n1.reload(generous), Code::cancelled));
+  must(n2.stop(generous));
   CHECK_FALSE(n2.may_write());
   CHECK(of_n2.text() == "none>replica replica>primary primary>none");
 
@@ -153,13 +153,13 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
 TEST_CASE_FIXTURE(Members, "agent: may_write() ends with the lease while the thread hangs") {
   const auto path = file("n1", 8);
   auto n1 = must(Agent::open(path));
-  must(n1.start(patience));
-  must(n1.wait_for(Agent::Role::primary, patience));
+  must(n1.start(generous));
+  must(n1.wait_for(Agent::Role::primary, generous));
   // The agent's thread reads the node's file, and a pipe without a writer blocks it.
   std::filesystem::remove(path);
   REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
   CHECK(fails(n1.reload(1s), Code::timed_out));
-  CHECK(wait_until([&] { return !n1.may_write(); }, patience));
+  CHECK(wait_until([&] { return !n1.may_write(); }, generous));
   CHECK(n1.role() == Agent::Role::primary);  // so the thread has not noticed it
   ::close(::open(path.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
 }
@@ -168,9 +168,9 @@ TEST_CASE_FIXTURE(Members, "agent: a callback can destroy its agent, which stops
   Journal journal;
   std::latch started(1);
   std::optional n1 = must(Agent::open(file("n1")));
-  must(n1->start(patience, [&](Agent::Role, Agent::Role) {
+  must(n1->start(generous, [&](Agent::Role, Agent::Role) {
     started.wait();
-    journal.add(n1->may_write() && n1->reload(patience) ? "called" : "failed");
+    journal.add(n1->may_write() && n1->reload(generous) ? "called" : "failed");
     n1.reset();
     journal.add("destroyed");
   }));
@@ -184,7 +184,7 @@ TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be
   auto n1 = must(Agent::open(file("n1", 60, store)));
   CHECK(fails(n1.start(1s), Code::timed_out, "keeps trying"));
   CHECK(n1.role() == Agent::Role::none);
-  must(n1.stop(patience));
+  must(n1.stop(generous));
 }
 
 TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
@@ -192,19 +192,19 @@ TEST_CASE_FIXTURE(Members, "agent: mistakes get an error") {
   std::ofstream(dir / "empty") << "{}";
   const auto unlinked =
       file("n1", 60, "kubernetes: {labels: {a: b}, kubeconfig: " + dir / "empty" + "}");
-  CHECK(fails(must(Agent::open(unlinked)).start(patience), Code::unsupported, "spilo::kubernetes"));
+  CHECK(fails(must(Agent::open(unlinked)).start(generous), Code::unsupported, "spilo::kubernetes"));
 
   ::signal(SIGCHLD, SIG_IGN);
-  CHECK(fails(must(Agent::open(file("n1"))).start(patience), Code::invalid_argument, "SIGCHLD"));
+  CHECK(fails(must(Agent::open(file("n1"))).start(generous), Code::invalid_argument, "SIGCHLD"));
   ::signal(SIGCHLD, SIG_DFL);
   ::setenv("PGHOSTADDR", "127.0.0.1", 1);
-  CHECK(fails(must(Agent::open(file("n1"))).start(patience), Code::invalid_argument, "PGHOSTADDR"));
+  CHECK(fails(must(Agent::open(file("n1"))).start(generous), Code::invalid_argument, "PGHOSTADDR"));
   ::unsetenv("PGHOSTADDR");
 
   auto n1 = must(Agent::open(file("n1")));
   auto moved = std::move(n1);
-  CHECK(fails(n1.stop(patience), Code::cancelled));  // NOLINT(bugprone-use-after-move)
+  CHECK(fails(n1.stop(generous), Code::cancelled));  // NOLINT(bugprone-use-after-move)
   CHECK_FALSE(n1.may_write());
-  must(moved.stop(patience));
-  CHECK(fails(moved.start(patience), Code::conflict));
+  must(moved.stop(generous));
+  CHECK(fails(moved.start(generous), Code::conflict));
 }

@@ -30,49 +30,49 @@ LeaderElection::OnEvent into(Journal& journal) {
 
 }  // namespace
 
-// The lease is longer than the patience, so each handover must have released the lock.
+// The lease is longer than the generous, so each handover must have released the lock.
 TEST_CASE_FIXTURE(Participants, "election: resign, stop and destruction hand the lock over") {
   Journal of_a;
   Journal of_b;
   auto a = open("a");
   auto b = open("b");
-  CHECK(must(a.leader(patience)).empty());
+  CHECK(must(a.leader(generous)).empty());
   must(a.start(into(of_a)));
   const auto first = must(a.wait_for_lock(TimeLimit::max()));
   CHECK(a.token() == first);
   CHECK(a.time_left() > 0ms);
   must(b.start(into(of_b)));
-  CHECK(must(b.leader(patience)) == "a");
+  CHECK(must(b.leader(generous)) == "a");
   CHECK(wait_until([&] { return b.wait_for_lock(-1ms).error().message == "a holds the lock"; },
-                   patience));
+                   generous));
   CHECK(b.token() == 0);
   CHECK(b.time_left() == 0ms);
 
-  must(a.resign(patience));
+  must(a.resign(generous));
   CHECK(a.token() == 0);
-  const auto second = must(b.wait_for_lock(patience));
+  const auto second = must(b.wait_for_lock(generous));
   CHECK(second > first);
   CHECK(of_a.await("acquired lost") == "acquired lost");
 
   std::optional c = open("c");
   must(c->start());
-  must(b.stop(patience));
+  must(b.stop(generous));
   CHECK(of_b.text() == "acquired lost");
-  CHECK(fails(b.wait_for_lock(patience), Code::cancelled));
-  CHECK(must(c->wait_for_lock(patience)) > second);
+  CHECK(fails(b.wait_for_lock(generous), Code::cancelled));
+  CHECK(must(c->wait_for_lock(generous)) > second);
   c.reset();
-  CHECK(wait_until([&] { return must(a.leader(patience)).empty(); }, patience));
+  CHECK(wait_until([&] { return must(a.leader(generous)).empty(); }, generous));
 }
 
 TEST_CASE_FIXTURE(Participants, "election: a namesake does not release the holder's lock") {
   auto holder = open("a");
   must(holder.start());
-  const auto token = must(holder.wait_for_lock(patience));
+  const auto token = must(holder.wait_for_lock(generous));
   auto namesake = open("a");
   must(namesake.start());
-  must(namesake.resign(patience));
-  must(namesake.stop(patience));
-  CHECK(must(holder.leader(patience)) == "a");
+  must(namesake.resign(generous));
+  must(namesake.stop(generous));
+  CHECK(must(holder.leader(generous)) == "a");
   CHECK(holder.token() == token);
 }
 
@@ -80,11 +80,11 @@ TEST_CASE_FIXTURE(Participants, "election: a callback that blocks delays no rene
   std::latch release(1);
   auto a = open("a", 4s);
   must(a.start([&](Event, std::uint64_t) { release.wait(); }));
-  const auto token = must(a.wait_for_lock(patience));
+  const auto token = must(a.wait_for_lock(generous));
   const auto two_leases_later = std::chrono::steady_clock::now() + 8s;
   wait_until(
       [&] { return a.token() != token || std::chrono::steady_clock::now() > two_leases_later; },
-      patience);
+      generous);
   CHECK(a.token() == token);
   release.count_down();
 }
@@ -95,9 +95,9 @@ TEST_CASE_FIXTURE(Participants, "election: a callback can call the election, and
   std::optional a = open("a");
   must(a->start([&](Event, std::uint64_t token) {
     started.wait();
-    journal.add(*a->leader(patience));
-    journal.add(*a->wait_for_lock(patience) == token ? "held" : "not held");
-    journal.add(a->stop(patience) ? "stopped" : "not stopped");
+    journal.add(*a->leader(generous));
+    journal.add(*a->wait_for_lock(generous) == token ? "held" : "not held");
+    journal.add(a->stop(generous) ? "stopped" : "not stopped");
     a.reset();
     journal.add("destroyed");
   }));
@@ -113,8 +113,8 @@ TEST_CASE_FIXTURE(Participants, "election: the destructor waits for the callback
     must(a.start([&](Event, std::uint64_t) {
       journal.add("begun");
       // The destructor releases the lock first.
-      wait_until([&] { return other.leader(patience)->empty(); }, patience);
-      journal.add(a.wait_for_lock(patience).error().code == Code::cancelled ? "cancelled" : "?");
+      wait_until([&] { return other.leader(generous)->empty(); }, generous);
+      journal.add(a.wait_for_lock(generous).error().code == Code::cancelled ? "cancelled" : "?");
     }));
     REQUIRE(journal.await("begun") == "begun");
   }
@@ -146,8 +146,8 @@ TEST_CASE_FIXTURE(Participants, "election: several threads call at once") {
   for (int i = 0; i < 4; ++i)
     callers.push_back(std::async(std::launch::async, [&] {
       if (a.start()) ++starts;
-      bool right = *a.wait_for_lock(patience) == a.token();
-      for (int round = 0; round < 20; ++round) right = right && *a.leader(patience) == "a";
+      bool right = *a.wait_for_lock(generous) == a.token();
+      for (int round = 0; round < 20; ++round) right = right && *a.leader(generous) == "a";
       return right;
     }));
   for (auto& caller : callers) CHECK(caller.get());
@@ -173,8 +173,8 @@ TEST_CASE_FIXTURE(Participants, "election: a file can name the store") {
                                    << "}\n";
   auto a = must(LeaderElection::open(dir / "store.yml", "jobs", "a"));
   must(a.start());
-  must(a.wait_for_lock(patience));
-  CHECK(must(open("b").leader(patience)) == "a");
+  must(a.wait_for_lock(generous));
+  CHECK(must(open("b").leader(generous)) == "a");
 }
 
 TEST_CASE_FIXTURE(Participants, "election: mistakes get an error") {
@@ -190,11 +190,11 @@ TEST_CASE_FIXTURE(Participants, "election: mistakes get an error") {
   CHECK(fails(LeaderElection::open(url, "jobs", "a", -1s), wrong, "ttl"));
 
   auto a = open("a");
-  CHECK(fails(a.wait_for_lock(patience), wrong, "start()"));
+  CHECK(fails(a.wait_for_lock(generous), wrong, "start()"));
   auto moved = std::move(a);
   CHECK(fails(a.start(), Code::cancelled));  // NOLINT(bugprone-use-after-move)
   CHECK(a.token() == 0);
-  must(moved.stop(patience));
+  must(moved.stop(generous));
   CHECK(fails(moved.start(), Code::conflict));
 
   std::ofstream(dir / "text") << std::string(4096, 'x');

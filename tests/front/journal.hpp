@@ -12,7 +12,7 @@
 
 namespace spilo::test {
 
-constexpr TimeLimit patience = std::chrono::seconds(120);
+constexpr TimeLimit generous = std::chrono::seconds(120);
 
 // Collects what callbacks tell.
 class Journal {
@@ -27,7 +27,7 @@ class Journal {
   }
   // Waits for this text, and returns the text that there is.
   std::string await(const std::string& wanted) const {
-    wait_until([&] { return text() == wanted; }, patience);
+    wait_until([&] { return text() == wanted; }, generous);
     return text();
   }
 

@@ -15,11 +15,11 @@ void hand_over(const std::string& scheme, std::uint16_t port) {
   auto a = must(LeaderElection::open(url, "jobs", "a", 30s));
   auto b = must(LeaderElection::open(url, "jobs", "b", 30s));
   must(a.start());
-  const auto first = must(a.wait_for_lock(patience));
+  const auto first = must(a.wait_for_lock(generous));
   must(b.start());
-  CHECK(must(b.leader(patience)) == "a");
-  must(a.stop(patience));
-  CHECK(must(b.wait_for_lock(patience)) > first);
+  CHECK(must(b.leader(generous)) == "a");
+  must(a.stop(generous));
+  CHECK(must(b.wait_for_lock(generous)) > first);
 }
 
 }  // namespace
@@ -40,14 +40,14 @@ TEST_CASE("election: the lock is lost while the store is away, and calls return"
     if (event == LeaderElection::Event::at_risk) journal.add("at_risk");
     if (event == LeaderElection::Event::lost) journal.add("lost");
   }));
-  const auto first = must(a.wait_for_lock(patience));
+  const auto first = must(a.wait_for_lock(generous));
   etcd[0].process().freeze();
-  CHECK(wait_until([&] { return journal.text().ends_with("at_risk lost"); }, patience));
+  CHECK(wait_until([&] { return journal.text().ends_with("at_risk lost"); }, generous));
   CHECK(a.token() == 0);
   CHECK_FALSE(a.leader(100ms));
   CHECK(fails(a.wait_for_lock(100ms), Code::timed_out, "no lock: "));
   etcd[0].process().signal(SIGCONT);
-  CHECK(must(a.wait_for_lock(patience)) > first);
+  CHECK(must(a.wait_for_lock(generous)) > first);
   etcd[0].process().freeze();
   CHECK_FALSE(a.stop(100ms));
   CHECK(a.token() == 0);
