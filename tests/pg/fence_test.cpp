@@ -193,7 +193,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs no restart if the replay is he
     set_on_standby("restore_command", fmt::format("test -e {0} && rm {0} && sleep 9999", hangs));
     REQUIRE_OK(b.perform(ha::TaskKind::restart));  // for PostgreSQL 13
     REQUIRE(b.observe_until(Node::streams));
-    std::ofstream{hangs};
+    std::ofstream(hangs).close();
     REQUIRE(::kill(receiver(), SIGTERM) == 0);
     REQUIRE(b.observe_until([&](const NodeView&) { return !std::filesystem::exists(hangs); }));
     REQUIRE_FALSE(fence());
@@ -311,7 +311,7 @@ TEST_CASE_FIXTURE(SynchronousPair, "a fence needs its note, and the note belongs
   std::ofstream(included) << "primary_conninfo = 'host=127.0.0.1 port=" << a.options.port << "'\n";
   std::ofstream(b.options.data_dir + "/postgresql.auto.conf") << "include '" << included << "'\n";
   CHECK(refuses("sets primary_conninfo"));
-  std::ofstream{included};
+  std::ofstream(included).close();
   REQUIRE_FALSE(fence());
 
   ha::Task task{.kind = ha::TaskKind::follow};
