@@ -16,6 +16,7 @@ in_own_cluster() {
   source "$examples/../tests/support/install.sh"
   install_kubernetes
   "$cluster" check 3
+  [ -z "${IMAGE_ROOT:-}" ] || IMAGE_ROOT=$(realpath -- "$IMAGE_ROOT")
   if [ -z "${IMAGE_ROOT:-}" ]; then
     made=$(mktemp -d /var/tmp/spilo-image.XXXXXX)
     trap 'rm -rf "$made"' EXIT
