@@ -126,6 +126,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.repeats_promotion = data.get_bool("repeats_promotion");
   out.branched_early = data.get_bool("branched_early");
   out.can_fence = data.get_bool("can_fence");
+  out.can_upgrade = data.get_bool("can_upgrade");
   out.data_unusable = data.get_bool("data_unusable");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
@@ -174,6 +175,7 @@ std::string dump_member(const Member& member) {
   if (member.repeats_promotion) out.set("repeats_promotion", true);
   if (member.branched_early) out.set("branched_early", true);
   if (member.can_fence) out.set("can_fence", true);
+  if (member.can_upgrade) out.set("can_upgrade", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {

@@ -86,6 +86,10 @@ ClusterView parse_cluster(const dcs::Snapshot& snapshot, TimePoint read_started)
   }
   if (const auto* entry = snapshot.find(keys::losses))
     out.losses = codec::parse_losses(entry->value);
+  if (const auto* entry = snapshot.find(keys::upgrade)) {
+    if (auto document = json::parse(entry->value)) out.upgrade = std::move(*document);
+    out.upgrade_version = entry->version;
+  }
   out.index = snapshot.index();
   out.read_started = read_started;
   return out;

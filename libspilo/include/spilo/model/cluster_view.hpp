@@ -95,7 +95,8 @@ struct Member {
   // True if the member of a standby cluster is on a newer timeline, but lacks much of the last leader's
   // WAL. Such a member does not take the lock. libspilo only.
   bool branched_early = false;
-  bool can_fence = false;  // as NodeView::can_fence; libspilo only
+  bool can_fence = false;    // as NodeView::can_fence; libspilo only
+  bool can_upgrade = false;  // its agent takes part in a major upgrade; libspilo only
   bool operator==(const Member&) const = default;
 };
 
@@ -309,6 +310,9 @@ struct ClusterView {
   // cluster's before such a position might have the newer history. So the data of that server are
   // never replaced without an operator's consent.
   std::vector<LogPosition> losses;
+  // Key `upgrade`, libspilo only: the running or the last major upgrade. Null: there was none.
+  json::Value upgrade = {};
+  dcs::Version upgrade_version = {};  // zero: absent
 
   const Member* member(const NodeName& name) const noexcept;
   // The cluster's current timeline according to the key `history`. The last line of `history` names

@@ -1,0 +1,210 @@
+#include "upgrade.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+
+#include "codec_fields.hpp"
+
+namespace spilo::upgrade {
+namespace {
+
+struct PhaseWords {
+  std::string_view name;
+  std::string_view meaning;
+};
+constexpr std::array<PhaseWords, 11> phase_words = {{
+    {"none", "there was no upgrade"},
+    {"check", "checking each member"},
+    {"stop", "stopping the primary"},
+    {"convert", "converting the leader's data"},
+    {"link", "linking the replicas' data"},
+    {"start", "starting the new primary"},
+    {"finish", "rebuilding statistics, and waiting until all replicas stream"},
+    {"done", "the upgrade is complete"},
+    {"checked", "the checks have found no problem"},
+    {"refused", "the upgrade was refused"},
+    {"undone", "the cluster has gone back to the old version"},
+}};
+constexpr std::array<std::string_view, 3> data_words = {"pending", "linked", "copied"};
+
+const json::Array& items_in(const json::Value& object, std::string_view key) {
+  static const json::Array none;
+  const auto* list = object.find(key);
+  return list != nullptr && list->is_array() ? *list->as_array() : none;
+}
+
+std::vector<std::string> texts_in(const json::Value& object, std::string_view key) {
+  std::vector<std::string> out;
+  for (const auto& item : items_in(object, key)) out.push_back(item.scalar_text());
+  return out;
+}
+
+json::Value list_of(const std::vector<std::string>& texts) {
+  return json::Array(texts.begin(), texts.end());
+}
+
+LogPosition position_in(const json::Value& object, std::string_view key) {
+  const auto* value = object.find(key);
+  if (value == nullptr) return {};
+  return {codec::timeline_of(value->find("timeline")), codec::lsn_of(value->find("lsn"))};
+}
+
+json::Value position_of(const LogPosition& at) {
+  return json::Value::object()
+      .set("timeline", codec::number(at.timeline))
+      .set("lsn", codec::number(at.lsn));
+}
+
+Report parse_report(const json::Value& value) {
+  Report out{value.get_bool("checked"), texts_in(value, "problems"), texts_in(value, "notes")};
+  const auto data = std::ranges::find(data_words, value.get_string("data"));
+  if (data != data_words.end()) out.data = static_cast<Report::Data>(data - data_words.begin());
+  return out;
+}
+
+// Says why this replica can't take part. Empty: the store shows no reason.
+std::string obstacle_of_replica(const Member& member) {
+  if (member.state == "running" && member.replication_state == "streaming") return {};
+  return fmt::format(
+      "{0} does not stream: repair it, or stop its agent. It then gets a full copy at its return",
+      member.name.str());
+}
+
+}  // namespace
+
+std::string_view to_text(Phase phase) noexcept {
+  return phase_words[static_cast<std::size_t>(phase)].name;
+}
+
+std::string_view meaning_of(Phase phase) noexcept {
+  return phase_words[static_cast<std::size_t>(phase)].meaning;
+}
+
+bool Record::replaced(const SystemId& data) const noexcept {
+  return std::ranges::count(former, data) > 0;
+}
+
+Record parse_record(const json::Value& value) {
+  Record out;
+  for (const auto& step : items_in(value, "steps")) {
+    const auto words = std::ranges::find(phase_words, step.get_string("phase"), &PhaseWords::name);
+    if (words == phase_words.end()) return {};
+    out.steps.push_back({static_cast<Phase>(words - phase_words.begin()),
+                         codec::parse_wall_time(step.get_string("began")).value_or(WallTime{})});
+  }
+  if (out.steps.empty()) return out;
+  const auto number = [&](std::string_view key) { return value.get_int(key).value_or(0); };
+  out.id = value.get_string("id");
+  out.to = static_cast<int>(number("to"));
+  out.from = static_cast<int>(number("from"));
+  out.only_check = value.get_bool("only_check");
+  out.leader = NodeName(value.get_string("leader"));
+  if (const auto* members = value.find("members"); members != nullptr && members->is_object())
+    for (const auto& [name, report] : *members->as_object())
+      out.members[NodeName(name)] = parse_report(report);
+  out.reason = value.get_string("reason");
+  out.slots = texts_in(value, "slots");
+  out.grant = static_cast<std::uint64_t>(number("grant"));
+  out.old_id = SystemId(value.get_string("old_id"));
+  out.old_checkpoint = position_in(value, "old_checkpoint");
+  out.new_id = SystemId(value.get_string("new_id"));
+  out.new_checkpoint = position_in(value, "new_checkpoint");
+  out.secret = value.get_string("secret");
+  out.parts = static_cast<std::uint64_t>(number("parts"));
+  out.old_term = value.get_string("old_term");
+  out.old_sync = value.get_string("old_sync");
+  out.major = static_cast<int>(number("major"));
+  for (auto& id : texts_in(value, "former")) out.former.emplace_back(std::move(id));
+  return out;
+}
+
+json::Value shown(const Record& record) {
+  auto out = json::Value::object();
+  out.set("phase", to_text(record.phase()));
+  if (record.phase() == Phase::none) return out;
+  out.set("id", record.id).set("to", record.to).set("from", record.from);
+  out.set("only_check", record.only_check).set("leader", record.leader.str());
+  if (!record.reason.empty()) out.set("reason", record.reason);
+  auto steps = json::Value::array();
+  for (const auto& step : record.steps)
+    steps.push(json::Value::object()
+                   .set("phase", to_text(step.phase))
+                   .set("began", codec::dump_wall_time(step.began)));
+  out.set("steps", std::move(steps));
+  auto members = json::Value::object();
+  for (const auto& [name, report] : record.members)
+    members.set(name.str(),
+                json::Value::object()
+                    .set("checked", report.checked)
+                    .set("problems", list_of(report.problems))
+                    .set("notes", list_of(report.notes))
+                    .set("data", data_words[static_cast<std::size_t>(report.data)]));
+  out.set("members", std::move(members));
+  return out;
+}
+
+std::string dump_record(const Record& record) {
+  auto out = shown(record);
+  out.set("grant", record.grant).set("major", record.major);
+  out.set("old_id", record.old_id.str()).set("new_id", record.new_id.str());
+  out.set("new_checkpoint", position_of(record.new_checkpoint));
+  auto former = json::Value::array();
+  for (const auto& id : record.former) former.push(id.str());
+  out.set("former", std::move(former));
+  // Each read of the store has this key, so it keeps only what is still needed.
+  if (record.runs()) {
+    out.set("slots", list_of(record.slots));
+    out.set("old_checkpoint", position_of(record.old_checkpoint));
+    out.set("secret", record.secret).set("parts", record.parts);
+  }
+  if (record.phase() == Phase::start)
+    out.set("old_term", record.old_term).set("old_sync", record.old_sync);
+  return json::dump(out);
+}
+
+std::vector<std::string> obstacles(const ClusterView& view) {
+  if (view.config && view.config->standby_cluster)
+    return {
+        "this is a standby cluster: upgrade the site that it follows, then create this site anew"};
+  if (view.config && view.config->pause) return {"the cluster is paused: run `spiloctl resume`"};
+  const auto* leader = view.leader ? view.member(view.leader->holder) : nullptr;
+  if (leader == nullptr || leader->role != "primary" || leader->state != "running")
+    return {"the cluster has no running primary: see `spiloctl why`"};
+  std::vector<std::string> out;
+  if (view.failover.requested())
+    out.emplace_back("a switchover is requested: wait for it, or cancel it with `spiloctl flush`");
+  for (const auto& member : view.members) {
+    auto why = member.name == leader->name ? std::string() : obstacle_of_replica(member);
+    if (!member.can_upgrade)
+      why = fmt::format("{} runs Patroni or an earlier libspilo: update its agent first",
+                        member.name.str());
+    if (!why.empty()) out.push_back(std::move(why));
+  }
+  return out;
+}
+
+bool is_abandoned(const Record& record, const ClusterView& view) {
+  if (!record.runs() || record.phase() == Phase::finish) return false;
+  if (view.leader && view.leader->holder == record.leader) return false;
+  // The leader needs another grant before it starts the new version.
+  return record.phase() != Phase::start || view.term.number == record.grant;
+}
+
+std::string describe(const Record& record, const ClusterView& view) {
+  if (!record.runs()) return {};
+  if (record.phase() == Phase::start && !view.leader && !is_abandoned(record, view))
+    return fmt::format(
+        "the upgrade to PostgreSQL {0} waits for {1}, whose new primary may have accepted writes. "
+        "Start {1}. To go back to PostgreSQL {2} without these writes: `spiloctl upgrade --abort`",
+        record.to,
+        record.leader.str(),
+        record.from);
+  return fmt::format("{} PostgreSQL {}: {}",
+                     record.only_check ? "preparing an upgrade to" : "upgrading to",
+                     record.to,
+                     meaning_of(record.phase()));
+}
+
+}  // namespace spilo::upgrade

@@ -1,0 +1,114 @@
+// The key `upgrade`: the record of a major upgrade of PostgreSQL.
+//
+// Invariant: the key `initialize` names the data that the cluster uses. Until the new primary has
+// run, each node keeps its old data, so one transaction can take the cluster back to them.
+//
+// The new cluster continues the old one's WAL positions on a new timeline. So no position in the
+// store goes back, and no name of a WAL file occurs in both versions.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "spilo/model/cluster_view.hpp"
+
+namespace spilo::upgrade {
+
+// An upgrade passes the phases from `check` to `done` in this order.
+enum class Phase {
+  none,     // the cluster has had no upgrade
+  check,    // each member examines itself, and clients still work
+  stop,     // the leader stops its server, and keeps the lock
+  convert,  // the leader runs pg_upgrade, and the replicas stop at the same checkpoint
+  link,     // each replica gets the new catalogs, and links its own tables to them
+  start,    // `initialize` names the new cluster, and the leader starts it
+  finish,   // the new primary has run, so there is no way back; it rebuilds the statistics
+  done,
+  checked,  // the end of a run that was only to check, and has found no problem
+  refused,  // the end of a run that has not left the phase `check`
+  undone,   // the end of a run that has gone back to the old version
+};
+std::string_view to_text(Phase phase) noexcept;
+// What happens in the phase, for people: "converting the leader's data".
+std::string_view meaning_of(Phase phase) noexcept;
+
+// The state of a member while its agent works on the upgrade instead of supervising PostgreSQL.
+inline constexpr std::string_view member_state = "upgrading";
+// ha::Exit::status if the supervisor leaves the node to the upgrade. The agent does not end.
+inline constexpr int yields = -1;
+
+// What one member has found and done.
+struct Report {
+  // How a replica gets the new version's data.
+  enum class Data { pending, linked, copied };
+  bool checked = false;
+  std::vector<std::string> problems;  // each prevents the upgrade, and names its cure
+  std::vector<std::string> notes;     // what will be lost, or must be done by hand
+  Data data = Data::pending;
+  bool operator==(const Report&) const = default;
+};
+
+struct Step {
+  Phase phase = Phase::none;
+  WallTime began{};  // on the clock of the node that has recorded it
+  bool operator==(const Step&) const = default;
+};
+
+struct Record {
+  std::string id;  // differs for each run
+  int to = 0;      // the major version
+  int from = 0;    // 0: the leader has not reported yet
+  bool only_check = false;
+  NodeName leader;
+  std::map<NodeName, Report> members;  // all that take part, with the leader
+  std::vector<Step> steps;             // the last one is the present phase
+  std::string reason;                  // why the run was refused or undone
+
+  std::vector<std::string> slots;  // the leader's physical slots
+  // From the phase `convert` on.
+  std::uint64_t grant = 0;  // Term::number, under which the leader has stopped its server
+  SystemId old_id;
+  LogPosition old_checkpoint;  // the shutdown checkpoint of the old primary
+  // From the phase `link` on.
+  SystemId new_id;
+  LogPosition new_checkpoint;
+  std::string secret;       // encrypts the files that the leader offers to the replicas
+  std::uint64_t parts = 0;  // in how many parts it offers them
+  // In the phase `start`: values that the new primary overwrites, and that the way back needs.
+  std::string old_term;
+  std::string old_sync;
+
+  // The next run inherits these.
+  int major = 0;                 // the version since the last upgrade; 0: there was none
+  std::vector<SystemId> former;  // the cluster's system identifiers before each upgrade
+
+  Phase phase() const noexcept { return steps.empty() ? Phase::none : steps.back().phase; }
+  bool runs() const noexcept { return phase() >= Phase::check && phase() <= Phase::finish; }
+  // Whether no replica may run under a supervisor now.
+  bool holds_replicas() const noexcept {
+    return phase() >= Phase::convert && phase() <= Phase::start;
+  }
+  // Whether an upgrade has replaced the data with this system identifier.
+  bool replaced(const SystemId& data) const noexcept;
+  bool operator==(const Record&) const = default;
+};
+
+// A value that can't be understood gives the phase `none`.
+Record parse_record(const json::Value& value);
+std::string dump_record(const Record& record);
+// What operators may see of the record.
+json::Value shown(const Record& record);
+
+// Says why this cluster can't be upgraded now, with the cure. Empty: the store shows no reason.
+std::vector<std::string> obstacles(const ClusterView& view);
+// Whether the leader of a running upgrade has lost the lock before it could start the new version.
+// No commit is then lost on the way back, so any member may record that way.
+bool is_abandoned(const Record& record, const ClusterView& view);
+// One sentence about the running upgrade. It names a command if only an operator can end the wait.
+// Empty: no upgrade runs.
+std::string describe(const Record& record, const ClusterView& view);
+
+}  // namespace spilo::upgrade

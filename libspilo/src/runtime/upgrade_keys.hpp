@@ -1,0 +1,35 @@
+// Changes the key `upgrade`, and the keys that must change with it. Each function reads the store
+// first, and repeats its write if another node was faster.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "../model/upgrade.hpp"
+#include "spilo/runtime/cluster_store.hpp"
+
+namespace spilo::upgrade {
+
+// Records a new run. The agents then do its work.
+//   invalid_argument   libspilo can't run this version
+//   conflict           an upgrade runs, or the cluster has obstacles(); one line for each
+Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint deadline);
+
+// Ends the running upgrade on an operator's order, with the phase `refused` or `undone`.
+//   not_found   no upgrade runs
+//   conflict    it is too late; the text says why
+Async<Record> abort(ClusterStore& store, TimePoint deadline);
+
+// Changes the record, or returns why it must stay as it is. To enter a phase, it calls enter().
+using Change = std::function<Result<void>(Record&, const ClusterView&)>;
+void enter(Record& record, Phase phase);
+// Ends a run that has not reached the phase `finish`.
+void call_off(Record& record, std::string reason);
+
+// Applies `change` to the record of the run `id`, if its phase is still `phase`. With the phase
+// `start` the store changes to the new cluster, and with `undone` back to the old one.
+//   conflict   the run or its phase has ended
+Async<Record> amend(
+    ClusterStore& store, std::string id, Phase phase, Change change, TimePoint deadline);
+
+}  // namespace spilo::upgrade
