@@ -194,7 +194,8 @@ bool is_abandoned(const Record& record, const ClusterView& view) {
 
 std::string describe(const Record& record, const ClusterView& view) {
   if (!record.runs()) return {};
-  if (record.phase() == Phase::start && !view.leader && !is_abandoned(record, view))
+  const bool waits = record.phase() == Phase::start && !view.leader && !is_abandoned(record, view);
+  if (waits && record.members.size() > 1)
     return fmt::format(
         "the upgrade to PostgreSQL {0} waits for {1}, whose new primary may have accepted writes. "
         "Start {1}. To go back to PostgreSQL {2} without these writes: `spiloctl upgrade --abort`",

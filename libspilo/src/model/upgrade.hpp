@@ -93,6 +93,10 @@ struct Record {
   }
   // Whether an upgrade has replaced the data with this system identifier.
   bool replaced(const SystemId& data) const noexcept;
+  // Whether the cluster has left these data, by an upgrade or by its way back.
+  bool disowns(const SystemId& data) const noexcept {
+    return replaced(data) || (phase() == Phase::undone && !data.empty() && data == new_id);
+  }
   bool operator==(const Record&) const = default;
 };
 

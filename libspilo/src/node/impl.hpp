@@ -20,6 +20,8 @@
 #include "spilo/runtime/operations.hpp"
 #include "spilo/runtime/signal.hpp"
 #include "stand_in.hpp"
+#include "upgrade/context.hpp"
+#include "upgrade/offered_files.hpp"
 
 namespace spilo {
 
@@ -41,6 +43,8 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   void make_supervisor();
   Async<void> stop_without_store();
   boost::asio::awaitable<int> work();
+  boost::asio::awaitable<int> supervise(ClusterView view);
+  bool announce();
   Async<int> live();
   void apply(config::Config next);
   boost::asio::awaitable<void> reload_postgres();
@@ -60,6 +64,15 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   Async<bool> stop_wait();
   boost::asio::awaitable<void> wait_or_stop(TimePoint until);
   boost::asio::awaitable<bool> agent_answers(std::string api_url, bool old);
+
+  // ---- the major version of PostgreSQL (versions.cpp) -------------------------------------------
+  pg::PgOptions pg_options() const;
+  boost::asio::awaitable<void> choose_programs(std::optional<ClusterView> view);
+  void prepare_upgrades();
+  boost::asio::awaitable<void> use_other_data();
+  boost::asio::awaitable<bool> wait_for_stop();
+  boost::asio::awaitable<std::optional<ClusterView>> yield_to_upgrade(ClusterView view);
+  boost::asio::awaitable<void> end_upgrade_calls();
 
   // ---- the REST interface and the service catalogue (interfaces.cpp) ----------------------------
   std::string certificate_warning() const;
@@ -86,6 +99,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   bool refused = false;   // the store or another node prevents the start; the log says why
   std::string silent_at;  // an agent with our name may run at this address, which does not answer
   std::optional<json::Value> last_known;  // configuration of the cluster
+  std::string other_programs;             // they fit the data; empty: those in bin_dir do
+  bool in_upgrade = false;                // an upgrade has taken the place of the supervisor
+  bool announced = false;
   Signal stop_signal;
 
   // These members are in the order of their dependencies, because they are destroyed in reverse
@@ -107,8 +123,11 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<Operations> operations;
   std::unique_ptr<node::StandIn> stand_in;  // none: the store answered at once
   std::unique_ptr<Supervisor> supervisor;
+  std::vector<std::unique_ptr<Supervisor>> former_supervisors;
+  std::unique_ptr<node::UpgradeContext> upgrades;
   std::unique_ptr<rest::RestApi> api;
   std::unique_ptr<page::StatusPage> status_page;
+  node::OfferedFiles offered_files;
   node::OwnQuestion own_question;
   std::unique_ptr<rest::HttpServer> server;
   bool serving = false;
@@ -126,6 +145,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::shared_ptr<CallSet> background = make_call_set();
   // The supervisor starts only after `background` is idle, and a browser must not delay that.
   std::shared_ptr<CallSet> page_calls = make_call_set();
+  std::shared_ptr<CallSet> upgrade_calls = make_call_set();
 };
 
 }  // namespace spilo

@@ -23,17 +23,19 @@ awaitable<void> Node::Impl::watch_certificates() {
     if (warning == config.identity.certificate_problem) continue;
     if (!warning.empty()) logger.warning("{}", warning);
     config.identity.certificate_problem = std::move(warning);
-    supervisor->post(ha::IdentityChanged{config.identity});
+    if (supervisor) supervisor->post(ha::IdentityChanged{config.identity});
   }
 }
 
 Async<std::pair<int, std::string>> Node::Impl::ask(ha::OperatorRequest request) {
   if (supervisor) co_return co_await supervisor->ask(std::move(request));
+  if (in_upgrade) co_return std::pair<int, std::string>(503, board.get()->summary);
   co_return std::pair<int, std::string>(503, "the store has not answered this agent yet");
 }
 
 Async<std::pair<int, std::string>> Node::Impl::hear_failsafe(FailsafeQuestion question) {
   if (supervisor) co_return co_await supervisor->hear_failsafe(std::move(question));
+  if (announced) co_return std::pair<int, std::string>(503, board.get()->summary);
   if (stand_in) co_return stand_in->hear_failsafe(question);
   co_return std::pair<int, std::string>(503, "this agent has just started");
 }
@@ -59,7 +61,13 @@ bool Node::Impl::open_rest() {
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   status_page = std::make_unique<page::StatusPage>(
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
-  own_question.serve(*status_page);
+  offered_files.serve(
+      [this] {
+        const bool offers = upgrades->record().parts != 0;
+        return offers ? std::optional(upgrades->space()) : std::nullopt;
+      },
+      *status_page);
+  own_question.serve(offered_files);
   if (rest_may_block()) logger.info("looking up {} (restapi.listen)", config.restapi.listen.host);
   auto listening = rest::HttpServer::listen(
       executor, clock, node::server_options(config.restapi), own_question, logger);

@@ -7,6 +7,8 @@
 
 #include "spilo/net/http.hpp"
 
+#include "is_cancelled.hpp"
+
 namespace spilo::node {
 
 using namespace std::chrono_literals;
@@ -15,11 +17,6 @@ namespace {
 
 // A wait that begins after the cancellation is not interrupted. So check before each one, or the
 // agent would end late.
-boost::asio::awaitable<bool> is_cancelled() {
-  const auto state = co_await boost::asio::this_coro::cancellation_state;
-  co_return state.cancelled() != boost::asio::cancellation_type::none;
-}
-
 }  // namespace
 
 bool has_host_name(const std::string& url) {

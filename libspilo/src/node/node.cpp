@@ -72,6 +72,7 @@ void Node::Impl::use_peer_options() {
 // If the cluster's configuration is known, use it instead of the one in this node's file. Then
 // the first session with the store has the cluster's ttl.
 void Node::Impl::know_cluster(ha::Identity& identity) const {
+  identity.can_upgrade = true;
   identity.new_to_stores = !last_known;
   // A configuration that has appeared since the start may be another site's.
   if (!last_known) return;
@@ -132,6 +133,8 @@ awaitable<int> Node::Impl::work() {
   const bool may_go_on = co_await lock_data_dir();
   if (!may_go_on) co_return 1;
   if (alone) earlier_guard.emplace(executor, node::guard_options(config), logger);
+  prepare_upgrades();
+  co_await choose_programs(std::nullopt);
   auto view = co_await wait_for_name();
   if (stand_in) stand_in->end();
   background->cancel_all();  // do not wait for a server that is starting
@@ -145,18 +148,43 @@ awaitable<int> Node::Impl::work() {
   // more. By now the lease of that server has expired. End that server during a pause, too, as a
   // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
   postgres->end_moved_server();
+  if (!view->upgrade.is_null()) co_await choose_programs(view);
   const bool supported = co_await check_programs(view->config);
   if (!supported) co_return 1;
   // The supervisor can't end a second primary while open_rest() blocks.
   if (rest_may_block() && view->leader && view->leader->holder != config.identity.node)
     co_await end_second_primary(*view);
+  int status = upgrade::yields;
+  if (!node::upgrade_holds_node(*view, upgrades->space())) status = co_await supervise(*view);
+  while (status == upgrade::yields) {
+    if (supervisor) view = board.get()->cluster;
+    if (!announce()) co_return 1;
+    view = co_await yield_to_upgrade(std::move(*view));
+    status = 0;
+    if (view) status = co_await supervise(*view);
+  }
+  co_return status;
+}
+
+// Opens the node to other programs. False if that is impossible; the log gives the reason.
+bool Node::Impl::announce() {
+  if (announced) return true;
+  if (!open_rest()) return false;
+  announced = true;
+  start_registry();
+  if (ready) ready();
+  return true;
+}
+
+// Runs a supervisor. Returns the exit status of the agent, or upgrade::yields.
+awaitable<int> Node::Impl::supervise(ClusterView view) {
   // An incomplete restore has the backup's configuration, which must not replace `bootstrap.dcs`.
-  if (!view->config) postgres->set_aside_interrupted_creation();
-  if (!view->config && !view->term.has_grant()) prefer_planned_standby();
+  if (!view.config) postgres->set_aside_interrupted_creation();
+  if (!view.config && !view.term.has_grant()) prefer_planned_standby();
   // Remember the cluster's configuration. If the store loses it, or does not answer later, this
   // node uses it instead of the initial one (`bootstrap.dcs`).
-  if (view->config) {
-    last_known = view->config->document;
+  if (view.config) {
+    last_known = view.config->document;
   } else if (const auto last = postgres->last_config()) {
     last_known = last->document;
     // The store has no configuration, so start PostgreSQL with the same parameters as before.
@@ -168,23 +196,23 @@ awaitable<int> Node::Impl::work() {
   make_supervisor();
   // Give the supervisor this view before any other. If a later view shows a grant of the lock to
   // our name that this agent did not request, another node uses our name.
-  supervisor->post(ha::ClusterRead{*view});
+  supervisor->post(ha::ClusterRead{view});
   if (stand_in)
     for (auto& heard : stand_in->heard()) supervisor->post(std::move(heard));
-  if (!open_rest()) {
-    co_await fence_without_supervisor(std::move(*view));
+  if (!announce()) {
+    co_await fence_without_supervisor(std::move(view));
     co_return 1;
   }
-  start_registry();
-  if (ready) ready();
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
+  upgrade_calls->start(node::attend_upgrades(*upgrades));
   if (guard && earlier_guard) guard->inherit(earlier_guard->duty());
   earlier_guard.reset();
   const auto status = co_await supervisor->run();
   background->cancel(addresses);
   background->cancel(certificates);
+  co_await end_upgrade_calls();
   co_return status.has_value() ? *status : 1;
 }
 
@@ -231,7 +259,7 @@ void Node::Impl::apply(config::Config next) {
   config = std::move(next);
   // Some parts of the node do not exist before the store has answered for the first time, so
   // check each of them.
-  if (postgres) postgres->reconfigure(config.postgresql);
+  if (postgres) postgres->reconfigure(pg_options());
   if (peers) use_peer_options();
   if (status_page) status_page->reconfigure(node::peer_options(config).http);
   if (api) api->reload(node::access_options(config.restapi));
@@ -242,9 +270,11 @@ void Node::Impl::apply(config::Config next) {
 }
 
 awaitable<void> Node::Impl::reload_postgres() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  if (!other_programs.empty()) co_await choose_programs(board.get()->cluster);
   ha::OperatorRequest request;
   request.kind = ha::OperatorRequest::Kind::reload;
-  const auto answer = co_await supervisor->ask(std::move(request));
+  const auto answer = co_await ask(std::move(request));
   if (answer.has_error())
     logger.warning("reload: {}", answer.error().text());
   else if (answer->first >= 300)
@@ -261,6 +291,7 @@ Node::Node(boost::asio::any_io_executor executor,
 Node::~Node() {
   impl_->background->abandon();
   impl_->page_calls->abandon();
+  impl_->upgrade_calls->abandon();
 }
 
 Async<int> Node::run() {
@@ -273,6 +304,8 @@ Async<int> Node::run() {
   impl->status_page.reset();
   impl->api.reset();
   impl->supervisor.reset();
+  impl->former_supervisors.clear();
+  impl->upgrades.reset();
   impl->stand_in.reset();
   impl->operations.reset();
   impl->peers.reset();

@@ -52,7 +52,7 @@ awaitable<bool> Node::Impl::check_programs(std::optional<DynamicConfig> dynamic)
   if (!dynamic) dynamic = saved_config();
   if (!dynamic)
     if (const auto first = parse_dynamic_config(config.identity.bootstrap_dcs)) dynamic = *first;
-  const auto options = dynamic ? pg::with_dynamic(config.postgresql, *dynamic) : config.postgresql;
+  const auto options = dynamic ? pg::with_dynamic(pg_options(), *dynamic) : pg_options();
   for (const auto& problem : config::program_problems(options, own_search_path()))
     logger.error("{}{}{}", problem.path, problem.path.empty() ? "" : ": ", problem.message);
   // A running server needs its agent. The observations report an unsupported version then.

@@ -10,6 +10,7 @@
 #include <map>
 #include <utility>
 
+#include "../model/upgrade.hpp"
 #include "fencing.hpp"
 #include "node_log.hpp"
 #include "peer_effects.hpp"
@@ -137,7 +138,8 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   }
 
   void perform(const ha::Exit& e) {
-    logger.log(e.status == 0 ? LogLevel::info : LogLevel::critical, "exit {}: {}", e.status, e.why);
+    const auto level = e.status == 0 ? LogLevel::info : LogLevel::critical;
+    if (e.status != upgrade::yields) logger.log(level, "exit {}: {}", e.status, e.why);
     finish(e.status, e.end_session);
   }
 

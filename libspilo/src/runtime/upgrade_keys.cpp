@@ -90,6 +90,10 @@ Result<void> may_abort(const Record& record, const ClusterView& view) {
                  fmt::format("PostgreSQL {} has accepted writes, so only a backup leads back to {}",
                              record.to,
                              record.from));
+  if (record.phase() == Phase::start && record.members.size() == 1)
+    return Error(errc::conflict,
+                 fmt::format("only {} has the data, and it may have started the new primary",
+                             record.leader.str()));
   if (record.phase() == Phase::start && view.leader)
     return Error(errc::conflict,
                  fmt::format("{} may be starting the new primary. If that node is lost, repeat "

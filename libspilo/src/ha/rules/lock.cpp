@@ -354,9 +354,16 @@ constexpr std::array lock_table = {
               "If another node uses the same name, this node neither leads nor follows.",
               name_taken,
               Outcome::needs_operator},
+    RuleEntry{
+        "upgrade",
+        "For a major upgrade the primary stops, and each agent leaves its data to the upgrade.",
+        upgrade_takes_node},
     RuleEntry{"system-id-mismatch",
               "A data directory of another cluster is left alone, and the agent ends.",
               system_id_mismatch},
+    RuleEntry{"upgrade-returns",
+              "After a major upgrade or its way back, the leader goes on without an election.",
+              upgrade_returns_node},
     RuleEntry{
         "lock-of-before",
         "Only a running primary keeps a lock from before its agent's lease. Any other node needs "

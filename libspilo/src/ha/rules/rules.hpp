@@ -155,4 +155,8 @@ void hand_over(Plan& plan, const NodeName& named);
 bool switchover(Plan& plan);
 bool handover_failed(Plan& plan);
 
+// ---- upgrade.cpp
+bool upgrade_takes_node(Plan& plan);
+bool upgrade_returns_node(Plan& plan);
+
 }  // namespace spilo::ha

@@ -15,6 +15,7 @@
 // commits first wait for it, and then `sync` names it. To remove a standby, `sync` first drops it,
 // and then commits no longer wait for it. So an agent can go on from any state that an earlier
 // agent has left.
+#include "../../model/upgrade.hpp"
 #include "spilo/model/keys.hpp"
 #include "sync/sync.hpp"
 
@@ -141,7 +142,8 @@ bool standbys_return(const Situation& s, const std::vector<Standby>& standbys) {
     const bool there = std::ranges::any_of(
         standbys, [&](const auto& one) { return data::same_name(name, one.member->name.str()); });
     const auto* member = s.cluster->member(name);
-    return !there && member != nullptr && member->state == "running" && member->role != "primary";
+    if (there || member == nullptr || member->role == "primary") return false;
+    return member->state == "running" || member->state == upgrade::member_state;
   });
 }
 

@@ -50,6 +50,19 @@ std::string copy_complete(const guard::DirectoryId& id) {
 // name and this text.
 constexpr std::string_view writing = " is writing the data directory\n";
 
+// Whether this place for a tablespace is inside a data directory. Some users do this, against
+// PostgreSQL's advice. If a new copy used the same place, its tablespace would be removed together
+// with the old data directory.
+bool in_data_directory(const Places& places, const std::string& path) {
+  std::error_code ignored;
+  const auto real = std::filesystem::weakly_canonical(path, ignored).string();
+  const auto ours = std::filesystem::weakly_canonical(places.data_dir(), ignored).string();
+  if (real.starts_with(ours + "/")) return true;
+  for (auto above = parent_of(real); above.size() > 1; above = parent_of(above))
+    if (exists(above + "/global/pg_control")) return true;
+  return false;
+}
+
 }  // namespace
 
 Async<void> NewCopy::clean_leftovers() {
@@ -84,47 +97,33 @@ Async<void> NewCopy::clean_leftovers() {
   co_return removed;
 }
 
-// Whether this place for a tablespace is inside a data directory. Some users do this, against
-// PostgreSQL's advice. If a new copy used the same place, its tablespace would be removed together
-// with the old data directory.
-bool NewCopy::in_data_directory(const std::string& path) const {
-  std::error_code ignored;
-  const auto real = std::filesystem::weakly_canonical(path, ignored).string();
-  const auto ours = std::filesystem::weakly_canonical(places_.data_dir(), ignored).string();
-  if (real.starts_with(ours + "/")) return true;
-  for (auto above = parent_of(real); above.size() > 1; above = parent_of(above))
-    if (exists(above + "/global/pg_control")) return true;
-  return false;
-}
-
 // Returns another place if `path` contains files, because the old files are needed until the new
 // copy streams.
 std::string NewCopy::free_place(const std::string& path) const {
   const auto names = names_in(path);
-  const bool in_use = in_data_directory(path) ||
+  const bool in_use = in_data_directory(places_, path) ||
                       std::ranges::any_of(names, [](const auto& name) { return name[0] != '.'; });
   return in_use ? new_place(path) : path;
 }
 
-std::string NewCopy::new_place(const std::string& path) const {
-  const auto stamp =
-      std::chrono::duration_cast<std::chrono::seconds>(clock_.wall_now().time_since_epoch());
+std::string unused_place(const Places& places, const std::string& path, WallTime now) {
+  const auto stamp = std::chrono::duration_cast<std::chrono::seconds>(now.time_since_epoch());
   auto configured = own_place(path) ? path.substr(0, path.rfind(place_suffix)) : path;
-  if (in_data_directory(path)) {
+  if (in_data_directory(places, path)) {
     // Use the disk of the data directory. In a container, only this volume might outlive the
     // container.
     auto name = configured.substr(configured.find_last_of('/') + 1);
-    if (const auto prefix = places_.beside().substr(places_.beside().find_last_of('/') + 1) + ".";
+    if (const auto prefix = places.beside().substr(places.beside().find_last_of('/') + 1) + ".";
         name.starts_with(prefix))
       name.erase(0, prefix.size());
-    configured = places_.beside() + "." + name;
+    configured = places.beside() + "." + name;
   } else if (is_mount_point(configured) || !is_writable(parent_of(configured))) {
     // A place beside a mount point is on another disk. The parent directory often belongs to root.
     configured += place_below;
   }
   // Two nodes on one host might start a copy in the same second. So the name of the new place also
   // depends on the data directory.
-  const auto node = std::hash<std::string>()(places_.data_dir()) % 1'000'000;
+  const auto node = std::hash<std::string>()(places.data_dir()) % 1'000'000;
   auto out = fmt::format("{}{}{}.{}", configured, place_suffix, stamp.count(), node);
   while (exists(out)) out += '0';
   return out;

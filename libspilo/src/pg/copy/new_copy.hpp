@@ -17,6 +17,9 @@ namespace spilo::pg {
 // The upper half of a system identifier is the second in which initdb ran.
 bool initdb_ran_before(const SystemId& cluster, WallTime time);
 
+// Returns an unused name for a tablespace or pg_wal beside or below `path`, on the same volume.
+std::string unused_place(const Places& places, const std::string& path, WallTime now);
+
 class NewCopy {
  public:
   NewCopy(
@@ -32,8 +35,9 @@ class NewCopy {
   // Returns `path`, a place for a tablespace or pg_wal outside of the data directory, if it is
   // free. Otherwise returns a new place beside it or below it.
   std::string free_place(const std::string& path) const;
-  // Returns an unused name beside or below `path`, on the same volume.
-  std::string new_place(const std::string& path) const;
+  std::string new_place(const std::string& path) const {
+    return unused_place(places_, path, clock_.wall_now());
+  }
   // Returns a free place on the volume to which the old data's pg_wal leads. Empty: there is none.
   std::string place_for_wal() const;
   // Marks new_dir as an incomplete copy that this agent makes. `made_for_it`: directories outside
@@ -90,7 +94,6 @@ class NewCopy {
   void finish_removal();
 
  private:
-  bool in_data_directory(const std::string& path) const;
   std::string give_up_interrupted();
   Async<void> remove_one_replaced(std::string path);
 

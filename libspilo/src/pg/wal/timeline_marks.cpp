@@ -19,9 +19,6 @@ using namespace std::chrono_literals;
 
 namespace {
 
-// The text of a mark. It must name a parent timeline: if one history file names none, Barman
-// refuses every restore.
-constexpr std::string_view mark_text = "1\t0/1\ttaken: spilo\n";
 constexpr Duration archive_patience = 180s;  // PostgreSQL tries again every minute
 
 struct WalFile {
@@ -50,7 +47,7 @@ std::vector<WalFile> list_wal(const std::string& directory) {
 bool is_mark(const WalFile& file) {
   if (!file.history) return false;
   const auto text = read_file(file.path);
-  return text.has_value() && *text == mark_text;
+  return text.has_value() && *text == timeline_mark_text;
 }
 
 // True for a history file that is empty or has only comments. PostgreSQL deals with all other
@@ -119,7 +116,7 @@ Result<std::vector<NewFile>> TimelineMarks::marks_below(TimelineId first_free) c
   std::vector<NewFile> out;
   for (auto number = own + 1; number < to_int(first_free); ++number) {
     auto path = fmt::format("{}/{:08X}.history", directory, number);
-    if (!exists(path)) out.push_back({std::move(path), std::string(mark_text), 0600});
+    if (!exists(path)) out.push_back({std::move(path), std::string(timeline_mark_text), 0600});
   }
   return out;
 }

@@ -26,6 +26,10 @@
 
 namespace spilo::pg {
 
+// The text of a mark. It must name a parent timeline: if one history file names none, Barman
+// refuses every restore.
+inline constexpr std::string_view timeline_mark_text = "1\t0/1\ttaken: spilo\n";
+
 class TimelineMarks {
  public:
   TimelineMarks(const Places& places,

@@ -1,0 +1,19 @@
+// Encrypts and authenticates messages with a shared secret (AES-256-GCM).
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "spilo/core/error.hpp"
+
+namespace spilo::net {
+
+// Returns a random secret as text.
+Result<std::string> new_secret();
+// `number` must differ for all messages with one secret.
+Result<std::string> seal(std::string_view secret, std::uint64_t number, std::string_view message);
+//   protocol   the message has another secret or number, or was changed
+Result<std::string> unseal(std::string_view secret, std::uint64_t number, std::string_view sealed);
+
+}  // namespace spilo::net

@@ -1,0 +1,103 @@
+// What the parts of a node's work on a major upgrade share. They learn the state of the cluster from
+// the status board, which the supervisor or the Interlude keeps up to date.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "../is_cancelled.hpp"
+#include "pg/upgrade/work.hpp"
+#include "runtime/upgrade_keys.hpp"
+#include "spilo/config/config.hpp"
+#include "spilo/ports/postgres.hpp"
+#include "spilo/runtime/status_board.hpp"
+#include "spilo/runtime/with_deadline.hpp"
+
+namespace spilo::node {
+
+class UpgradeContext {
+ public:
+  struct Host {
+    std::function<pg::PgOptions()> options;  // with the programs that fit the data
+    std::function<Postgres&()> postgres;
+    std::function<std::string()> home;  // NodeView::home
+    // Call this after the data were exchanged. Then postgres() is another object.
+    std::function<boost::asio::awaitable<void>()> use_other_data;
+  };
+  using Condition = std::function<bool()>;
+
+  UpgradeContext(boost::asio::any_io_executor ex,
+                 ClusterStore& keys,
+                 StatusBoard& status,
+                 const config::Config& file,
+                 Host node,
+                 Logger log)
+      : executor(std::move(ex)),
+        store(keys),
+        clock(keys.clock()),
+        board(status),
+        config(file),
+        host(std::move(node)),
+        logger(std::move(log)) {}
+
+  const NodeName& me() const noexcept { return config.identity.node; }
+  // These refer to the present status of the board, so do not keep them across a co_await.
+  const ClusterView& view() const;
+  const upgrade::Record& record();
+  pg::Workspace space() const { return {config.postgresql, clock.wall_now()}; }
+  pg::UpgradeWork work();
+
+  // Waits until the board shows a state for which `holds` is true. False: the wait was cancelled.
+  boost::asio::awaitable<bool> until(Condition holds);
+  // Like until(), but gives up at `limit`. Fails with timed_out or cancelled.
+  Async<void> until(Condition holds, TimePoint limit);
+  // Runs `step`, and cancels it when `ends` becomes true.
+  template <class T>
+  Async<T> unless(Condition ends, Async<T> step) {
+    return with_limit(until(std::move(ends)), std::move(step), "the upgrade has moved on");
+  }
+  // Whether the store has left the phase of `seen`, or the run has been abandoned.
+  Condition has_left(const upgrade::Record& seen);
+  // Changes the record if it is still in the phase of `seen`. If the leader has lost the lock, calls
+  // the run off instead. Tries until the store has answered and the board shows the result.
+  boost::asio::awaitable<void> amend(upgrade::Record seen, upgrade::Change change);
+  boost::asio::awaitable<void> advance(upgrade::Record seen, upgrade::Phase next);
+  boost::asio::awaitable<void> call_off(upgrade::Record seen, std::string reason);
+  // Calls the run off if the store confirms that it is abandoned.
+  boost::asio::awaitable<void> give_up(upgrade::Record seen);
+
+  boost::asio::any_io_executor executor;
+  ClusterStore& store;
+  Clock& clock;
+  StatusBoard& board;
+  const config::Config& config;
+  Host host;
+  Logger logger;
+
+ private:
+  upgrade::Record record_;
+  dcs::Version parsed_;
+};
+
+// ---- attendance.cpp
+// Does the steps of an upgrade for which PostgreSQL runs under its supervisor: the checks, the end of
+// the outage, the aftercare, and the removal of old files. Runs until it is cancelled.
+boost::asio::awaitable<void> attend_upgrades(UpgradeContext& context);
+
+// ---- outage.cpp
+// Whether the supervisor must not start on the present data.
+bool upgrade_holds_node(const ClusterView& view, const pg::Workspace& space);
+// Does the steps for which no supervisor may run. Returns when the data directory has the data that
+// the store names, or none. `say` shows why the node waits for something other than the next phase.
+// `last_words`: the supervisor's last sentence. Empty: this agent has had no supervisor yet.
+Async<void> pass_outage(UpgradeContext& context,
+                        std::function<void(std::string)> say,
+                        std::string last_words);
+
+// ---- replica.cpp
+// Stops this replica at the old primary's last checkpoint, builds the new cluster in its workspace,
+// and reports the result.
+Async<void> link_replica(UpgradeContext& context);
+Async<void> stop_server(UpgradeContext& context);
+
+}  // namespace spilo::node

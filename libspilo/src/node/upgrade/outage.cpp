@@ -1,0 +1,267 @@
+// The steps of a major upgrade for which no supervisor runs. Each step begins with what the store and
+// the workspace show, so a restarted agent goes on where the last one has ended.
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <boost/asio/this_coro.hpp>
+
+#include "context.hpp"
+#include "pg/base/files.hpp"
+#include "pg/base/long_disk_work.hpp"
+#include "spilo/guard/end_server.hpp"
+#include "spilo/pg/control_file.hpp"
+
+namespace spilo::node {
+
+using namespace std::chrono_literals;
+using boost::asio::awaitable;
+using upgrade::Phase;
+
+namespace {
+
+using Linking = upgrade::Report::Data;
+using Move = pg::Workspace::Move;
+
+SystemId id_of_data(const std::string& directory) {
+  const auto control = pg::read_control_file(directory);
+  return control.has_value() ? control->system_id : SystemId();
+}
+
+std::ptrdiff_t replicas_with(const upgrade::Record& record, Linking data) {
+  return std::ranges::count_if(record.members, [&](const auto& member) {
+    return member.first != record.leader && member.second.data == data;
+  });
+}
+
+bool awaits_replica(const upgrade::Record& record, const ClusterView& view) {
+  return std::ranges::any_of(record.members, [&](const auto& member) {
+    return member.first != record.leader && member.second.data == Linking::pending &&
+           view.member(member.first) != nullptr;
+  });
+}
+
+// The cluster never has only one copy of the new data, unless it had only one of the old data.
+Result<void> change_version(upgrade::Record& record, const ClusterView&) {
+  if (record.members.size() == 1 || replicas_with(record, Linking::linked) > 0)
+    enter(record, Phase::start);
+  else
+    call_off(record, "no replica has linked its data to the new version");
+  return {};
+}
+
+class Outage {
+ public:
+  Outage(UpgradeContext& context, std::function<void(std::string)> say, std::string last_words)
+      : context_(context),
+        say_(std::move(say)),
+        last_words_(std::move(last_words)),
+        space_(context.space()) {}
+
+  Async<void> pass() {
+    for (bool ended = false; !ended;) {
+      const bool cancelled = co_await is_cancelled();
+      if (cancelled) co_return Error(errc::cancelled);
+      const auto record = context_.record();
+      const auto phase = record.phase();
+      const bool leads = record.leader == context_.me();
+      if (is_abandoned(record, context_.view()))
+        co_await context_.give_up(record);
+      else if (leads && phase == Phase::stop)
+        co_await convert(record);
+      else if (leads && phase == Phase::convert)
+        co_await context_.call_off(record, "the leader's agent was restarted during pg_upgrade");
+      else if (leads && phase == Phase::link)
+        co_await wait_for_replicas(record);
+      else if (leads && phase == Phase::start)
+        ended = co_await start_primary(record);
+      else if (record.holds_replicas())
+        co_await follow(record);
+      else
+        ended = co_await settle(record);
+    }
+    co_return Result<void>{};
+  }
+
+ private:
+  // ---- the leader -------------------------------------------------------------------------------
+  awaitable<void> convert(upgrade::Record record) {
+    const auto old = pg::read_control_file(space_.data());
+    TimelineId timeline{};
+    const upgrade::Change begin = [&](upgrade::Record& run, const ClusterView& view) {
+      if (old.has_error() || !old->shut_down()) {
+        call_off(run, "the primary has not stopped in order");
+      } else if (view.config && view.config->pause) {
+        call_off(run, "the cluster was paused");
+      } else {
+        run.grant = view.term.number;
+        run.old_id = old->system_id;
+        run.old_checkpoint = {old->timeline, old->checkpoint};
+        timeline = TimelineId{to_int(std::max(old->timeline, view.term.reserved)) + 1};
+        enter(run, Phase::convert);
+      }
+      return Result<void>{};
+    };
+    co_await context_.amend(record, begin);
+    const auto work = context_.work();
+    if (work.record.id != record.id || work.record.phase() != Phase::convert) co_return;
+    const auto left = context_.has_left(work.record);
+    const auto made = co_await context_.unless(left, pg::convert(work, timeline));
+    const upgrade::Change end = [&](upgrade::Record& run, const ClusterView&) {
+      if (made.has_error()) {
+        call_off(run, made.error().detail());
+        return Result<void>{};
+      }
+      run.new_id = made->id;
+      run.new_checkpoint = made->checkpoint;
+      run.secret = made->secret;
+      run.parts = made->parts;
+      enter(run, Phase::link);
+      return Result<void>{};
+    };
+    co_await amend_phase(work.record, end);
+  }
+
+  // Replicas also write the record, so amend() can return before the board shows the next phase.
+  awaitable<void> amend_phase(upgrade::Record record, upgrade::Change change) {
+    co_await context_.amend(record, std::move(change));
+    co_await context_.until(context_.has_left(record));
+  }
+
+  // A slower replica can still link its data while the new primary runs.
+  awaitable<void> wait_for_replicas(upgrade::Record record) {
+    auto& clock = context_.clock;
+    const auto began = clock.now();
+    const UpgradeContext::Condition all = [this, left = context_.has_left(record)] {
+      return left() || !awaits_replica(context_.record(), context_.view());
+    };
+    const UpgradeContext::Condition one = [this, all] {
+      return all() || replicas_with(context_.record(), Linking::linked) > 0;
+    };
+    const auto converting = record.steps.back().began - record.steps.end()[-2].began;
+    const auto first = co_await context_.until(one, began + 1min + 2 * converting);
+    if (first.has_value()) (void)co_await context_.until(all, clock.now() + 1s);
+    if (id_of_data(space_.fresh()) == record.new_id)
+      co_await amend_phase(record, change_version);
+    else
+      co_await context_.call_off(record, "the leader has lost the new cluster's files");
+  }
+
+  // Whether the new version's server may have changed its files, which are the old version's, too.
+  bool has_run(const upgrade::Record& record) const {
+    const auto control = pg::read_control_file(space_.data());
+    if (control.has_error() || control->system_id != record.new_id) return false;
+    return !control->shut_down() || control->checkpoint != record.new_checkpoint.lsn ||
+           guard::server_processes_exist(space_.data().c_str());
+  }
+
+  // True: the supervisor is to start the new primary.
+  awaitable<bool> start_primary(upgrade::Record record) {
+    if (has_run(record)) {
+      co_await context_.advance(record, Phase::finish);
+      co_return false;
+    }
+    auto problem = last_words_;
+    if (problem.empty()) problem = "the leader's agent was restarted before the new primary ran";
+    if (context_.view().term.number == record.grant) {
+      const auto moved = co_await exchange_data(Move::to_new);
+      if (moved.has_value() && id_of_data(space_.data()) == record.new_id) co_return true;
+      if (moved.has_error()) problem = moved.error().detail();
+    }
+    co_await context_.call_off(record, problem);
+    co_return false;
+  }
+
+  // ---- a replica --------------------------------------------------------------------------------
+  bool may_link(const upgrade::Record& record) const {
+    const auto mine = record.members.find(context_.me());
+    return record.runs() && mine != record.members.end() && mine->second.data == Linking::pending &&
+           id_of_data(space_.data()) == record.old_id;
+  }
+
+  awaitable<void> follow(upgrade::Record record) {
+    if (may_link(record))
+      (void)co_await link_replica(context_);
+    else
+      co_await context_.until(context_.has_left(record));
+  }
+
+  // ---- each node, once the store shows which version the cluster keeps ----------------------------
+  // False: the node must try again.
+  awaitable<bool> settle(upgrade::Record record) {
+    auto done = space_.recover();
+    if (done.has_value() && record.disowns(id_of_data(space_.data()))) {
+      if (may_link(record)) {
+        (void)co_await link_replica(context_);
+        co_return false;
+      }
+      done = co_await replace_data(record);
+    }
+    if (done.has_value()) co_return true;
+    if (done.error().is(errc::cancelled)) co_return false;
+    say_("this node can't change its version: " + done.error().text());
+    co_await sleep_until(context_.clock, context_.clock.now() + 5s);
+    co_return false;
+  }
+
+  Async<void> replace_data(upgrade::Record record) {
+    const bool ours = space_.belongs_to(record.id);
+    const bool goes_back = !record.replaced(id_of_data(space_.data()));
+    if (ours && goes_back && !has_run(record)) co_return co_await exchange_data(Move::to_old);
+    auto done = co_await stop_server(context_);
+    if (done.has_error()) co_return done;
+    if (ours && !goes_back && pg::exists(space_.path("linked"))) {
+      done = co_await exchange_data(Move::to_new);
+      if (done.has_error()) co_return done;
+      // Until its first start, the control file is a primary's. An election would exclude such data.
+      ha::Task start;
+      start.kind = ha::TaskKind::start;
+      const auto started = co_await context_.host.postgres().perform(start);
+      if (started.has_error()) context_.logger.error("{}", started.error().text());
+      co_return Result<void>{};
+    }
+    // These may be the last usable data, so they stay until a leader can replace them.
+    say_("the cluster has changed its version without this node, which waits for a leader to copy");
+    const UpgradeContext::Condition led = [this] {
+      const auto& view = context_.view();
+      const auto* leader = view.leader ? view.member(view.leader->holder) : nullptr;
+      return leader != nullptr && leader->name != context_.me() && leader->role == "primary";
+    };
+    if (!co_await context_.until(led)) co_return Error(errc::cancelled);
+    if (!pg::exists(space_.path("run"))) done = space_.create(record.id);
+    if (done.has_value()) done = co_await exchange_data(Move::aside);
+    co_return done;
+  }
+
+  Async<void> exchange_data(Move where) {
+    const pg::LongDiskWork move = [space = space_, where](const auto&) {
+      return space.move(where);
+    };
+    const auto done = co_await pg::run_disk_work(context_.clock, move, TimePoint::max());
+    if (done.has_value()) co_await context_.host.use_other_data();
+    co_return done;
+  }
+
+  UpgradeContext& context_;
+  std::function<void(std::string)> say_;
+  const std::string last_words_;
+  const pg::Workspace space_;
+};
+
+}  // namespace
+
+bool upgrade_holds_node(const ClusterView& view, const pg::Workspace& space) {
+  if (view.upgrade.is_null()) return false;
+  const auto record = upgrade::parse_record(view.upgrade);
+  return record.holds_replicas() || record.disowns(id_of_data(space.data()));
+}
+
+Async<void> pass_outage(UpgradeContext& context,
+                        std::function<void(std::string)> say,
+                        std::string last_words) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  Outage outage(context, std::move(say), std::move(last_words));
+  co_return co_await outage.pass();
+}
+
+}  // namespace spilo::node

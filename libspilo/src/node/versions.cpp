@@ -1,0 +1,104 @@
+// How a node changes its major version of PostgreSQL: the programs that fit its data, and the time
+// without a supervisor.
+#include "pg/upgrade/versions.hpp"
+#include "impl.hpp"
+#include "pg/base/warn_of.hpp"
+#include "pg/settings/settings.hpp"
+#include "spilo/guard/end_server.hpp"
+#include "upgrade/interlude.hpp"
+
+namespace spilo {
+
+using namespace std::chrono_literals;
+using boost::asio::awaitable;
+
+pg::PgOptions Node::Impl::pg_options() const {
+  auto options = config.postgresql;
+  if (other_programs.empty()) return options;
+  options.bin_dir = other_programs;
+  options.local_document.set("bin_dir", other_programs);  // overrides the cluster's configuration
+  return options;
+}
+
+// After an upgrade, bin_dir may still name the old version. A node without data needs the cluster's
+// version. If no programs fit, the observations report that.
+awaitable<void> Node::Impl::choose_programs(std::optional<ClusterView> view) {
+  int major = pg::major_of_data(config.postgresql.data_dir);
+  if (major == 0 && view) major = upgrade::parse_record(view->upgrade).major;
+  if (major == 0) co_return;
+  const auto dynamic = view && view->config ? view->config : saved_config();
+  const auto options = dynamic ? pg::with_dynamic(config.postgresql, *dynamic) : config.postgresql;
+  const auto found = co_await pg::find_programs(options, major, clock);
+  if (found.has_error()) co_return;
+  const auto chosen = *found == options.bin_dir ? std::string() : *found;
+  if (std::exchange(other_programs, chosen) == chosen) co_return;
+  logger.info(
+      "using the programs of PostgreSQL {} in {}", major, chosen.empty() ? "bin_dir" : chosen);
+  postgres->reconfigure(pg_options());
+}
+
+void Node::Impl::prepare_upgrades() {
+  pg::warn_of(logger, pg::Workspace(config.postgresql, clock.wall_now()).recover());
+  node::UpgradeContext::Host host;
+  host.options = [this] { return pg_options(); };
+  host.postgres = [this]() -> Postgres& { return *postgres; };
+  host.home = [this] { return postgres->home(); };
+  host.use_other_data = [this] { return use_other_data(); };
+  upgrades = std::make_unique<node::UpgradeContext>(
+      executor, *cluster_store, board, config, std::move(host), logger);
+}
+
+// A controller has learned much about its data and their programs, so other data get a new one.
+awaitable<void> Node::Impl::use_other_data() {
+  postgres = std::make_unique<pg::PgController>(executor, clock, pg_options(), logger);
+  const auto view = upgrades->view();
+  co_await choose_programs(view);
+  if (view.config) postgres->configure(*view.config);
+}
+
+awaitable<bool> Node::Impl::wait_for_stop() {
+  while (!stop_asked)
+    if (!co_await stop_signal.wait()) break;
+  co_return stop_asked;
+}
+
+// Returns the last read of the store, or nothing if the agent is to end.
+awaitable<std::optional<ClusterView>> Node::Impl::yield_to_upgrade(ClusterView view) {
+  std::string last_words;
+  if (supervisor) {
+    last_words = board.get()->summary;
+    // Requests of the REST interface may still wait in it.
+    former_supervisors.push_back(std::move(supervisor));
+    (void)co_await postgres->remembered(clock.now() + 5s);
+    // It has yielded without a primary. The guard would end the servers of pg_upgrade.
+    if (guard) guard->watch_server(0);
+    if (guard) pg::warn_of(logger, guard->stand_down());
+    watchdog->disable();
+  }
+  if (view.config) postgres->configure(*view.config);
+  node::Interlude interlude(*upgrades, std::move(view));
+  in_upgrade = true;
+  upgrade_calls->start(interlude.keep_session());
+  upgrade_calls->start(interlude.keep_view());
+  upgrade_calls->start(interlude.keep_member_key());
+  std::function<void(std::string)> say = [&](std::string text) { interlude.say(std::move(text)); };
+  const auto passed =
+      co_await with_limit(wait_for_stop(), node::pass_outage(*upgrades, say, last_words));
+  cancelled = passed.has_error() && !stop_asked;
+  co_await end_upgrade_calls();
+  in_upgrade = false;
+  if (passed.has_value()) co_return upgrades->view();
+  pg::warn_of(logger, upgrades->space().recover());
+  if (!stop_asked) co_return std::nullopt;
+  // Without this node's lock, the replicas take the old version back at once.
+  pg::warn_of(logger, co_await node::stop_server(*upgrades));
+  pg::warn_of(logger, co_await store->end_session(clock.now() + 2s));
+  co_return std::nullopt;
+}
+
+awaitable<void> Node::Impl::end_upgrade_calls() {
+  upgrade_calls->cancel_all();
+  while (!upgrade_calls->idle()) co_await background_done.wait();
+}
+
+}  // namespace spilo

@@ -1,0 +1,60 @@
+// The new version's cluster in the workspace, and its server. The server has the node's real
+// parameters, but only the agent can reach it, and it starts no work of its own.
+#pragma once
+
+#include <sys/types.h>
+
+#include <string>
+#include <vector>
+
+#include "spilo/pg/command.hpp"
+#include "upgrade/sessions.hpp"
+#include "upgrade/work.hpp"
+
+namespace spilo::pg {
+
+// Settings with which a server changes no table by itself, and no commit waits.
+const std::vector<std::pair<std::string, std::string>>& quiet_settings();
+
+class NewServer {
+ public:
+  enum class Access {
+    real_rules,  // the real pg_hba.conf, only to see whether the server accepts it
+    agent,
+    upgrade,  // like `agent`, in PostgreSQL's mode for binary upgrades
+  };
+  static constexpr int port = 50432;  // only a part of the socket's name
+
+  // `programs`: the directory of the new version.
+  NewServer(const UpgradeWork& work, std::string programs);
+  ~NewServer();  // kills the server
+  NewServer(const NewServer&) = delete;
+  NewServer& operator=(const NewServer&) = delete;
+
+  // A program of the new version. Workspace::recover() can end it.
+  Command program(const std::string& name) const;
+  // pg_upgrade from the data directory to this cluster. Call configure() before it runs.
+  Command pg_upgrade() const;
+  // Runs a program to its end. If it fails, the error has its last words.
+  Async<Outcome> run(Command command) const;
+  // Like run(), but the error has the findings that pg_upgrade has written to files.
+  Async<Outcome> run_pg_upgrade(Command command) const;
+
+  // Creates an empty cluster with the superuser, encoding, locale and checksums of `old`.
+  Async<void> create(Sessions old);
+  Result<void> configure(Access access);
+  Async<void> start(Access access);
+  Async<void> stop();
+  Sessions sessions() const;
+  std::string hba_file() const { return work_.space.path("pg_hba.conf"); }
+
+ private:
+  std::string superuser() const;
+
+  const UpgradeWork& work_;
+  PgOptions options_;  // with the new programs
+  std::string sockets_;
+  pid_t pid_ = 0;
+};
+
+}  // namespace spilo::pg

@@ -1,0 +1,29 @@
+// What a replica needs of the leader's new cluster: the files that pg_upgrade has written, and the
+// new name of each table and index. The replica links its own files to these names. So it does what
+// `rsync --hard-links` does in PostgreSQL's manual, and the users' data do not cross the network.
+//
+// The offer consists of numbered parts. They are encrypted, because the catalogs contain passwords.
+// These functions wait for the disk, so call them on another thread.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <string>
+
+#include "workspace.hpp"
+
+namespace spilo::pg {
+
+// Writes the parts into the leader's workspace, and returns their number.
+Result<std::uint64_t> write_offer(const Workspace& space,
+                                  const std::string& secret,
+                                  const std::atomic<bool>& called_off);
+
+// Adds one part to the new cluster in a replica's workspace. Call it for each part in order, after
+// the old server has stopped at the leader's last checkpoint.
+Result<void> take_part(const Workspace& space,
+                       const std::string& secret,
+                       std::uint64_t number,
+                       const std::string& sealed);
+
+}  // namespace spilo::pg

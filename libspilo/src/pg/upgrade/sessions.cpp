@@ -1,0 +1,57 @@
+#include "upgrade/sessions.hpp"
+
+#include <fmt/format.h>
+
+#include "base/conninfo.hpp"
+#include "server/postmaster.hpp"
+#include "settings/settings.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+Sessions::Sessions(Clock& clock, const PgOptions& options) : clock_(clock) {
+  const auto file = read_postmaster_file(options.data_dir).value_or(PostmasterFile{});
+  const bool by_socket = options.use_unix_socket && file.socket_dir.starts_with('/');
+  server_.set("host", by_socket ? file.socket_dir : local_address(options.listen));
+  server_.set("port", std::to_string(file.port != 0 ? file.port : options.port));
+  if (!options.database.empty()) server_.set("dbname", options.database);
+  add_account(server_, options.superuser);
+}
+
+Async<Rows> Sessions::ask(std::string sql, std::string database, std::string settings) const {
+  auto params = server_;
+  if (!database.empty()) params.set("dbname", database);
+  params.set("application_name", "libspilo upgrade");
+  params.set("options",
+             fmt::format("-c statement_timeout=0 -c lock_timeout=10s -c search_path=pg_catalog "
+                         "-c lc_messages=C -c role=none -c synchronous_commit=local "
+                         "-c default_transaction_read_only=off {} {}",
+                         isolation_option,
+                         settings));
+  // Names of databases pass unchanged, whatever their encoding is.
+  params.set("client_encoding", "SQL_ASCII");
+  const auto connection = co_await Connection::open(clock_, params, clock_.now() + 30s);
+  if (connection.has_error()) co_return connection.error();
+  co_return co_await (*connection)->query(std::move(sql), clock_.now() + 24h);
+}
+
+Async<std::vector<std::string>> Sessions::list(std::string sql, std::string database) const {
+  const auto rows = co_await ask(std::move(sql), std::move(database));
+  if (rows.has_error()) co_return rows.error();
+  std::vector<std::string> out;
+  for (std::size_t row = 0; row < rows->all().size(); ++row) out.emplace_back(rows->text(row, 0));
+  co_return out;
+}
+
+Async<std::vector<std::string>> Sessions::databases() const {
+  // The limit -2 marks a database whose removal was interrupted.
+  return list("SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2");
+}
+
+std::string Sessions::conninfo() const {
+  auto pairs = server_.all();
+  std::erase_if(pairs, [](const Assignment& one) { return one.first.ends_with("password"); });
+  return conninfo_text(pairs);
+}
+
+}  // namespace spilo::pg
