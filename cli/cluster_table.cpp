@@ -252,6 +252,8 @@ Table members_table(const json::Value& document,
 
 std::string service_info(const json::Value& document, WallTime now) {
   std::string out;
+  if (const auto upgrade = document.get_string("upgrade"); !upgrade.empty())
+    out += " Now: " + upgrade + "\n";
   if (const auto leads = document.get_string("instead_of_leader"); !leads.empty())
     out += " " + leads + "\n";
   else if (lacks_leader(document) && document.find("store_problem") == nullptr)

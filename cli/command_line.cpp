@@ -256,6 +256,24 @@ void add_handovers(Builder& make) {
   make.timeout(forced, "how long to wait for the outcome (30 s, or more with a long loop_wait)");
 }
 
+void add_upgrade(Builder& make) {
+  auto& v = make.line().verb;
+  auto& sub = make.verb("upgrade",
+                        "Move the cluster to a newer major version of PostgreSQL",
+                        "  spiloctl upgrade --to 18 --check   find problems, without an outage\n"
+                        "  spiloctl upgrade --to 18           or follow the upgrade that runs\n"
+                        "  spiloctl upgrade --abort\n",
+                        upgrade_cluster);
+  make.cluster(sub);
+  auto* to = sub.add_option("--to", v.to, "the new version; install it on each node first")
+                 ->type_name("VERSION");
+  auto* check = sub.add_flag("--check", v.check, "only run the checks, which change nothing");
+  sub.add_flag("--abort", v.abort, "go back to the old version, unless the new one has run")
+      ->excludes(to, check);
+  make.force(sub);
+  make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade goes on");
+}
+
 void add_standby(Builder& make) {
   auto& v = make.line().verb;
   auto& demoted = make.verb(
@@ -427,6 +445,7 @@ std::unique_ptr<CLI::App> make_parser(Line& line, std::unique_ptr<Builder>& buil
   builder = std::make_unique<Builder>(*root, line);
   add_views(*builder);
   add_handovers(*builder);
+  add_upgrade(*builder);
   add_standby(*builder);
   add_actions(*builder);
   add_config(*builder);

@@ -203,12 +203,8 @@ std::string render(const Table& table, Format format) {
 
 std::string phase_line(const control::Decision& decision, WallTime start) {
   const auto since = static_cast<double>((decision.time - start).count()) / 1000.0;
-  const auto phase = control::phase_of(decision.rule);
-  return fmt::format("{:>9.3f} s  {:<12} {:<18} {}",
-                     since,
-                     decision.node,
-                     phase.empty() ? std::string_view(decision.rule) : phase,
-                     decision.sentence);
+  return fmt::format(
+      "{:>9.3f} s  {:<12} {:<18} {}", since, decision.node, decision.phase(), decision.sentence);
 }
 
 }  // namespace spilo::cli

@@ -59,6 +59,10 @@ struct VerbOptions {
   // Options of the command `why`.
   std::string since;
   int lines = 0;
+  // Options of the command `upgrade`.
+  std::string to;
+  bool check = false;
+  bool abort = false;
 };
 
 Exit list(App& app, const VerbOptions& options);
@@ -71,6 +75,7 @@ Exit rules(App& app, const VerbOptions& options);
 
 Exit switchover(App& app, const VerbOptions& options);
 Exit failover(App& app, const VerbOptions& options);
+Exit upgrade_cluster(App& app, const VerbOptions& options);
 
 Exit restart(App& app, const VerbOptions& options);
 Exit reinit(App& app, const VerbOptions& options);

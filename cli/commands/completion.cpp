@@ -26,6 +26,7 @@ _{1}_complete() {{
       COMPREPLY=($(compgen -f -- "$word")); return ;;
     *" -f"|*" -o"|*" --format"|*" --output")
       COMPREPLY=($(compgen -W "pretty topology tsv json yaml" -- "$word")); return ;;
+    "upgrade --to") return ;;
     *" -r"|*" --role")
       COMPREPLY=($(compgen -W "leader primary standby-leader replica standby any" -- "$word"))
       return ;;

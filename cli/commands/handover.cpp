@@ -94,6 +94,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   require_members(cluster, picture.view);
   app.say("Current cluster topology");
   show_members(app, cluster, picture);
+  require_no_upgrade(picture.view);
 
   HandoverRequest request;
   request.switchover = is_switchover;

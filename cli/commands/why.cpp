@@ -127,12 +127,15 @@ Exit why(App& app, const VerbOptions& options) {
     app.print(yaml_text(list));
   else
     print_story(app, story, options.extended);
+  auto of_cluster = overview.outage();
+  if (const auto upgrade = picture.document.get_string("upgrade"); !upgrade.empty())
+    of_cluster.insert(0, "Now: " + upgrade + "\n");
   if (options.format != Format::json && options.format != Format::yaml) {
     for (const auto& decision : present)
       app.say(fmt::format("Now: {}: {}", decision.node, decision.last_sentence));
-    app.print(overview.outage());
+    app.print(of_cluster);
   } else {
-    app.terminal().err(overview.outage());
+    app.terminal().err(of_cluster);
   }
   tell_missing_fence(app, picture.view);
   if (story.empty() && silent.empty()) app.note("No decision is recorded in that time.");

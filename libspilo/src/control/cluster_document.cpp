@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "model/upgrade.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::control {
@@ -87,6 +88,8 @@ json::Value cluster_document(const ClusterView& view, const Scope& scope) {
     if (!view.failover.candidate.empty()) scheduled.set("to", view.failover.candidate.str());
     document.set("scheduled_switchover", std::move(scheduled));
   }
+  if (const auto record = upgrade::parse_record(view.upgrade); record.runs())
+    document.set("upgrade", upgrade::describe(record, view));
   document.set("scope", scope.str());
   return document;
 }

@@ -8,6 +8,7 @@
 #include "control/lost_commits.hpp"
 #include "control/lost_slots.hpp"
 #include "control/member_word.hpp"
+#include "runtime/upgrade_refusals.hpp"
 
 namespace spilo::control {
 
@@ -22,6 +23,11 @@ std::vector<std::string> candidates_of(const ClusterView& view) {
 }
 
 }  // namespace
+
+void require_no_upgrade(const ClusterView& view) {
+  if (const auto why = upgrade::obstacle_of_handover(view); !why.empty())
+    throw Stop(Exit::error, why);
+}
 
 void require_leader(Cluster& cluster, const ClusterView& view) {
   if (!leader_without_lock(cluster, view).empty())

@@ -8,6 +8,9 @@
 
 namespace spilo::control {
 
+// The agents ignore a request while a major upgrade has stopped their servers.
+void require_no_upgrade(const ClusterView& view);
+
 // A switchover needs a leader that holds the lock.
 void require_leader(Cluster& cluster, const ClusterView& view);
 void require_leader_is(const Cluster& cluster, const ClusterView& view, const std::string& name);

@@ -70,6 +70,11 @@ std::string_view phase_of(std::string_view rule) noexcept {
   return {};
 }
 
+std::string_view Decision::phase() const noexcept {
+  const auto name = phase_of(rule);
+  return name.empty() ? rule : name;
+}
+
 std::vector<std::string_view> phase_rules() {
   std::vector<std::string_view> out;
   for (const auto& [rule, phase] : phases) out.push_back(rule);

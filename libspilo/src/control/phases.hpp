@@ -14,6 +14,9 @@ namespace spilo::control {
 
 // One decision of a node, as the answer to GET /why describes it.
 struct Decision {
+  // The name of its phase in a switchover. Otherwise `rule`, as for a phase of an upgrade.
+  std::string_view phase() const noexcept;
+
   std::uint64_t sequence = 0;
   WallTime time{};
   std::string node;

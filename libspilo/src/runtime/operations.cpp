@@ -15,6 +15,7 @@
 #include "spilo/model/civil_time.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
+#include "upgrade_refusals.hpp"
 
 namespace spilo {
 namespace {
@@ -247,6 +248,8 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
   const ClusterView& view = request.view;
   const bool paused = config_of(view).pause;
   std::optional<Outcome> out;
+  if (auto why = upgrade::obstacle_of_handover(view); !why.empty())
+    co_return Outcome(412, std::move(why));
   if (!request.scheduled_text.empty()) {
     if (request.kind == Kind::failover) co_return Outcome(400, "Failover can't be scheduled");
     if (paused) co_return Outcome(400, "Can't schedule switchover in the paused state");

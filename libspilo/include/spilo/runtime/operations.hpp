@@ -90,6 +90,7 @@ class Operations {
                                            NodeName candidate,
                                            std::string scheduled_at,
                                            NodeName led_by);
+  ClusterStore& store() noexcept { return store_; }
   // Reads the cluster from the store.
   Async<ClusterView> look(TimePoint deadline) {
     return store_.load(dcs::Freshness::linearizable, deadline);

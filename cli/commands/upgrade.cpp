@@ -1,0 +1,86 @@
+// The command `upgrade`: moves the cluster to another major version of PostgreSQL.
+#include <fmt/format.h>
+
+#include <charconv>
+
+#include "cli/commands/commands.hpp"
+#include "cli/interrupt.hpp"
+#include "control/major_upgrade.hpp"
+#include "runtime/upgrade_refusals.hpp"
+
+namespace spilo::cli {
+namespace {
+
+constexpr const char* upgrade_goes_on =
+    "\nInterrupted: only this program has ended, and the upgrade or its check goes on.\n"
+    "To follow it, repeat this command without --force. To end it: `spiloctl upgrade --abort`\n";
+
+int target_of(const VerbOptions& options) {
+  if (options.to.empty())
+    throw WrongArguments("--to VERSION or --abort is needed, as in `spiloctl upgrade --to 18`");
+  int major = 0;
+  const char* end = options.to.data() + options.to.size();
+  const auto read = std::from_chars(options.to.data(), end, major);
+  if (read.ec != std::errc() || read.ptr != end)
+    throw WrongArguments(
+        fmt::format("--to {}: give a major version of PostgreSQL, such as 18", options.to));
+  return major;
+}
+
+Exit end_upgrade(App& app, const VerbOptions& options) {
+  Cluster cluster(app, load_settings(app), cluster_word(options));
+  cluster.store();  // throws Stop with --node, which does not show the record
+  auto view = cluster.load().view;
+  const auto record = require_upgrade(cluster, view);
+  const bool may_lose = upgrade::waits_for_operator(record, view);
+  if (may_lose)
+    app.note(fmt::format("Warning: the commits that PostgreSQL {} has accepted on {} will be lost.",
+                         record.to,
+                         record.leader.str()));
+  if (!options.force) {
+    if (!app.confirm(fmt::format("Are you sure you want to abort the upgrade of cluster {} to "
+                                 "PostgreSQL {}?",
+                                 cluster.name(),
+                                 record.to)))
+      throw Stop(Exit::error, "Nothing was changed: the upgrade goes on");
+    view = cluster.load().view;
+    const auto now = require_upgrade(cluster, view);
+    if (now.id != record.id || (!may_lose && upgrade::waits_for_operator(now, view)))
+      throw Stop(Exit::refused,
+                 "The upgrade has changed while the question was open. Nothing was changed: repeat "
+                 "the command.");
+  }
+  const InterruptNotice notice(request_goes_on, app.options().compat);
+  return app.tell(abort_upgrade(cluster, view));
+}
+
+}  // namespace
+
+Exit upgrade_cluster(App& app, const VerbOptions& options) {
+  if (options.abort) return end_upgrade(app, options);
+  const int to = target_of(options);
+  Cluster cluster(app, load_settings(app), cluster_word(options));
+  MajorUpgrade upgrade(cluster, to, from_seconds(options.timeout_s));
+  const auto run = [&](bool only_check) {
+    const auto view = cluster.load().view;
+    require_members(cluster, view);
+    const InterruptNotice notice(upgrade_goes_on, app.options().compat);
+    auto report = upgrade.run(view, only_check);
+    app.tell(report);
+    return report;
+  };
+  if (options.check) return run(true).code;
+  if (!options.force) {
+    const auto checks = run(true);
+    if (checks.record.phase() != upgrade::Phase::checked) return checks.code;
+    if (!app.confirm(fmt::format(
+            "Are you sure you want to upgrade cluster {} to PostgreSQL {}? Its servers stop "
+            "meanwhile, and afterwards only a backup leads back",
+            cluster.name(),
+            to)))
+      throw Stop(Exit::error, "Aborted upgrade");
+  }
+  return run(false).code;
+}
+
+}  // namespace spilo::cli
