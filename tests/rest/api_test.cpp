@@ -7,6 +7,7 @@
 #include "spilo/runtime/system_clock.hpp"
 #include "support/run.hpp"
 #include "support/text.hpp"
+#include "upgrade_fixture.hpp"
 
 using namespace spilo;
 using test::has;
@@ -201,10 +202,52 @@ TEST_CASE("rest api: unknown paths and methods") {
   CHECK(f.call("PATCH", "/restart", "{}").status() == 501);
 }
 
+TEST_CASE("rest api: an upgrade is begun, shown without its secret, and aborted") {
+  test::Upgradable<ApiFixture> f;
+  CHECK(f.call("GET", "/upgrade").body() == R"({"phase": "none"})");
+  CHECK(f.call("DELETE", "/upgrade").status() == 404);
+  for (const char* body : {R"({"check":true})",
+                           R"({"to":"18"})",
+                           R"({"to":4294967314})",
+                           R"({"to":18,"check":"yes"})",
+                           R"({"to":18,"chek":true})"})
+    CHECK_MESSAGE(f.call("POST", "/upgrade", body).status() == 400, body);
+  const auto too_new = f.call("POST", "/upgrade", R"({"to":99})");
+  CHECK(too_new.status() == 422);
+  CHECK_FALSE(has(too_new.body(), "bin_dir"));
+  CHECK(f.call("POST", "/upgrade", R"({"to":18,"check":true})").status() == 202);
+  CHECK(f.record().only_check);
+  CHECK(f.call("POST", "/upgrade", R"({"to":18})").status() == 409);
+  CHECK(has(f.call("DELETE", "/upgrade").body(), R"("phase": "refused")"));
+
+  CHECK(has(f.call("POST", "/upgrade", R"({"to":18})").body(), R"("only_check": false)"));
+  f.reach(upgrade::Phase::link);
+  REQUIRE(has(f.peek("upgrade"), "the-secret"));
+  CHECK(has(f.call("GET", "/cluster").body(), R"("upgrade": "upgrading to PostgreSQL 18: )"));
+  for (const char* path : {"/switchover", "/failover"}) {
+    const auto refused = f.call("POST", path, R"({"leader":"n1","candidate":"n2"})");
+    CHECK(refused.status() == 412);
+    CHECK(has(refused.body(), "during a major upgrade"));
+  }
+  f.publish([](PublicStatus&) {});
+  f.dcs.set_down(testing::SimDcs::Down::refusing);
+  CHECK(has(f.call("GET", "/upgrade").body(), "store_problem"));
+  CHECK(has(f.call("DELETE", "/upgrade").body(), "nothing was changed"));
+  f.dcs.set_down(testing::SimDcs::Down::no);
+  for (const char* method : {"GET", "DELETE"}) {
+    const auto answer = f.call(method, "/upgrade");
+    CHECK(answer.status() == 200);
+    CHECK(has(answer.body(), R"("phase": "link")"));
+    CHECK_FALSE(has(answer.body(), "the-secret"));
+  }
+  f.dcs.link(f.n1).lose_answer_permille = 1000;
+  CHECK(has(f.call("POST", "/upgrade", R"({"to":18})").body(), "status unknown"));
+}
+
 TEST_CASE("rest api: without configuration only this machine may change something") {
   ApiFixture f;
   f.peer = "203.0.113.9";
-  for (const char* path : {"/restart", "/reload", "/switchover", "/failsafe"}) {
+  for (const char* path : {"/restart", "/reload", "/switchover", "/upgrade", "/failsafe"}) {
     const auto answer = f.call("POST", path, R"({"leader":"n1"})");
     CHECK(answer.status() == 403);
     CHECK(has(answer.body(), "203.0.113.9"));

@@ -16,6 +16,7 @@
 #include "spilo/runtime/signal.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 #include "status_facts.hpp"
+#include "upgrade_requests.hpp"
 
 namespace spilo::rest {
 namespace {
@@ -32,12 +33,6 @@ constexpr Duration store_patience = std::chrono::seconds(5);
 
 net::HttpResponse status_line(int status) {
   return net::HttpResponse(status, net::HttpHeaders(), std::string());
-}
-
-net::HttpResponse json_reply(int status, const json::Value& value) {
-  net::HttpHeaders headers;
-  headers.emplace_back("Content-Type", "application/json");
-  return net::HttpResponse(status, std::move(headers), json::dump(value, json::Style::spaced));
 }
 
 // A key in the answer to a change of the configuration. It lists the settings for which the nodes
@@ -204,6 +199,11 @@ RestApi::Reply RestApi::handle(Request request) {
       co_return co_await reinitialize(std::move(request));
     case Action::promise:
       co_return co_await failsafe(std::move(request));
+    case Action::begin_upgrade:
+      co_return co_await begin_upgrade(
+          operations_.store(), std::move(request), clock_.now() + store_patience);
+    case Action::abort_upgrade:
+      co_return co_await abort_upgrade(operations_.store(), clock_.now() + store_patience);
     default:
       co_return co_await read(action, std::move(request));
   }
@@ -226,7 +226,8 @@ RestApi::Reply RestApi::read(Action action, Request request) {
     case Action::show_node:
       co_return json_reply(200, patroni_json(*status, at));
     case Action::show_cluster:
-      co_return co_await show_cluster(status);
+    case Action::show_upgrade:
+      co_return co_await show_store(action, status);
     case Action::show_history:
       co_return json_reply(200, history_json(*status));
     case Action::show_config: {
@@ -256,7 +257,7 @@ RestApi::Reply RestApi::read(Action action, Request request) {
 
 // Reads the store for each request, so that the answer includes the latest changes on every node.
 // If the store does not answer, shows the last known state.
-RestApi::Reply RestApi::show_cluster(std::shared_ptr<const PublicStatus> last) {
+RestApi::Reply RestApi::show_store(Action action, std::shared_ptr<const PublicStatus> last) {
   PublicStatus status(*last);
   auto looking = operations_.look(clock_.now() + store_patience);
   const TimePoint patience = clock_.now() + observation_patience;
@@ -264,17 +265,19 @@ RestApi::Reply RestApi::show_cluster(std::shared_ptr<const PublicStatus> last) {
   if (now.has_value()) {
     if (!now->config && status.cluster) now->config = status.cluster->config;
     status.cluster = std::move(*now);
-    co_return json_reply(200, cluster_json(status));
-  }
-  if (status.cluster) {
+  } else if (status.cluster) {
     if (status.store_answers) status.store_problem = now.error().text();
     status.store_answers = false;
-    co_return json_reply(200, cluster_json(status));
+  } else {
+    co_return error_page(
+        503,
+        fmt::format("the store has not been read yet: {}",
+                    status.store_problem.empty() ? "starting" : status.store_problem));
   }
-  co_return error_page(
-      503,
-      fmt::format("the store has not been read yet: {}",
-                  status.store_problem.empty() ? "starting" : status.store_problem));
+  if (action == Action::show_cluster) co_return json_reply(200, cluster_json(status));
+  auto record = upgrade_json(*status.cluster);
+  if (now.has_error()) record.set("store_problem", now.error().text());
+  co_return json_reply(200, record);
 }
 
 RestApi::Reply RestApi::cancel_switchover() {

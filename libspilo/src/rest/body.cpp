@@ -82,6 +82,12 @@ net::HttpResponse text_reply(int status, std::string sentence) {
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }
 
+net::HttpResponse json_reply(int status, const json::Value& value) {
+  net::HttpHeaders headers;
+  headers.emplace_back("Content-Type", "application/json");
+  return net::HttpResponse(status, std::move(headers), json::dump(value, json::Style::spaced));
+}
+
 net::HttpResponse error_page(int status, std::string sentence) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html;charset=utf-8");

@@ -13,6 +13,7 @@
 namespace spilo::rest {
 
 net::HttpResponse text_reply(int status, std::string sentence);
+net::HttpResponse json_reply(int status, const json::Value& value);
 // A small HTML page like the one that Patroni sends for errors.
 net::HttpResponse error_page(int status, std::string sentence);
 

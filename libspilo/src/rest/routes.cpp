@@ -58,6 +58,12 @@ constexpr std::array table = {
           anybody,
           "long work on PostgreSQL, such as a copy, and its progress",
           "200"},
+    Route{"GET",
+          "upgrade",
+          Action::show_upgrade,
+          anybody,
+          "phases, problems and notes of the last major upgrade",
+          "200, 503"},
     // A node answers this path in page/. Without a node, RestApi treats it as an unknown path.
     Route{"GET",
           "status",
@@ -115,6 +121,14 @@ constexpr std::array table = {
           "promotes `candidate`, also without a leader; with `led_by`, only if that member still "
           "leads",
           "200, 400, 412, 503"},
+    Route{"POST",
+          "upgrade",
+          Action::begin_upgrade,
+          authorised,
+          "begins an upgrade `to` a major version, or only its `check`",
+          "202, 400, 409, 422, 503"},
+    Route{
+        "DELETE", "upgrade", Action::abort_upgrade, authorised, "aborts it", "200, 404, 409, 503"},
     Route{"POST",
           "reinitialize",
           Action::reinitialize,

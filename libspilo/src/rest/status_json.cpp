@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "../model/upgrade.hpp"
 #include "../runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
@@ -260,6 +261,8 @@ json::Value cluster_json(const PublicStatus& status) {
     if (!view.failover.candidate.empty()) planned.set("to", view.failover.candidate.str());
     out.set("scheduled_switchover", std::move(planned));
   }
+  if (const auto record = upgrade::parse_record(view.upgrade); record.runs())
+    out.set("upgrade", upgrade::describe(record, view));
   out.set("scope", status.identity.scope.str());
   if (!status.store_answers && !status.store_problem.empty())
     out.set("store_problem", status.store_problem);

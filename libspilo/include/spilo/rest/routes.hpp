@@ -31,6 +31,9 @@ enum class Action {
   failover,
   reinitialize,
   promise,
+  show_upgrade,
+  begin_upgrade,
+  abort_upgrade,
 };
 
 enum class Caller {

@@ -1,0 +1,65 @@
+#include "upgrade_requests.hpp"
+
+#include <fmt/format.h>
+
+#include <boost/asio/this_coro.hpp>
+#include <utility>
+
+#include "../runtime/upgrade_keys.hpp"
+#include "../runtime/upgrade_refusals.hpp"
+#include "body.hpp"
+
+namespace spilo::rest {
+namespace {
+
+// Refuses unknown keys, because a misspelt `check` would start a real upgrade.
+std::string problem_of_order(const json::Value& order) {
+  for (const auto& [key, value] : *order.as_object()) {
+    if (key != "to" && key != "check") return "the only keys of an upgrade are to and check";
+    if (key == "check" && !value.is_bool()) return "check must be true or false";
+  }
+  const auto to = order.get_int("to");
+  return to && std::in_range<int>(*to) ? "" : "to must be a major version, as the number 18";
+}
+
+net::HttpResponse record_reply(int status, const Result<upgrade::Record>& record) {
+  if (record.has_value()) return json_reply(status, upgrade::shown(*record));
+  const auto error = record.error();
+  if (error.is(errc::not_found)) return text_reply(404, error.detail());
+  if (error.is(errc::conflict)) return text_reply(409, error.detail());
+  return text_reply(503,
+                    fmt::format("{}: {}",
+                                is_certain(error) ? "nothing was changed"
+                                                  : "status unknown, check with GET /upgrade",
+                                error.text()));
+}
+
+}  // namespace
+
+json::Value upgrade_json(const ClusterView& view) {
+  return upgrade::shown(upgrade::parse_record(view.upgrade));
+}
+
+boost::asio::awaitable<net::HttpResponse> begin_upgrade(ClusterStore& store,
+                                                        Request request,
+                                                        TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  Body body = read_body(request, Body::Rule::required);
+  if (body.refused()) co_return body.take_refusal();
+  auto problem = problem_of_order(body.document());
+  if (!problem.empty()) co_return text_reply(400, std::move(problem));
+  const int to = static_cast<int>(*body.document().get_int("to"));
+  problem = upgrade::problem_of_target(to);
+  if (!problem.empty()) co_return text_reply(422, std::move(problem));
+  const bool only_check = body.document().get_bool("check");
+  const auto record = co_await upgrade::begin(store, to, only_check, deadline);
+  co_return record_reply(202, record);
+}
+
+boost::asio::awaitable<net::HttpResponse> abort_upgrade(ClusterStore& store, TimePoint deadline) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  const auto record = co_await upgrade::abort(store, deadline);
+  co_return record_reply(200, record);
+}
+
+}  // namespace spilo::rest
