@@ -35,6 +35,7 @@ install_packages "${build_packages[@]}" "${test_packages[@]}"
 [ "$long" = 0 ] || install_packages "${long_packages[@]}"
 install_consul
 install_newer
+for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
 install_monitoring
 install_kubernetes
 

@@ -21,10 +21,14 @@ need() { # a check that ends the script if it fails
   check "$@"
   [ "${#failures[@]}" = "$before" ] || exit 1
 }
+skip() { # skip REASON: ends the script with the status that ctest shows as skipped
+  say "skipped: $1"
+  exit 77
+}
 finish() {
   local status=$?
   [ $failed = 0 ] || status=1
-  if [ $status != 0 ] || [ -n "${SHOW_LOGS:-}" ]; then
+  if [[ $status != 0 && $status != 77 ]] || [ -n "${SHOW_LOGS:-}" ]; then
     local node
     for node in "${NODES[@]}"; do
       printf -- '---- log of %s ----\n' "$node"
@@ -35,6 +39,7 @@ finish() {
     printf -- '---- FAILED: %s\n' "${failures[@]}"
   fi
   [ -z "$WORK" ] || cluster_destroy
+  ! declare -F upgrade_processes_end >/dev/null || upgrade_processes_end
   ! declare -F proxies_end >/dev/null || proxies_end
   ! declare -F network_down >/dev/null || network_down
   exit $status

@@ -6,7 +6,8 @@
 # scenario begins when the cluster is healthy again. The scenarios are in scenarios/*.sh.
 #
 # Variables: MEMBERS=3 uses a store of three members (members.sh). NETWORK=1 gives each node its own host (network.sh). RESULTS=FILE writes the result
-# of each call of `outcome` to that file. ROUNDS=N runs each scenario N times.
+# of each call of `outcome` to that file. ROUNDS=N runs each scenario N times. SHOW_LOGS=1 prints the last LOG_LINES lines of the logs even if
+# all checks pass. KEEP_FILES=1 keeps the directory of each cluster, with all logs.
 set -uo pipefail
 BIN=$1 STORE=$2
 shift 2
@@ -18,6 +19,7 @@ source "$here/../../examples/cluster.sh"
 [ -z "${MEMBERS:-}" ] || source "$here/members.sh"
 
 source "$here/checks.sh"
+source "$here/upgrade_cluster.sh"
 SCENARIO=start
 [ -z "${RESULTS:-}" ] || : >"$RESULTS"
 
@@ -94,6 +96,7 @@ shared_cluster() { # uses the cluster of the scenarios before, or a new one; OLD
 end_cluster() {
   check "no secret is in any log" no_secrets
   cluster_destroy
+  upgrade_processes_end
   WORK="" NODES=() SPILOD=()
 }
 replicas() { # sets REPLICA and OTHER to the two nodes that do not lead

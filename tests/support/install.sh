@@ -207,7 +207,12 @@ install_postgres_major() {
   [ ! -e "$target/complete" ] || return 0
   command -v micromamba >/dev/null || { echo "there is no micromamba to install PostgreSQL $1 with"; return 1; }
   mkdir -p "$majors_root" 2>/dev/null || sudo install -d -o "$(id -u)" "$majors_root" || return 1
-  micromamba create -y -q -p "$target" -c conda-forge "postgresql=$1" && chmod -R a+rX "$target" && touch "$target/complete"
+  # Several tests may need a version at the same time.
+  (
+    flock 9 || exit
+    [ ! -e "$target/complete" ] || exit 0
+    micromamba create -y -q -p "$target" -c conda-forge "postgresql=$1" && chmod -R a+rX "$target" && touch "$target/complete"
+  ) 9<"$majors_root"
 }
 
 # What tests/page needs. Prometheus is only unpacked, because its package would start a service. Ubuntu has no package of Chromium. Without

@@ -1,70 +1,200 @@
-# Sourced by scenario.sh: the steps of "A new major version of PostgreSQL" in examples/spilod/README.md, and the way back. The new version
-# is the one in PG_BIN, the old version is the newest below /usr/lib/postgresql.
+# Sourced by scenario.sh: major upgrades that succeed or are refused. upgrade_cluster.sh describes the variables.
 
-scenario_major_upgrade() {
-  [ -z "$WORK" ] || end_cluster
-  local new=$PG_BIN old leader rows node
-  old=$(PG_BIN="" postgres_programs)
-  [ "$old" != "$new" ] || { say "skipped: there is only one version of PostgreSQL"; return; }
-  PG_BIN=$old
-  start_cluster
-  set_config '{"postgresql": {"parameters": {"work_mem": "7MB"}}}' '"work_mem": "7MB"'
-  writer_stop
-  replicas
-  leader=$LEADER
-  rows=$(written "$leader")
-  stop_agents "$REPLICA" "$OTHER" "$leader"
-  as_user "$new/initdb" -D "$WORK/$leader/new" -U postgres --encoding=UTF8 --locale=C --data-checksums >/dev/null
-  (cd "$WORK/$leader" && as_user env "PGPASSWORD=$SUPERUSER_PASSWORD" "$new/pg_upgrade" -U postgres -b "$old" -B "$new" -d data -D new) \
-    >"$WORK/upgrade.log" 2>&1 || {
-    tail -n 40 "$WORK/upgrade.log" "$WORK/$leader"/new/pg_upgrade_output.d/*/log/*
-    grep -rq 'unrecognized parameter' "$WORK/$leader/new/pg_upgrade_output.d" || exit 1
-    say "skipped: the new version's minor release is older than the old version's, and does not know all that its tables have"
-    for node in "${NODES[@]}"; do node_start "$node"; done
-    client_start
-    return
-  }
-  as_user cp "$WORK/$leader"/data/{patroni.dynamic.json,pg_hba.conf} "$WORK/$leader/new/"
-  use_version "$new" new
-  node_start "$leader"
-  need "$leader leads" soon leader_is "$leader"
-  node_start "$REPLICA"
-  node_start "$OTHER"
-  has_version "$new"
-  check "all rows are there" test "$(written "$leader")" = "$rows"
-  check "the configuration is as before" test "$(sql "$leader" "show work_mem")" = 7MB
-  client_start
-  settle
-  check "switchover" ctl_says 0 switchover --force --candidate "$REPLICA"
-  settle
-  writer_stop
+scenario_upgrade() {
+  local node server configuration slots decisions line
+  WAL_SEGMENT_MB=1 upgrade_cluster
+  need "a slot that is no member's" sql "$OLD" "select from pg_create_physical_replication_slot('backup', true)"
+  # pg_upgrade keeps logical slots from version 17 on.
+  [ "$FROM" -lt 17 ] || reader_start
+  for node in "${NODES[@]}"; do
+    sql "$node" "alter system set default_statistics_target = 77"
+    as_user touch "$WORK/$node/data/notes.txt"
+  done
+  server=$(postmaster "$OLD") configuration=$(ctl show-config) slots=$(slots_of_leader) decisions=$(decisions_so_far) line=$(timeline "$OLD")
+  need "the nodes have recorded decisions" test -n "$decisions"
 
-  stop_agents "$leader" "$OTHER" "$REPLICA"
-  use_version "$old" data
-  # Start all nodes without waiting between them: each node waits until the others have said how new their data are.
-  for node in "${NODES[@]}"; do node_start "$node"; done
-  has_version "$old"
-  check "the old data are as they were" test "$(written "$LEADER")" = "$rows"
-  client_start
+  since
+  upgrade_succeeds --check
+  still_as_before "$server"
+
+  upgrade_succeeds --force
+  check "the table without statistics has some" gives "3|1" shop "$OLD" -c \
+    "select (select count(*) from pg_stats where tablename = 'orders'), (select count(*) from pg_stats_ext where n_distinct is not null)"
+  check "the extensions are updated" gives 0 shop "$OLD" -c "select count(*) from pg_available_extensions where installed_version <> default_version"
+  for node in "${NODES[@]}"; do
+    check "$node knows that the table was vacuumed" soon gives t shop "$node" -c "select all_frozen > 0 from pg_visibility_map_summary('stock')"
+  done
+  is_whole "$TO"
+  check "$OLD still leads" leader_is "$OLD"
+  kept_unlogged_rows
+  for node in "${NODES[@]}"; do
+    kept_its_files "$node"
+    kept_its_setup "$node"
+  done
+  check "the configuration is as before" gives "$configuration" ctl show-config
+  check "the slots are as before" soon gives "$slots" slots_of_leader
+  check "the earlier decisions are still shown" gives "" comm -23 <(echo "$decisions") <(decisions_so_far)
+  check "the timeline is the next one" gives $((line + 1)) timeline "$OLD"
+  check "the history has a line for the old one" gives 1 eval "ctl history -f json | jq 'map(select(.TL == $line)) | length'"
+  archive_follows $((line + 1))
+  [ "$FROM" -lt 17 ] || reader_goes_on
+  works_as_usual
 }
-written() { sql "$1" "select count(*) from spilo_writes"; }
-stop_agents() {
+slots_of_leader() { sql "$OLD" "select slot_name, slot_type, restart_lsn is not null from pg_replication_slots where not temporary order by 1"; }
+decisions_so_far() { ctl why -f json | jq -c '.[] | [.node, .time, .rule]' | sort; }
+still_as_before() { # still_as_before POSTMASTER
   local node
-  for node in "$@"; do
-    node_kill "$node" TERM
-    need "the agent of $node ends" node_gone "$node"
+  check "the leader has the same server" gives "$1" postmaster "$OLD"
+  settle
+  judge
+  lost_none
+  for node in "${NODES[@]}"; do
+    check "$node runs PostgreSQL $FROM" runs_version "$node" "$FROM"
+    check "$node has the same data" gives "$CONTENT" content_on "$node"
+    check "$node has no files left over" soon gives "" leftovers "$node" "$FROM"
   done
 }
-use_version() { # use_version PROGRAMS DIRECTORY: for the next start of all nodes
-  local node
-  PG_BIN=$1
-  for node in "${NODES[@]}"; do sed -i "s|bin_dir: .*|bin_dir: $1|; s|data_dir: .*|data_dir: $WORK/$node/$2|" "$WORK/$node.yml"; done
-  need "the store forgets the cluster" ctl_removes
+kept_its_setup() { # kept_its_setup NODE
+  local home=$WORK/$1
+  check "$1 has the same parameters" gives "7MB|77|on|$home/space" sql "$1" "select current_setting('work_mem'),
+    current_setting('default_statistics_target'), current_setting('data_checksums'), pg_tablespace_location(oid) from pg_tablespace where spcname = 'space'"
+  check "$1 has the user's file" test -e "$home/data/notes.txt"
+  [ "${LAYOUT:-}" = debian ] || return 0
+  check "$1 reads the same configuration file" gives "$home/etc/postgresql.conf" sql "$1" "show config_file"
+  check "$1 has its WAL in the same place" test "$home/data/pg_wal" -ef "$home/wal"
 }
-has_version() { # has_version PROGRAMS
-  need "all replicas stream" soon replicas_stream
-  check "PostgreSQL runs from $1" test "postgres (PostgreSQL) $(sql "$LEADER" "show server_version")" = "$("$1/postgres" --version)"
+archive_follows() { # archive_follows TIMELINE
+  local segment new
+  printf -v new %08X "$1"
+  segment=$(sql "$OLD" "select pg_walfile_name(pg_switch_wal())")
+  check "the archive has the new version's WAL" soon test -e "$WORK/archive/$segment"
+  check "and the history of its timeline" test -e "$WORK/archive/$new.history"
+  # The bytes 24 to 31 of a segment are the system identifier.
+  check "only the new timeline has WAL of the new version" gives "$new" timelines_written_by "$(od -An -tx8 -j24 -N8 "$WORK/archive/$segment")"
 }
-ctl_removes() {
-  printf '%s\nYes I am aware\n' "${SCOPE:-demo}" | as_user "$BIN/spiloctl" -c "$WORK/${NODES[0]}.yml" remove "${SCOPE:-demo}" >/dev/null 2>&1
+timelines_written_by() {
+  local file
+  for file in "$WORK"/archive/????????????????????????; do
+    ! gives "$1" od -An -tx8 -j24 -N8 "$file" || echo "${file: -24:8}"
+  done | sort -u
+}
+reader_goes_on() {
+  local rows
+  rows=$(acknowledged_rows "$ROWS_BEFORE_SLOT")
+  unread() { comm -23 <(echo "$rows") <(sed -nE 's/^table public.spilo_writes: INSERT: n\[bigint\]:([0-9]+) .*/\1/p' "$WORK/feed" | sort); }
+  check "the reader of the logical slot gets each row" soon gives "" unread
+  reader_stop
+}
+# Each node's file still names the old version's programs.
+works_as_usual() {
+  stop_agent "$OTHER"
+  node_start "$OTHER"
+  need "$OTHER runs PostgreSQL $TO after a restart" soon runs_version "$OTHER" "$TO"
+  settle
+  need "the mode is $REPLICATION" soon has_mode
+  need "switchover" ctl_says 0 switchover --force --candidate "$REPLICA"
+  need "$REPLICA leads" soon leader_is "$REPLICA"
+  check "it can use the unlogged table" gives 1 shop "$REPLICA" -c "insert into carts values (1); select count(*) from carts"
+  settle
+  # On Kubernetes, only the first three nodes have a Pod.
+  [ "$STORE" = kubernetes ] || { node_create n4 && configure_for_upgrade n4 && node_start n4; }
+  is_whole "$TO"
+}
+
+# Each obstacle exists for one run. They need FROM=15, and TO=17 or later.
+scenario_upgrade_refused() {
+  local server pattern
+  WAL_SEGMENT_MB=1 upgrade_cluster
+  check_names() { # check_names PATTERN…
+    upgrade_fails --check
+    for pattern in "$@"; do check "it names $pattern" ctl_named "$pattern"; done
+  }
+  restart_with() { # restart_with DIRECTORY: the programs of OTHER
+    stop_agent "$OTHER"
+    sed -i "s|bin_dir: .*|bin_dir: $1/$FROM/bin|" "$WORK/$OTHER.yml"
+    node_start "$OTHER"
+    settle
+    need "the store shows that it streams" soon gives 2 eval "ctl list | grep -c streaming"
+  }
+  server=$(postmaster "$OLD")
+
+  if [ -d "/usr/lib/postgresql/$TO/bin" ] || [ -d "/usr/pgsql-$TO/bin" ]; then
+    say "skipped: missing programs, because each agent finds this machine's PostgreSQL $TO"
+  else
+    link_programs "$WORK/only-old" "$FROM"
+    restart_with "$WORK/only-old"
+    check_names "$OTHER" "only-old/$TO/bin"
+    restart_with "$WORK/pg"
+  fi
+
+  need "an extension that the new version lacks" shop "$OLD" -c "create extension old_snapshot"
+  check_names old_snapshot
+  shop "$OLD" -c "drop extension old_snapshot"
+
+  set_config '{"postgresql": {"parameters": {"vacuum_defer_cleanup_age": 5}}}' vacuum_defer_cleanup_age
+  need "a parameter that the new version lacks" soon gives 5 sql "$OLD" "show vacuum_defer_cleanup_age"
+  check_names vacuum_defer_cleanup_age
+  set_config '{"postgresql": {"parameters": {"vacuum_defer_cleanup_age": null}}}' '"ttl"'
+  for node in "${NODES[@]}"; do need "$node has dropped it" soon gives 0 sql "$node" "show vacuum_defer_cleanup_age"; done
+
+  need "pause" ctl_says 0 pause --wait
+  check_names paused "spiloctl resume"
+  need "resume" ctl_says 0 resume --wait
+
+  need "a column that pg_upgrade refuses" shop "$OLD" -c "create table callbacks (handler regproc)"
+  check_names callbacks
+  upgrade_fails --force
+  check "a real run names it, too" ctl_named callbacks
+  shop "$OLD" -c "drop table callbacks"
+
+  need "a logical slot" sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
+  upgrade_succeeds --check
+  check "it notes the slot that will be lost" ctl_named feed
+  still_as_before "$server"
+}
+
+# Prints the times of an upgrade for each of the SIZES, in MB. It does not judge them, because they depend on the machine's load.
+scenario_upgrade_speed() {
+  local size line began streaming alone rows=()
+  for size in ${SIZES:-200 2000}; do
+    ARCHIVE_COMMAND=true upgrade_cluster "$size"
+    need "pg_upgrade alone upgrades a copy" upgrade_a_copy
+    line=$(($(timeline "$OLD") + 1))
+    sync -f "$WORK"
+    since
+    upgrade_begins --force
+    all_stream() { streams "$REPLICA" "$line," && streams "$OTHER" "$line,"; }
+    soon eval 'all_stream || { gone "$COMMAND_SHELL" && ! gives 0 cat "$WORK/upgrade.status"; }'
+    streaming=$(now)
+    upgrade_ends
+    need "the command succeeds" test "$CTL_STATUS" = 0
+    began=$(awk -v line="$line" '$5 < line { last = $3 } END { print last }' "$WORK/acks") # the last commit of the old version
+    settle
+    judge
+    rows+=("$size $GAP $(((streaming - began) / 1000000)) $alone")
+    is_whole "$TO"
+    for node in "${NODES[@]}"; do kept_its_files "$node"; done
+  done
+  printf '%s\n' "${rows[@]}" | awk '
+    { printf "%d MB: write outage %d ms; pg_upgrade --link alone %d ms; difference %d ms; all replicas stream after %d ms\n", $1, $2, $4, $2 - $4, $3 }
+    NR == 1 { split($0, first) }
+    NR > 1 { printf "%d MB against %d MB: write outage x %.2f; pg_upgrade --link alone x %.2f; until all replicas stream x %.2f\n",
+               $1, first[1], $2 / first[2], $4 / first[4], $3 / first[3] }'
+}
+upgrade_a_copy() { # sets `alone` to the time of pg_upgrade in ms
+  local copy=$WORK/$OLD/copy new=$WORK/pg/$TO/bin port start
+  free_port port
+  as_user mkdir "$copy"
+  (
+    cd "$copy" &&
+      as_user "$PG_BIN/pg_basebackup" -d "$(conninfo "$OLD")" -D old -T "$WORK/$OLD/space=$copy/space" --checkpoint=fast &&
+      as_user tee old/postgresql.conf <<<"" && as_user tee old/pg_hba.conf <<<"local all all trust" &&
+      as_user "$PG_BIN/pg_ctl" start -D old -t 600 -o "-p $port -k $copy -c listen_addresses=" &&
+      as_user "$PG_BIN/pg_ctl" stop -D old -t 600 &&
+      as_user "$new/initdb" -D new -U postgres --encoding=UTF8 --locale=C --data-checksums && sync -f . && start=$(now) &&
+      as_user "$new/pg_upgrade" --link -U postgres -b "$PG_BIN" -B "$new" -d old -D new -p "$port" -P "$port" &&
+      echo $((($(now) - start) / 1000000))
+  ) >"$WORK/copy.log" 2>&1 || { tail -n 20 "$WORK/copy.log"; return 1; }
+  alone=$(tail -n 1 "$WORK/copy.log")
+  rm -rf "$copy"
 }
