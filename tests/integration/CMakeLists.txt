@@ -114,9 +114,10 @@ major_upgrade(upgrade_asynchronous etcd "FROM=15;REPLICATION=asynchronous" upgra
 major_upgrade(upgrade_from_17 etcd FROM=17 upgrade)
 major_upgrade(upgrade_from_17_asynchronous etcd "FROM=17;REPLICATION=asynchronous" upgrade)
 major_upgrade(upgrade_debian etcd "FROM=15;LAYOUT=debian" upgrade upgrade_back)
-foreach(name refused command_killed leader_lost aborted member_absent speed)
+foreach(name refused command_killed leader_lost aborted member_absent)
   major_upgrade(upgrade_${name} etcd FROM=15 upgrade_${name})
 endforeach()
+major_upgrade(upgrade_speed etcd "FROM=15;TMPDIR=/var/tmp" upgrade_speed)  # needs about 10 GB
 set_tests_properties(integration_upgrade_speed_etcd PROPERTIES RUN_SERIAL ON)
 foreach(phase check stop convert link start finish)
   major_upgrade(upgrade_killed_in_${phase} etcd "FROM=15;PHASES=${phase}" upgrade_killed)

@@ -103,7 +103,7 @@ works_as_usual() {
 
 # Each obstacle exists for one run. They need FROM=15, and TO=17 or later.
 scenario_upgrade_refused() {
-  local server pattern
+  local node server pattern
   WAL_SEGMENT_MB=1 upgrade_cluster
   check_names() { # check_names PATTERN…
     upgrade_fails --check
@@ -155,7 +155,7 @@ scenario_upgrade_refused() {
 
 # Prints the times of an upgrade for each of the SIZES, in MB. It does not judge them, because they depend on the machine's load.
 scenario_upgrade_speed() {
-  local size line began streaming alone rows=()
+  local node size line began streaming alone rows=()
   for size in ${SIZES:-200 2000}; do
     ARCHIVE_COMMAND=true upgrade_cluster "$size"
     need "pg_upgrade alone upgrades a copy" upgrade_a_copy
@@ -187,7 +187,8 @@ upgrade_a_copy() { # sets `alone` to the time of pg_upgrade in ms
   as_user mkdir "$copy"
   (
     cd "$copy" &&
-      as_user "$PG_BIN/pg_basebackup" -d "$(conninfo "$OLD")" -D old -T "$WORK/$OLD/space=$copy/space" --checkpoint=fast &&
+      as_user "$PG_BIN/pg_basebackup" -d "$(conninfo "$OLD") user=replicator password=$REPLICATION_PASSWORD" -D old \
+        -T "$WORK/$OLD/space=$copy/space" --checkpoint=fast &&
       as_user tee old/postgresql.conf <<<"" && as_user tee old/pg_hba.conf <<<"local all all trust" &&
       as_user "$PG_BIN/pg_ctl" start -D old -t 600 -o "-p $port -k $copy -c listen_addresses=" &&
       as_user "$PG_BIN/pg_ctl" stop -D old -t 600 &&

@@ -37,7 +37,7 @@ SH
 }
 unwrap() { ln -sf "$(programs_of "$TO")"/{pg_upgrade,postgres} "$WORK/pg/$TO/bin"; }
 # Prints commands for `wrap`. They run when pg_upgrade has linked all files.
-after_linking() { echo "case \" \$* \" in *' --check '* | *' -c '*) ;; *) \"\$real\" \"\$@\" || exit; $1 ;; esac"; }
+after_linking() { echo "case \" \$* \" in *' --check '*) ;; *) \"\$real\" \"\$@\" || exit; $1 ;; esac"; }
 
 # run_until PHASE: starts an upgrade, and returns when it is held in this phase. `go_on` ends the hold.
 run_until() {
@@ -85,7 +85,8 @@ go_on() {
 }
 kill_in() { # kill_in PHASE NODE
   kill_all_of "$2"
-  need "$2 was killed in the phase $1" phase_is "$1"
+  # The other nodes may have called the upgrade off already.
+  need "$2 was killed in the phase $1" gives "$1" recorded '.steps | map(.phase) - ["undone", "refused"] | last'
   go_on
 }
 command_tells_result() {
