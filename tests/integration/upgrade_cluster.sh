@@ -2,6 +2,7 @@
 #
 # Variables: FROM and TO are the versions of PostgreSQL (15, 18). They are installed if necessary; PROGRAMS_15=DIRECTORY names other programs for
 # version 15. REPLICATION is quorum (the default) or asynchronous. LAYOUT=debian puts the configuration and the WAL outside of the data directory.
+# pg_amcheck needs version 14, so the scenarios that can go back to FROM need it, too.
 # shellcheck source=/dev/null
 source "$here/../support/install.sh"
 FROM=${FROM:-15} TO=${TO:-18} REPLICATION=${REPLICATION:-quorum}
