@@ -63,7 +63,7 @@ bool Node::Impl::open_rest() {
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
   offered_files.serve(
       [this] {
-        const bool offers = upgrades->record().parts != 0;
+        const bool offers = upgrades->record().runs();
         return offers ? std::optional(upgrades->space()) : std::nullopt;
       },
       *status_page);

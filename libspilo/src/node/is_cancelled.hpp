@@ -1,4 +1,5 @@
-// For loops that go on after errors, and must end when their coroutine is cancelled.
+// A wait that begins after the cancellation is not interrupted. So check before each one, or the
+// agent would end late.
 #pragma once
 
 #include <boost/asio/awaitable.hpp>

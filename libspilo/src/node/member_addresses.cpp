@@ -5,19 +5,12 @@
 #include <chrono>
 #include <utility>
 
-#include "spilo/net/http.hpp"
-
 #include "is_cancelled.hpp"
+#include "spilo/net/http.hpp"
 
 namespace spilo::node {
 
 using namespace std::chrono_literals;
-
-namespace {
-
-// A wait that begins after the cancellation is not interrupted. So check before each one, or the
-// agent would end late.
-}  // namespace
 
 bool has_host_name(const std::string& url) {
   const auto parsed = net::Url::parse(url);

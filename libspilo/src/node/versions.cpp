@@ -57,8 +57,8 @@ awaitable<void> Node::Impl::use_other_data() {
 }
 
 awaitable<bool> Node::Impl::wait_for_stop() {
-  while (!stop_asked)
-    if (!co_await stop_signal.wait()) break;
+  bool waited = true;
+  while (waited && !stop_asked) waited = co_await stop_signal.wait();
   co_return stop_asked;
 }
 
