@@ -4,6 +4,7 @@
 #include <doctest/doctest.h>
 #include <fmt/format.h>
 
+#include "../../libspilo/src/model/upgrade.hpp"
 #include "../../libspilo/src/page/leader_change.hpp"
 
 namespace spilo::page {
@@ -80,6 +81,25 @@ struct Members {
   PublicStatus status;
   std::vector<Report> reports;
 };
+
+TEST_CASE_FIXTURE(Members, "page: an upgrade replaces the advice about stopped servers") {
+  const auto enter = [&](upgrade::Phase phase) {
+    const upgrade::Record record{.to = 18, .leader = NodeName("n1"), .steps = {{phase}}};
+    view().upgrade = json::parse(dump_record(record)).value();
+  };
+  enter(upgrade::Phase::check);
+  CHECK(headline().starts_with("ok: Writes work on n1,"));
+  CHECK(notices() == "Now: upgrading to PostgreSQL 18: checking each member | ");
+  enter(upgrade::Phase::start);
+  for (const char* name : {"n1", "n2", "n3"}) tell(name, R"({"state": "upgrading", "xlog": null})");
+  CHECK(
+      headline() ==
+      "warning: Writes have stopped for the upgrade to PostgreSQL 18, and nothing waits for you.");
+  view().leader.reset();
+  view().term.number = 1;
+  CHECK(headline().starts_with("critical: Writes have stopped for the upgrade"));
+  CHECK(notices().ends_with("`spiloctl upgrade --abort` | "));
+}
 
 TEST_CASE_FIXTURE(Members, "page: the sentence tells whether writes work") {
   CHECK(headline() ==

@@ -8,6 +8,7 @@
 #include "../rest/forecast.hpp"
 #include "control/member_word.hpp"
 #include "control/writes.hpp"
+#include "runtime/upgrade_refusals.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::page {
@@ -244,6 +245,12 @@ void add_lost_members(std::vector<Notice>& out, const ClusterView& view, const R
                                listing(slots, "and"))});
 }
 
+void add_upgrade(std::vector<Notice>& out, const upgrade::Record& record, const ClusterView& view) {
+  if (!record.runs()) return;
+  out.push_back({upgrade::waits_for_operator(record, view) ? Level::critical : Level::note,
+                 "Now: " + upgrade::describe(record, view)});
+}
+
 }  // namespace
 
 Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports& members) {
@@ -260,22 +267,33 @@ Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports
 
   add_store_outage(out.notices, view, members);
   add_silent_members(out.notices, members, out.leader);
-  add_requests(out.notices, view, members, out);
-  for (const auto& member : members) add_problems(out.notices, view, member);
-  if (store_answers && !is_in_pause(view)) add_lack_of_candidates(out.notices, out);
-  add_plans(out.notices, view, members);
-  add_lost_members(out.notices, view, members);
+  const auto record = upgrade::parse_record(view.upgrade);
+  add_upgrade(out.notices, record, view);
+  // An upgrade stops the servers on purpose, so advice about them and about a failover would mislead.
+  const bool upgrading = store_answers && upgrade::stops_writes(record);
+  if (!upgrading) {
+    add_requests(out.notices, view, members, out);
+    for (const auto& member : members) add_problems(out.notices, view, member);
+    if (store_answers && !is_in_pause(view)) add_lack_of_candidates(out.notices, out);
+    add_plans(out.notices, view, members);
+    add_lost_members(out.notices, view, members);
+  }
   std::vector<Notice> by_level;
   for (const auto level : {Level::critical, Level::warning, Level::note})
     for (const auto& notice : out.notices)
       if (notice.level == level) by_level.push_back(notice);
   out.notices = std::move(by_level);
 
-  const auto writes = clause_of_writes(view, store_answers, members, out.leader);
-  const auto failover = clause_of_failover(view, store_answers, members, out);
-  out.headline =
-      fmt::format("{}, {}, and {}", writes.text, failover.text, clause_of_operator(out.notices));
-  out.level = std::max(writes.level, failover.level);
+  if (upgrading) {
+    out.headline = fmt::format("Writes have stopped for the upgrade to PostgreSQL {}", record.to);
+    out.level = Level::warning;
+  } else {
+    const auto writes = clause_of_writes(view, store_answers, members, out.leader);
+    const auto failover = clause_of_failover(view, store_answers, members, out);
+    out.headline = fmt::format("{}, {}", writes.text, failover.text);
+    out.level = std::max(writes.level, failover.level);
+  }
+  out.headline += ", and " + clause_of_operator(out.notices);
   if (!out.notices.empty() && out.notices.front().level > Level::note)
     out.level = std::max(out.level, out.notices.front().level);
   return out;
