@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "spilo/sqlite/sqlite_store.hpp"
 #include "support/process.hpp"
@@ -58,6 +59,7 @@ class Running {
     return ran;
   }
   std::string output() const { return text(out_); }
+  std::string errors() const { return text(err_); }
   void signal(int number) const { process_->signal(number); }
 
  private:
@@ -197,6 +199,12 @@ class CliWorld {
     REQUIRE_MESSAGE(all.has_value(), all.error().text());
     const auto* entry = all->find(key);
     return entry ? std::optional(entry->value) : std::nullopt;
+  }
+  // Runs the operation that `begin` makes from the store and a deadline.
+  template <class Begin>
+  auto with_store(Begin begin) {
+    ClusterStore store(*store_, clock_);
+    return run(io_, begin(store, clock_.now() + std::chrono::seconds(30)));
   }
   void put_member(const std::string& name, const std::string& api, const std::string& more = "") {
     put("members/" + name,
