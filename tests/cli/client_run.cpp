@@ -2,7 +2,7 @@
 #include <condition_variable>
 #include <future>
 
-#include "cli_world.hpp"
+#include "played_agents.hpp"
 #include "spilo/client.hpp"
 #include "support/certificates.hpp"
 #include "support/etcd_server.hpp"
@@ -235,6 +235,41 @@ TEST_CASE("the end of a watch waits for its running callback") {
   awaited(begun);
   watch = {};
   CHECK(ended);
+}
+
+TEST_CASE_FIXTURE(PlayedAgents, "a client checks, runs and aborts an upgrade") {
+  const auto client = client_of(*this);
+  CHECK(fails(client.upgrade(99), Code::invalid_argument, "too new"));
+  CHECK(fails(client.abort_upgrade(), Code::not_found));
+  const auto check = [&] { return client.check_upgrade(18, 120s); };
+  auto checking = std::async(std::launch::async, check);
+  await_run(true);
+  refuse("PostGIS is missing");
+  CHECK(fails(checking.get(), Code::conflict, "n2: PostGIS is missing"));
+  checking = std::async(std::launch::async, check);
+  await_run(true);
+  note("a slot is lost");
+  pass_checks();
+  CHECK(value(checking.get()) == std::vector<std::string>{"n1, n2, n3: a slot is lost"});
+
+  // The callback plays the agents, so the call misses phases.
+  std::string phases;
+  const auto aborts = [&](const HandoverPhase& phase) {
+    if (phase.name == "check") reach(upgrade::Phase::link);
+    if (phase.name != "link") return;
+    CHECK(fails(client.switchover(), Code::conflict, "during a major upgrade"));
+    value(client.abort_upgrade());
+  };
+  CHECK(fails(client.upgrade(18, {aborts, 120s}), Code::command_failed, "aborted"));
+  const auto completes = [&](const HandoverPhase& phase) {
+    phases += phase.name + " ";
+    reach(upgrade::Phase::done);
+  };
+  const auto result = value(client.upgrade(18, {completes, 120s}));
+  CHECK(phases == "check stop convert link start finish done ");
+  CHECK(result.copied == std::vector<std::string>{"n2", "n3"});
+  CHECK(result.linked.empty());
+  CHECK(result.outage == 4s);
 }
 
 TEST_CASE("a client reaches etcd with TLS, and reports its outage" * doctest::skip(!have_etcd())) {

@@ -213,6 +213,9 @@ static void client_shows_the_cluster(void) {
   FAILS(spilo_client_restart(client, "n9", patience, &error), SPILO_NOT_FOUND, "n9");
   REFUSED(spilo_client_failover(client, NULL, "n1", 2, NULL, NULL, patience, &error), "flag");
   REFUSED(spilo_client_patch_config(client, "[", patience, NULL, &error), "JSON");
+  REFUSED(spilo_client_upgrade(client, 99, NULL, NULL, patience, &text, &error), "too new");
+  FAILS(spilo_client_check_upgrade(client, 18, patience, &text, &error), SPILO_CONFLICT, "n1 runs");
+  FAILS(spilo_client_abort_upgrade(client, patience, &error), SPILO_NOT_FOUND, "No upgrade");
   spilo_client_close(client);
 }
 
@@ -292,6 +295,9 @@ static void null_is_refused(void) {
   REFUSED(spilo_client_config(NULL, 0, NULL, &error), "`client`");
   REFUSED(spilo_client_patch_config(NULL, "{}", 0, NULL, &error), "`client`");
   REFUSED(spilo_client_patch_config(client, NULL, 0, NULL, &error), "`json`");
+  REFUSED(spilo_client_check_upgrade(NULL, 18, 0, NULL, &error), "`client`");
+  REFUSED(spilo_client_upgrade(NULL, 18, NULL, NULL, 0, NULL, &error), "`client`");
+  REFUSED(spilo_client_abort_upgrade(NULL, 0, &error), "`client`");
   REFUSED(spilo_election_open(NULL, "a", "a", 9000, &election, &error), "`store`");
   REFUSED(spilo_election_open(url, NULL, "a", 9000, &election, &error), "`name`");
   REFUSED(spilo_election_open(url, "a", NULL, 9000, &election, &error), "`self`");

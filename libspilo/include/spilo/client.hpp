@@ -39,7 +39,7 @@ struct ClientOptions {
   bool store_tls = false;
 };
 
-/// A step of a switchover or a failover, as a member has recorded it.
+/// A step of a switchover, a failover or an upgrade, as a member has recorded it.
 struct HandoverPhase {
   std::string member;    ///< The member that has made the step.
   std::string name;      ///< Such as "handing over". A later release can have other phases.
@@ -58,6 +58,22 @@ struct HandoverOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// The call can take five seconds more, to find out what became of its request.
   TimeLimit limit = std::chrono::seconds(30);
+};
+
+/// Options of Client::upgrade().
+struct UpgradeOptions {
+  /// Gets each phase as in HandoverOptions. The phase "waiting" says what an operator must do.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time the call gives Code::ambiguous, and the upgrade goes on.
+  TimeLimit limit = std::chrono::hours(1);
+};
+
+/// A completed major upgrade.
+struct UpgradeResult {
+  std::vector<std::string> notes;      ///< What was lost, or must be done by hand.
+  std::vector<std::string> linked;     ///< The replicas that have kept their tables.
+  std::vector<std::string> copied;     ///< The replicas that get a full copy.
+  std::chrono::milliseconds outage{};  ///< The time without a primary.
 };
 
 /// A client of one cluster.
@@ -203,6 +219,19 @@ class Client {
   /// example about a value that the nodes adjust. Code::invalid_argument names each wrong setting.
   Expected<std::vector<std::string>> patch_config(const std::string& patch,
                                                   TimeLimit limit = to_change) const;
+
+  /// Lets each member check whether it can move to the major version `to` of PostgreSQL, and changes
+  /// nothing. Returns notes on what would be lost. Code::conflict names each problem. If an upgrade
+  /// to that version runs, the call waits for its end instead.
+  Expected<std::vector<std::string>> check_upgrade(
+      int to, TimeLimit limit = std::chrono::minutes(10)) const;
+  /// Checks as check_upgrade() does, upgrades the cluster, and waits until its replicas stream. A
+  /// repeated call follows the same upgrade. Code::command_failed: the old version starts again.
+  Expected<UpgradeResult> upgrade(int to, const UpgradeOptions& options = {}) const;
+  /// Makes the running upgrade go back to the old version. If the leader was lost in the phase
+  /// "start", the commits of its new primary are lost. Code::not_found: no upgrade runs.
+  /// Code::conflict: it is too late.
+  Expected<void> abort_upgrade(TimeLimit limit = to_change) const;
 
  private:
   struct Impl;

@@ -97,7 +97,7 @@ typedef void (*spilo_on_change)(void* context,
                                 int code,
                                 const spilo_state* state,
                                 const char* error);
-/// Gets a spilo::HandoverPhase, on the thread that waits for the handover.
+/// Gets a spilo::HandoverPhase, on the thread that waits for the handover or the upgrade.
 typedef void (*spilo_on_phase)(
     void* context, const char* member, const char* name, const char* sentence, int64_t after_ms);
 
@@ -176,6 +176,19 @@ int spilo_client_config(spilo_client* client, int64_t limit_ms, char** json, cha
 /// Merges a JSON object into the configuration. `*warnings` has a line for each warning.
 int spilo_client_patch_config(
     spilo_client* client, const char* json, int64_t limit_ms, char** warnings, char** error);
+/// Checks whether the cluster can move to the major version `to`. `*notes` says what would be lost.
+int spilo_client_check_upgrade(
+    spilo_client* client, int to, int64_t limit_ms, char** notes, char** error);
+/// Upgrades the cluster, or follows the upgrade to that version. `on_phase` can be null.
+int spilo_client_upgrade(spilo_client* client,
+                         int to,
+                         spilo_on_phase on_phase,
+                         void* context,
+                         int64_t limit_ms,
+                         char** notes,
+                         char** error);
+/// Makes the running upgrade go back to the old version.
+int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error);
 /// @}
 
 /// \name Agent

@@ -77,11 +77,8 @@ void set_client_option(ClientOptions& options, const std::string& name, const ch
   refuse("there is no option `" + name + "`; spilo/spilo.h lists the options");
 }
 
-HandoverOptions handover_options(const char* leader,
-                                 spilo_on_phase on_phase,
-                                 void* context,
-                                 int64_t limit_ms) {
-  const auto tell = [on_phase, context](const HandoverPhase& phase) {
+auto phase_callback(spilo_on_phase on_phase, void* context) {
+  return [on_phase, context](const HandoverPhase& phase) {
     if (on_phase == nullptr) return;
     on_phase(context,
              phase.member.c_str(),
@@ -89,7 +86,15 @@ HandoverOptions handover_options(const char* leader,
              phase.sentence.c_str(),
              phase.after.count());
   };
-  return {.leader = or_empty(leader), .on_phase = tell, .limit = TimeLimit(limit_ms)};
+}
+
+HandoverOptions handover_options(const char* leader,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms) {
+  return {.leader = or_empty(leader),
+          .on_phase = phase_callback(on_phase, context),
+          .limit = TimeLimit(limit_ms)};
 }
 
 std::string as_lines(const std::vector<std::string>& sentences) {
@@ -250,6 +255,34 @@ int spilo_client_patch_config(
     give_text(warnings, as_lines(said));
   };
   return guarded(error, patch, warnings);
+}
+
+int spilo_client_check_upgrade(
+    spilo_client* client, int to, int64_t limit_ms, char** notes, char** error) {
+  const auto check = [&] {
+    give_text(notes,
+              as_lines(value_of(given(client, "client")->check_upgrade(to, TimeLimit(limit_ms)))));
+  };
+  return guarded(error, check, notes);
+}
+
+int spilo_client_upgrade(spilo_client* client,
+                         int to,
+                         spilo_on_phase on_phase,
+                         void* context,
+                         int64_t limit_ms,
+                         char** notes,
+                         char** error) {
+  const auto upgrade = [&] {
+    const UpgradeOptions options{phase_callback(on_phase, context), TimeLimit(limit_ms)};
+    give_text(notes, as_lines(value_of(given(client, "client")->upgrade(to, options)).notes));
+  };
+  return guarded(error, upgrade, notes);
+}
+
+int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error) {
+  return guarded(error,
+                 [&] { value_of(given(client, "client")->abort_upgrade(TimeLimit(limit_ms))); });
 }
 
 }  // extern "C"

@@ -11,6 +11,7 @@
 #include "control/handover_checks.hpp"
 #include "control/lost_commits.hpp"
 #include "control/maintenance.hpp"
+#include "control/major_upgrade.hpp"
 #include "control/patch_config.hpp"
 #include "control/restart.hpp"
 #include "worker.hpp"
@@ -44,10 +45,8 @@ class ClientCall final : public control::Caller {
   void note(std::string_view) override {}
   void phase(const control::Decision& decision, WallTime start) override {
     if (!on_phase) return;
-    on_phase({decision.node,
-              std::string(control::phase_of(decision.rule)),
-              decision.sentence,
-              decision.time - start});
+    on_phase(
+        {decision.node, std::string(decision.phase()), decision.sentence, decision.time - start});
   }
 
   const TimePoint deadline;
@@ -90,6 +89,7 @@ control::HandoverRequest checked_request(ClientCall& call,
                                          bool switchover,
                                          const std::string& candidate) {
   const auto& view = call.picture.view;
+  control::require_no_upgrade(view);
   if (!switchover || !candidate.empty()) require_member(call, candidate);
   if (switchover) control::require_leader(call.cluster, view);
   control::HandoverRequest request{
@@ -146,6 +146,18 @@ Expected<std::vector<std::string>> change_config(ClientCall& call, const json::V
       control::refusal_of(control::exit_of_refusal(call, *refusal),
                           "a member has not accepted the change: " + control::brief(*refusal),
                           *refusal));
+}
+
+Expected<UpgradeResult> change_version(ClientCall& call, int to, bool only_check) {
+  auto report = control::MajorUpgrade(call.cluster, to).run(call.picture.view, only_check);
+  const auto& record = report.record;
+  if (report.code == control::Exit::done)
+    return UpgradeResult{control::notes_of(record),
+                         control::replicas_of(record, true),
+                         control::replicas_of(record, false),
+                         control::outage_of(record)};
+  for (const auto& problem : control::problems_of(record)) report.text += "\n" + problem;
+  return front::failure_of(report);
 }
 
 }  // namespace
@@ -224,6 +236,28 @@ Expected<std::vector<std::string>> Client::patch_config(const std::string& patch
     return Failure{Code::invalid_argument, R"(a patch must be a JSON object, such as {"ttl": 20})"};
   return call_cluster(
       impl_->settings, limit, [&](ClientCall& call) { return change_config(call, *parsed); });
+}
+
+Expected<std::vector<std::string>> Client::check_upgrade(int to, TimeLimit limit) const {
+  auto checked = call_cluster(
+      impl_->settings, limit, [&](ClientCall& call) { return change_version(call, to, true); });
+  if (!checked) return checked.error();
+  return std::move(checked->notes);
+}
+
+Expected<UpgradeResult> Client::upgrade(int to, const UpgradeOptions& options) const {
+  return call_cluster(impl_->settings, options.limit, [&](ClientCall& call) {
+    call.on_phase = options.on_phase;
+    return change_version(call, to, false);
+  });
+}
+
+Expected<void> Client::abort_upgrade(TimeLimit limit) const {
+  return call_cluster(impl_->settings, limit, [](ClientCall& call) -> Expected<void> {
+    const auto report = control::abort_upgrade(call.cluster, call.picture.view);
+    if (report.code != control::Exit::done) return front::failure_of(report);
+    return {};
+  });
 }
 
 }  // namespace spilo
