@@ -61,7 +61,7 @@ kept_its_setup() { # kept_its_setup NODE
   check "$1 has the user's file" test -e "$home/data/notes.txt"
   [ "${LAYOUT:-}" = debian ] || return 0
   check "$1 reads the same configuration file" gives "$home/etc/postgresql.conf" sql "$1" "show config_file"
-  check "$1 has its WAL in the same place" test "$home/data/pg_wal" -ef "$home/wal"
+  check "$1 has its WAL beside the old place" eval '[[ $(readlink "$home/data/pg_wal") == "$home/wal.spilo-"* ]]'
 }
 archive_follows() { # archive_follows TIMELINE
   local segment new
