@@ -6,7 +6,7 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "control/major_upgrade.hpp"
-#include "runtime/upgrade_refusals.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -44,7 +44,8 @@ TEST_CASE_FIXTURE(PlayedAgents, "upgrade checks, asks, and prints each phase and
   CHECK(has(ran.out, "    2.000 s  n1           convert "));
   CHECK(ran.out.ends_with(
       "Successfully upgraded from PostgreSQL 15 to 18\nReplicas that have linked their data: n2\n"
-      "Replicas that get a full copy: n3\nThe write outage took 4.000 s.\n"));
+      "Replicas that get a full copy: n3\nThe new primary was open 4.000 s after the phase `stop` "
+      "began.\n"));
   const auto again = ctl({"upgrade", "--to", "18", "--force"});
   CHECK(again.code == 0);
   CHECK(has(again.out, "runs PostgreSQL 18 already"));

@@ -8,7 +8,7 @@
 #include "control/lost_commits.hpp"
 #include "control/lost_slots.hpp"
 #include "control/member_word.hpp"
-#include "runtime/upgrade_refusals.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::control {
 

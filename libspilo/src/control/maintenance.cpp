@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "control/patch_config.hpp"
+#include "model/upgrade.hpp"
 
 namespace spilo::control {
 
@@ -16,6 +17,12 @@ bool is_paused(const Cluster& cluster, const Picture& picture) {
 }
 
 std::optional<Report> write_pause(Cluster& cluster, const Picture& picture, bool wanted) {
+  // No agent starts a server during a pause.
+  const auto run = upgrade::parse_record(picture.view.upgrade);
+  if (wanted && run.stops_writes())
+    return Report{Exit::refused,
+                  "A pause would prolong the outage of the upgrade. To end that upgrade: "
+                  "`spiloctl upgrade --abort`"};
   json::Value patch = json::Value::object();
   patch.set("pause", wanted ? json::Value(true) : json::Value());
   const auto refusal = patch_config(cluster, picture, patch);

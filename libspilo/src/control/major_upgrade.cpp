@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "runtime/upgrade_keys.hpp"
-#include "runtime/upgrade_refusals.hpp"
 
 namespace spilo::control {
 
@@ -52,7 +51,8 @@ std::string text_of_success(const Record& record) {
     out += fmt::format("\nReplicas that have linked their data: {}", fmt::join(names, ", "));
   if (const auto names = replicas_of(record, false); !names.empty())
     out += fmt::format("\nReplicas that get a full copy: {}", fmt::join(names, ", "));
-  return out + fmt::format("\nThe write outage took {:.3f} s.", in_seconds(outage_of(record)));
+  return out + fmt::format("\nThe new primary was open {:.3f} s after the phase `stop` began.",
+                           in_seconds(outage_of(record)));
 }
 
 UpgradeReport end_of_run(const Record& record) {

@@ -192,16 +192,29 @@ bool is_abandoned(const Record& record, const ClusterView& view) {
   return record.phase() != Phase::start || view.term.number == record.grant;
 }
 
+bool waits_for_operator(const Record& record, const ClusterView& view) {
+  return record.phase() == Phase::start && !view.leader && !is_abandoned(record, view);
+}
+
+std::string obstacle_of_handover(const ClusterView& view) {
+  const auto record = parse_record(view.upgrade);
+  if (!record.stops_writes()) return {};
+  return "the leader can't change during a major upgrade. Now: " + describe(record, view);
+}
+
 std::string describe(const Record& record, const ClusterView& view) {
   if (!record.runs()) return {};
-  const bool waits = record.phase() == Phase::start && !view.leader && !is_abandoned(record, view);
-  if (waits && record.members.size() > 1)
+  if (waits_for_operator(record, view) && record.members.size() > 1)
     return fmt::format(
         "the upgrade to PostgreSQL {0} waits for {1}, whose new primary may have accepted writes. "
         "Start {1}. To go back to PostgreSQL {2} without these writes: `spiloctl upgrade --abort`",
         record.to,
         record.leader.str(),
         record.from);
+  if (record.stops_writes() && view.config && view.config->pause)
+    return fmt::format(
+        "the upgrade to PostgreSQL {} needs a cluster that is not paused: run `spiloctl resume`",
+        record.to);
   return fmt::format("{} PostgreSQL {}: {}",
                      record.only_check ? "preparing an upgrade to" : "upgrading to",
                      record.to,

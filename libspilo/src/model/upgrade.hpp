@@ -83,7 +83,7 @@ struct Record {
 
   // The next run inherits these.
   int major = 0;                 // the version since the last upgrade; 0: there was none
-  std::vector<SystemId> former;  // the cluster's system identifiers before each upgrade
+  std::vector<SystemId> former;  // the system identifiers that the cluster has left
 
   Phase phase() const noexcept { return steps.empty() ? Phase::none : steps.back().phase; }
   bool runs() const noexcept { return phase() >= Phase::check && phase() <= Phase::finish; }
@@ -91,6 +91,7 @@ struct Record {
   bool holds_replicas() const noexcept {
     return phase() >= Phase::convert && phase() <= Phase::start;
   }
+  bool stops_writes() const noexcept { return phase() == Phase::stop || holds_replicas(); }
   // Whether an upgrade has replaced the data with this system identifier.
   bool replaced(const SystemId& data) const noexcept;
   // Whether the cluster has left these data, by an upgrade or by its way back.
@@ -111,6 +112,10 @@ std::vector<std::string> obstacles(const ClusterView& view);
 // Whether the leader of a running upgrade has lost the lock before it could start the new version.
 // No commit is then lost on the way back, so any member may record that way.
 bool is_abandoned(const Record& record, const ClusterView& view);
+// Whether only an abort or the leader's return ends the wait. An abort can then lose commits.
+bool waits_for_operator(const Record& record, const ClusterView& view);
+// Says why no switchover and no failover can be carried out now. Empty: no upgrade prevents them.
+std::string obstacle_of_handover(const ClusterView& view);
 // One sentence about the running upgrade. It names a command if only an operator can end the wait.
 // Empty: no upgrade runs.
 std::string describe(const Record& record, const ClusterView& view);

@@ -8,7 +8,7 @@
 #include "../rest/forecast.hpp"
 #include "control/member_word.hpp"
 #include "control/writes.hpp"
-#include "runtime/upgrade_refusals.hpp"
+#include "model/upgrade.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::page {
@@ -270,7 +270,7 @@ Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports
   const auto record = upgrade::parse_record(view.upgrade);
   add_upgrade(out.notices, record, view);
   // An upgrade stops the servers on purpose, so advice about them and about a failover would mislead.
-  const bool upgrading = store_answers && upgrade::stops_writes(record);
+  const bool upgrading = store_answers && record.stops_writes();
   if (!upgrading) {
     add_requests(out.notices, view, members, out);
     for (const auto& member : members) add_problems(out.notices, view, member);

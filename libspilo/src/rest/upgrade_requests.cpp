@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "../runtime/upgrade_keys.hpp"
-#include "../runtime/upgrade_refusals.hpp"
 #include "body.hpp"
 
 namespace spilo::rest {

@@ -12,10 +12,10 @@
 #include <exception>
 #include <iterator>
 
+#include "../model/upgrade.hpp"
 #include "spilo/model/civil_time.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
-#include "upgrade_refusals.hpp"
 
 namespace spilo {
 namespace {

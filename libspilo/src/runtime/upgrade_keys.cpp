@@ -104,6 +104,12 @@ Result<void> may_abort(const Record& record, const ClusterView& view) {
 
 }  // namespace
 
+std::string problem_of_target(int to) {
+  const auto problem = postgres_version_problem(to);
+  // The second sentence of that text is advice for the file of a node.
+  return problem.substr(0, problem.find(". "));
+}
+
 void enter(Record& record, Phase phase) {
   record.steps.push_back({phase});
   if (phase != Phase::finish) return;
@@ -117,7 +123,7 @@ void call_off(Record& record, std::string reason) {
 }
 
 Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint deadline) {
-  if (auto problem = postgres_version_problem(to); !problem.empty())
+  if (auto problem = problem_of_target(to); !problem.empty())
     co_return Error(errc::invalid_argument, std::move(problem));
   const auto now = store.clock().wall_now();
   Change change = [=](Record& record, const ClusterView& view) -> Result<void> {
@@ -132,6 +138,11 @@ Async<Record> begin(ClusterStore& store, int to, bool only_check, TimePoint dead
     for (const auto& member : view.members) next.members[member.name] = {};
     next.major = record.major;
     next.former = std::move(record.former);
+    // A leader that was lost with the new version's data may return after this run.
+    const auto& steps = record.steps;
+    if (record.phase() == Phase::undone &&
+        std::ranges::count(steps, Phase::start, &Step::phase) > 0)
+      next.former.push_back(record.new_id);
     enter(next, Phase::check);
     record = std::move(next);
     return {};

@@ -10,6 +10,9 @@
 
 namespace spilo::upgrade {
 
+// Says why no cluster can be upgraded to this version. Empty: libspilo can run it.
+std::string problem_of_target(int to);
+
 // Records a new run. The agents then do its work.
 //   invalid_argument   libspilo can't run this version
 //   conflict           an upgrade runs, or the cluster has obstacles(); one line for each

@@ -18,6 +18,7 @@ bool yield_to_upgrade(Plan& plan, const upgrade::Record& record) {
 // The leader keeps its lock, so that no replica is promoted.
 bool stop_for_upgrade(Plan& plan, const upgrade::Record& record) {
   if (!plan.lock_mine || !plan.is_primary() || plan.f.task) return false;
+  if (plan.paused && plan.node->running()) return false;
   if (plan.node->down()) return yield_to_upgrade(plan, record);
   if (plan.failed_task(TaskKind::stop) != nullptr)
     plan.kill("it did not stop for the upgrade");

@@ -74,12 +74,18 @@ class Attendance {
     return status->holds_lock && status->node && status->node->accepts_writes();
   }
 
+  // After the way back, the old server may need the room of the new cluster to start.
+  bool may_tidy(const NodeView& node) {
+    const bool went_back = context_.record().phase() == Phase::undone &&
+                           context_.view().initialize == node.system_id.str();
+    return went_back || is_primary() || node.streaming;
+  }
+
   Step next_step() {
     const auto& record = context_.record();
     const auto& node = context_.board.get()->node;
     if (!node) return nullptr;
-    if (!record.runs())
-      return has_files_ && (is_primary() || node->streaming) ? &Attendance::tidy : nullptr;
+    if (!record.runs()) return has_files_ && may_tidy(*node) ? &Attendance::tidy : nullptr;
     if (is_abandoned(record, context_.view())) return &Attendance::give_up;
     if (record.phase() == Phase::finish) return is_primary() ? &Attendance::finish : nullptr;
     const bool leads = record.leader == context_.me();

@@ -77,7 +77,7 @@ awaitable<void> UpgradeContext::amend(upgrade::Record seen, upgrade::Change chan
     if (cancelled) co_return;
     const auto done =
         co_await upgrade::amend(store, seen.id, seen.phase(), guarded, clock.now() + 5s);
-    if (done.has_value() && done->phase() != seen.phase())
+    if (done.has_value() && !done->runs())
       logger.log(done->reason.empty() ? LogLevel::info : LogLevel::error,
                  "upgrade to PostgreSQL {}: {}{}",
                  done->to,

@@ -22,6 +22,7 @@ Interlude::Interlude(UpgradeContext& context, ClusterView view)
                },
                [this](const Error&) { show(); },
                [this](const Error&) { session_ = {}; }}) {
+  shown_ = context_.board.get()->summary;
   show();
 }
 

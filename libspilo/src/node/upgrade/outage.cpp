@@ -89,12 +89,12 @@ class Outage {
     const auto old = pg::read_control_file(space_.data());
     TimelineId timeline{};
     const upgrade::Change begin = [&](upgrade::Record& run, const ClusterView& view) {
+      run.grant = view.term.number;
       if (old.has_error() || !old->shut_down()) {
         call_off(run, "the primary has not stopped in order");
       } else if (view.config && view.config->pause) {
         call_off(run, "the cluster was paused");
       } else {
-        run.grant = view.term.number;
         run.old_id = old->system_id;
         run.old_checkpoint = {old->timeline, old->checkpoint};
         timeline = TimelineId{to_int(std::max(old->timeline, view.term.reserved)) + 1};

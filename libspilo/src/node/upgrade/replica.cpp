@@ -42,10 +42,11 @@ Async<void> stop_at_checkpoint(UpgradeContext& context, upgrade::Record record) 
       started = true;
       ha::Task start;
       start.kind = ha::TaskKind::start;
+      start.newest_timeline = record.old_checkpoint.timeline;
       const auto done = co_await context.host.postgres().perform(start);
       if (done.has_error() && !done.error().is(errc::timed_out)) co_return done;
     }
-    if (node->replayed > replayed || node->makes_progress) limit = clock.now() + replica_patience;
+    if (node->replayed > replayed) limit = clock.now() + replica_patience;
     replayed = node->replayed;
     if (!co_await sleep_until(clock, clock.now() + 20ms)) co_return Error(errc::cancelled);
   }

@@ -63,6 +63,9 @@ Async<std::vector<DirectoryMethod>> PgController::Impl::choose_copy_methods(ha::
     std::stable_partition(methods.begin(), methods.end(), [](const DirectoryMethod& one) {
       return one.command.empty();
     });
+  // After a major upgrade, the newest backup may still be of the old version.
+  if (exists(places.other_version_dir()) && !task.upstream.conn_url.empty())
+    methods = {DirectoryMethod{.name = "basebackup"}};
   // The old data must stay usable until the new copy is complete. This does not apply to files that
   // are useless already.
   const bool usable = !data.mixed_files() && read_control_file(options.data_dir).has_value();

@@ -130,7 +130,8 @@ std::string unused_place(const Places& places, const std::string& path, WallTime
 }
 
 std::string NewCopy::place_for_wal() const {
-  const auto linked = linked_places(places_.data_dir());
+  const auto aside = places_.other_version_dir();
+  const auto linked = linked_places(exists(aside) ? aside : places_.data_dir());
   if (linked.has_error()) return {};
   const auto wal = std::ranges::find(*linked, wal_link, &LinkedPlace::link);
   if (wal == linked->end() || lies_in(*wal, places_.data_dir())) return {};

@@ -36,6 +36,9 @@ class Places {
   const std::string& kept_dir() const noexcept { return kept_dir_; }
   // WAL of a former primary that the archive has not taken yet.
   std::string unarchived_dir() const { return beside_ + ".unarchived"; }
+  // The workspace of a major upgrade, and there the data of a node that needs a full copy.
+  std::string upgrade_dir() const { return beside_ + ".upgrade"; }
+  std::string other_version_dir() const { return upgrade_dir() + "/aside"; }
   const std::string& rewinding_marker() const noexcept { return rewinding_marker_; }
   const std::string& creating_marker() const noexcept { return creating_marker_; }
   // This file exists during a promotion. It contains the lowest number that the new timeline may

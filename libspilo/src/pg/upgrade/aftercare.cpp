@@ -22,6 +22,27 @@ Async<void> attempt_statement(Sessions server,
   co_return Result<void>{};
 }
 
+// One table can fail, for example through the function of an index. The others still need statistics.
+Async<void> analyze_database(Sessions server,
+                             std::string database,
+                             std::string settings,
+                             std::vector<std::string>* notes) {
+  std::vector<std::string> failures;
+  auto done = co_await attempt_statement(server, "ANALYZE", database, settings, &failures);
+  if (failures.empty()) co_return done;
+  const auto tables = co_await server.list(
+      "SELECT 'ANALYZE ' || oid::regclass FROM pg_class "
+      "WHERE relkind IN ('r', 'm', 'p') AND relpersistence <> 't'",
+      database);
+  if (tables.has_error()) {
+    notes->push_back(failures.front());
+    co_return Result<void>{};
+  }
+  for (const auto& sql : *tables)
+    if (done.has_value()) done = co_await attempt_statement(server, sql, database, settings, notes);
+  co_return done;
+}
+
 }  // namespace
 
 Async<std::vector<std::string>> look_after_new_primary(const UpgradeWork& work) {
@@ -33,11 +54,13 @@ Async<std::vector<std::string>> look_after_new_primary(const UpgradeWork& work) 
   // has taken over the old ones.
   std::vector<std::string> stages{"-c default_statistics_target=1 -c vacuum_cost_delay=0", ""};
   if (work.record.to >= 18) stages.erase(stages.begin());
-  for (const auto& stage : stages)
+  for (const auto& stage : stages) {
+    notes.clear();  // only the last stage counts
     for (const auto& database : *databases) {
-      const auto done = co_await attempt_statement(server, "ANALYZE", database, stage, &notes);
+      const auto done = co_await analyze_database(server, database, stage, &notes);
       if (done.has_error()) co_return done.error();
     }
+  }
   for (const auto& database : *databases) {
     const auto updates = co_await server.list(
         "SELECT format('ALTER EXTENSION %I UPDATE', name) FROM pg_available_extensions "

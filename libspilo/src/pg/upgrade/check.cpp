@@ -14,6 +14,7 @@
 #include "base/long_disk_work.hpp"
 #include "datadir/linked_places.hpp"
 #include "server/postmaster.hpp"
+#include "spilo/model/codec.hpp"
 #include "upgrade/new_server.hpp"
 #include "upgrade/versions.hpp"
 
@@ -160,6 +161,11 @@ class Examination {
     auto done = co_await add_answers(problems, &report.problems);
     if (done.has_value()) done = co_await add_answers(notes, &report.notes);
     if (done.has_value()) done = co_await add_answers(slots, &found.slots);
+    for (const auto& slot : found.slots) {
+      const auto owns = [&](const auto& member) { return codec::slot_name(member.first) == slot; };
+      if (std::ranges::none_of(work_.record.members, owns))
+        note("the slot {} stays, and keeps WAL: a standby that reads it needs a new copy", slot);
+    }
     co_return done;
   }
 

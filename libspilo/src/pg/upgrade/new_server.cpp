@@ -69,7 +69,10 @@ std::string findings_below(const std::string& directory) {
     if (text.has_error()) continue;
     for (const auto& line :
          kind == ".txt" ? lines_with(*text) : lines_with(*text, {"error:", "FATAL:"}))
-      if (out.size() < 600 && out.find(line) == std::string::npos) out += " " + line;
+      // pg_upgrade learns that the old server runs from a start that fails.
+      if (out.size() < 600 && out.find(line) == out.npos &&
+          line.find("postmaster.pid") == line.npos)
+        out += " " + line;
   }
   return out;
 }
@@ -81,13 +84,29 @@ std::string complaint_in(const std::string& output, const std::string& root) {
   for (const auto& line : lines_with(output)) {
     if (line.ends_with(" ok") || line.starts_with("---")) {
       out.clear();
-    } else if (line.find(root) == std::string::npos || line.find("error") != std::string::npos) {
-      out += (out.empty() ? "" : " ") + line;
+    } else if (line.find(root) == line.npos || line.find("error") != line.npos) {
+      if (line != "Failure, exiting") out += (out.empty() ? "" : " ") + line;
     }
   }
+  if (constexpr std::string_view file = " in the file:"; out.ends_with(file))
+    out.replace(out.size() - file.size(), file.size(), ":");
   const auto both_spaces = [](char one, char other) { return one == ' ' && other == ' '; };
   out.erase(std::unique(out.begin(), out.end(), both_spaces), out.end());
   return out.substr(out.size() - std::min<std::size_t>(out.size(), 900));
+}
+
+// Returns why a server has not started, without times and without the names of files in `root`.
+// So the same mistake has the same text on each node.
+std::string refusal_in(const std::string& log, const std::string& root) {
+  std::string out;
+  for (const auto& line : lines_with(log, {"LOG:  ", "FATAL:  ", "PANIC:  "})) {
+    auto text = line.substr(line.find(":  ") + 3);
+    text = text.substr(0, text.find(" in file \"" + root));
+    const bool routine = text.starts_with("starting ") || text.starts_with("listening ") ||
+                         text.starts_with("database system ") || text.ends_with("contains errors");
+    if (!routine && out.size() < 400) out += (out.empty() ? "" : "; ") + text;
+  }
+  return out.empty() ? Outcome(0, log).last_words() : out;
 }
 
 }  // namespace
@@ -255,9 +274,10 @@ Async<void> NewServer::start(Access access) {
   }
   const auto said = read_file(log);
   co_return Error(errc::command_failed,
-                  fmt::format("PostgreSQL {} does not start with this node's configuration: {}",
+                  fmt::format("PostgreSQL {} does not start with the configuration: {}. Correct it "
+                              "with `spiloctl edit-config`, or in the node's files",
                               work_.record.to,
-                              Outcome(0, said.has_value() ? *said : "").last_words()));
+                              refusal_in(said.has_value() ? *said : "", work_.space.root())));
 }
 
 Async<void> NewServer::stop() {

@@ -2,10 +2,12 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <cstdio>
 #include <filesystem>
 #include <vector>
@@ -53,7 +55,7 @@ Workspace::Workspace(const PgOptions& options, WallTime now) {
   Places places(options.data_dir, options);
   places.choose();
   data_ = places.data_dir();
-  root_ = places.beside() + ".upgrade";
+  root_ = places.upgrade_dir();
   passfile_ = places.passfile();
   for (const auto& place : places_linked_from(data_))
     if (place.link == wal_link) wal_place_ = unused_place(places, place.path, now);
@@ -135,13 +137,23 @@ Result<void> Workspace::empty_data_directory() const {
 }
 
 Result<void> Workspace::move(Move where) const {
+  // The thread of a cancelled move may still run.
+  const FileDescriptor lock(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!lock || (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK))
+    return file_error("lock", root_);
   if (guard::server_processes_exist(data_.c_str()))
     return Error(errc::conflict, "a server still runs in " + data_);
   // A relative link would lead to another place after its move.
   for (const auto& place : places_linked_from(data_))
     if (!place.target.starts_with('/'))
       if (const auto made = write_link(data_ + "/" + place.link, place.path); !made) return made;
-  auto done = write_file(path("moves"), move_words[static_cast<std::size_t>(where)], 0600);
+  Result<void> done;
+  // A full disk may be the reason for the way back.
+  if (where == Move::to_old) done = remove_entry(path("offer"));
+  if (where == Move::aside && exists(data_ + "/global") && !exists(path("moves")))
+    done = remove_cluster(path("aside"));
+  if (done.has_value())
+    done = write_file(path("moves"), move_words[static_cast<std::size_t>(where)], 0600);
   if (done.has_error()) return done;
   done = where == Move::aside    ? empty_data_directory()
          : where == Move::to_new ? exchange(fresh(), path("old"))
