@@ -9,6 +9,7 @@
 #include "context.hpp"
 #include "pg/base/files.hpp"
 #include "pg/base/long_disk_work.hpp"
+#include "pg/base/warn_of.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
 
@@ -212,25 +213,37 @@ class Outage {
     if (done.has_error()) co_return done;
     if (ours && !goes_back && pg::exists(space_.path("linked"))) {
       done = co_await exchange_data(Move::to_new);
-      if (done.has_error()) co_return done;
-      // Until its first start, the control file is a primary's. An election would exclude such data.
-      ha::Task start;
-      start.kind = ha::TaskKind::start;
-      const auto started = co_await context_.host.postgres().perform(start);
-      if (started.has_error()) context_.logger.error("{}", started.error().text());
-      co_return Result<void>{};
+      if (done.has_value()) co_await start_standby();
+      co_return done;
     }
     // These may be the last usable data, so they stay until a leader can replace them.
     say_("the cluster has changed its version without this node, which waits for a leader to copy");
     const UpgradeContext::Condition led = [this] {
-      const auto& view = context_.view();
-      const auto* leader = view.leader ? view.member(view.leader->holder) : nullptr;
-      return leader != nullptr && leader->name != context_.me() && leader->role == "primary";
+      return other_leader() != nullptr && other_leader()->role == "primary";
     };
     if (!co_await context_.until(led)) co_return Error(errc::cancelled);
     if (!pg::exists(space_.path("run"))) done = space_.create(record.id);
     if (done.has_value()) done = co_await exchange_data(Move::aside);
     co_return done;
+  }
+
+  const Member* other_leader() const {
+    const auto& view = context_.view();
+    const bool other = view.leader && view.leader->holder != context_.me();
+    return other ? view.member(view.leader->holder) : nullptr;
+  }
+
+  // Until its first start, the control file is a primary's, and an election would exclude the data.
+  // They end where the new version's WAL begins, so they can follow each leader without a comparison.
+  awaitable<void> start_standby() {
+    ha::Task start;
+    start.kind = ha::TaskKind::start;
+    if (const auto* leader = other_leader()) {
+      start.upstream.name = leader->name;
+      start.upstream.conn_url = leader->conn_url;
+      start.upstream.api_url = leader->api_url;
+    }
+    pg::warn_of(context_.logger, co_await context_.host.postgres().perform(start));
   }
 
   Async<void> exchange_data(Move where) {
