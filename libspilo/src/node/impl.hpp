@@ -67,9 +67,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
 
   // ---- the major version of PostgreSQL (versions.cpp) -------------------------------------------
   pg::PgOptions pg_options() const;
-  boost::asio::awaitable<void> choose_programs(std::optional<ClusterView> view);
+  boost::asio::awaitable<void> choose_programs(ClusterView view);
   void prepare_upgrades();
-  boost::asio::awaitable<void> use_other_data();
+  void use_other_data();
   boost::asio::awaitable<bool> wait_for_stop();
   boost::asio::awaitable<std::optional<ClusterView>> yield_to_upgrade(ClusterView view);
   boost::asio::awaitable<void> end_upgrade_calls();
@@ -99,7 +99,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   bool refused = false;   // the store or another node prevents the start; the log says why
   std::string silent_at;  // an agent with our name may run at this address, which does not answer
   std::optional<json::Value> last_known;  // configuration of the cluster
-  std::string other_programs;             // they fit the data; empty: those in bin_dir do
+  std::string other_programs;             // of the cluster's version; empty: bin_dir has them
   bool in_upgrade = false;                // an upgrade has taken the place of the supervisor
   bool announced = false;
   Signal stop_signal;

@@ -134,7 +134,6 @@ awaitable<int> Node::Impl::work() {
   if (!may_go_on) co_return 1;
   if (alone) earlier_guard.emplace(executor, node::guard_options(config), logger);
   prepare_upgrades();
-  co_await choose_programs(std::nullopt);
   auto view = co_await wait_for_name();
   if (stand_in) stand_in->end();
   background->cancel_all();  // do not wait for a server that is starting
@@ -148,7 +147,7 @@ awaitable<int> Node::Impl::work() {
   // more. By now the lease of that server has expired. End that server during a pause, too, as a
   // running agent does. Later observations do not find that server, so this agent would tell the replicas that this node has no primary.
   postgres->end_moved_server();
-  if (!view->upgrade.is_null()) co_await choose_programs(view);
+  co_await choose_programs(*view);
   const bool supported = co_await check_programs(view->config);
   if (!supported) co_return 1;
   // The supervisor can't end a second primary while open_rest() blocks.
@@ -271,7 +270,7 @@ void Node::Impl::apply(config::Config next) {
 
 awaitable<void> Node::Impl::reload_postgres() {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
-  if (!other_programs.empty()) co_await choose_programs(board.get()->cluster);
+  if (!other_programs.empty()) co_await choose_programs(upgrades->view());
   ha::OperatorRequest request;
   request.kind = ha::OperatorRequest::Kind::reload;
   const auto answer = co_await ask(std::move(request));

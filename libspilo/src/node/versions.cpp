@@ -20,20 +20,15 @@ pg::PgOptions Node::Impl::pg_options() const {
   return options;
 }
 
-// After an upgrade, bin_dir may still name the old version. A node without data needs the cluster's
-// version. If no programs fit, the observations report that.
-awaitable<void> Node::Impl::choose_programs(std::optional<ClusterView> view) {
-  int major = pg::major_of_data(config.postgresql.data_dir);
-  if (major == 0 && view) major = upgrade::parse_record(view->upgrade).major;
-  if (major == 0) co_return;
-  const auto dynamic = view && view->config ? view->config : saved_config();
-  const auto options = dynamic ? pg::with_dynamic(config.postgresql, *dynamic) : config.postgresql;
+// After an upgrade, bin_dir may still name the old version, whose programs can't copy the cluster.
+// Once the node has data, the controller uses the programs that fit them.
+awaitable<void> Node::Impl::choose_programs(ClusterView view) {
+  const int major = upgrade::parse_record(view.upgrade).major;
+  if (major == 0 || !view.config) co_return;
+  const auto options = pg::with_dynamic(config.postgresql, *view.config);
   const auto found = co_await pg::find_programs(options, major, clock);
-  if (found.has_error()) co_return;
-  const auto chosen = *found == options.bin_dir ? std::string() : *found;
-  if (std::exchange(other_programs, chosen) == chosen) co_return;
-  logger.info(
-      "using the programs of PostgreSQL {} in {}", major, chosen.empty() ? "bin_dir" : chosen);
+  pg::warn_of(logger, found);
+  other_programs = found.has_error() || *found == options.bin_dir ? std::string() : *found;
   postgres->reconfigure(pg_options());
 }
 
@@ -43,17 +38,15 @@ void Node::Impl::prepare_upgrades() {
   host.options = [this] { return pg_options(); };
   host.postgres = [this]() -> Postgres& { return *postgres; };
   host.home = [this] { return postgres->home(); };
-  host.use_other_data = [this] { return use_other_data(); };
+  host.use_other_data = [this] { use_other_data(); };
   upgrades = std::make_unique<node::UpgradeContext>(
       executor, *cluster_store, board, config, std::move(host), logger);
 }
 
 // A controller has learned much about its data and their programs, so other data get a new one.
-awaitable<void> Node::Impl::use_other_data() {
+void Node::Impl::use_other_data() {
   postgres = std::make_unique<pg::PgController>(executor, clock, pg_options(), logger);
-  const auto view = upgrades->view();
-  co_await choose_programs(view);
-  if (view.config) postgres->configure(*view.config);
+  if (const auto& dynamic = upgrades->view().config) postgres->configure(*dynamic);
 }
 
 awaitable<bool> Node::Impl::wait_for_stop() {
@@ -87,7 +80,10 @@ awaitable<std::optional<ClusterView>> Node::Impl::yield_to_upgrade(ClusterView v
   cancelled = passed.has_error() && !stop_asked;
   co_await end_upgrade_calls();
   in_upgrade = false;
-  if (passed.has_value()) co_return upgrades->view();
+  if (passed.has_value()) {
+    co_await choose_programs(upgrades->view());
+    co_return upgrades->view();
+  }
   pg::warn_of(logger, upgrades->space().recover());
   if (!stop_asked) co_return std::nullopt;
   // Without this node's lock, the replicas take the old version back at once.

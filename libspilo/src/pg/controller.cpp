@@ -11,6 +11,7 @@
 #include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
 #include "spilo/model/codec.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -40,11 +41,18 @@ std::string_view PgController::Impl::role_of(bool as_primary,
   return standby && upstream == standby->endpoint() ? "standby_leader" : "replica";
 }
 
+PgOptions PgController::Impl::merged_options() const {
+  auto merged = with_dynamic(local, dynamic);
+  if (fitting_programs && merged.bin_dir == fitting_programs->instead_of)
+    merged.bin_dir = fitting_programs->place;
+  return merged;
+}
+
 // Merges the cluster's configuration into this node's options. After that, PostgreSQL's programs
 // may be in another directory, and may have another version. A running server needs them only at
 // its next start.
 void PgController::Impl::use_options() {
-  auto next = with_dynamic(local, dynamic);
+  auto next = merged_options();
   if (next.bin_dir != options.bin_dir || next.bin_name != options.bin_name) programs.note_move();
   options = std::move(next);
   programs.forget_moved(postmaster.alive());
@@ -65,7 +73,7 @@ void PgController::Impl::apply_settings() {
 }
 
 void PgController::Impl::apply_settings(std::string_view role) {
-  options = with_dynamic(local, dynamic);
+  options = merged_options();
   configuration.apply(role);
   pending.ask_again();
 }
@@ -73,7 +81,28 @@ void PgController::Impl::apply_settings(std::string_view role) {
 Async<void> PgController::Impl::ensure_programs() {
   programs.forget_moved(postmaster.alive());
   if (programs.major() != 0) co_return Result<void>{};
-  auto found = co_await programs.look();
+  const auto found = co_await programs.look();
+  if (found.has_error() && found.error().is(errc::cancelled)) co_return found;
+  // If no programs fit the data, the observation says so.
+  (void)co_await use_programs_of_data();
+  if (programs.major() == 0 && found.has_error()) co_return found;
+  if (programs.major() == 0) co_return Error(errc::unavailable, "the programs have just changed");
+  apply_settings();
+  co_return Result<void>{};
+}
+
+// An upgrade, a copy or a restore can bring data of another version than bin_dir has.
+Async<void> PgController::Impl::use_programs_of_data() {
+  const int major = major_of_data(options.data_dir);
+  if (major == 0 || major == programs.major()) co_return Result<void>{};
+  const auto configured = with_dynamic(local, dynamic);
+  const auto place = co_await find_programs(configured, major, clock);
+  if (place.has_error()) co_return place.error();
+  if (*place == options.bin_dir) co_return Result<void>{};
+  log.info("the data are of PostgreSQL {}: using the programs in {}", major, *place);
+  fitting_programs = {configured.bin_dir, *place};
+  use_options();
+  const auto found = co_await programs.look();
   if (found.has_value()) apply_settings();
   co_return found;
 }

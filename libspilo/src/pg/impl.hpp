@@ -78,6 +78,7 @@ struct PgController::Impl {
   Impl(boost::asio::any_io_executor ex, Clock& c, PgOptions o, Logger l);
 
   // ---- controller.cpp ----
+  PgOptions merged_options() const;
   void use_options();
   void apply_settings();
   void apply_settings(std::string_view role);
@@ -92,6 +93,7 @@ struct PgController::Impl {
   void close();
   // Finds out the version of PostgreSQL's programs, unless it is known already.
   Async<void> ensure_programs();
+  Async<void> use_programs_of_data();
   void say(std::string text) { progress = std::move(text); }
   TimePoint answer_due(Duration least = {}) const { return pg::answer_due(clock, options, least); }
 
@@ -397,6 +399,12 @@ struct PgController::Impl {
   DynamicConfig dynamic;
   PgOptions options;  // `local` with what `dynamic` adds
   Logger log;
+  // The directory of the programs that fit the data, and the value of bin_dir that it replaces.
+  struct FittingPrograms {
+    std::string instead_of;
+    std::string place;
+  };
+  std::optional<FittingPrograms> fitting_programs;
 
   std::string progress;
   std::function<void(std::string)> tell = [this](std::string text) { say(std::move(text)); };

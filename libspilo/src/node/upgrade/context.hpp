@@ -18,11 +18,11 @@ namespace spilo::node {
 class UpgradeContext {
  public:
   struct Host {
-    std::function<pg::PgOptions()> options;  // with the programs that fit the data
+    std::function<pg::PgOptions()> options;
     std::function<Postgres&()> postgres;
     std::function<std::string()> home;  // NodeView::home
     // Call this after the data were exchanged. Then postgres() is another object.
-    std::function<boost::asio::awaitable<void>()> use_other_data;
+    std::function<void()> use_other_data;
   };
   using Condition = std::function<bool()>;
 

@@ -251,7 +251,7 @@ class Outage {
       return space.move(where);
     };
     const auto done = co_await pg::run_disk_work(context_.clock, move, TimePoint::max());
-    if (done.has_value()) co_await context_.host.use_other_data();
+    if (done.has_value()) context_.host.use_other_data();
     co_return done;
   }
 

@@ -155,6 +155,8 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (installed.has_error()) co_return installed.error();
   }
   data.note_new_files();
+  const auto fitting = co_await use_programs_of_data();
+  if (fitting.has_error()) co_return fitting.error();
   std::optional<Following> after = wanted;
   Result<void> started;
   if (task.follow)

@@ -219,6 +219,8 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     if (swapped.has_error()) co_return swapped.error();
   }
   data.note_new_files();
+  const auto fitting = co_await use_programs_of_data();
+  if (fitting.has_error()) co_return fitting.error();
   if (restored) {
     auto recovered = co_await recover_restored(std::move(method), true);
     if (recovered.has_error()) co_return recovered.error();

@@ -74,7 +74,7 @@ class Examination {
     if (found.major >= work_.record.to)
       co_return Error(errc::invalid_argument,
                       fmt::format("it runs PostgreSQL {}: choose a newer version", found.major));
-    const auto programs = co_await find_programs(work_.options, work_.record.to, work_.clock);
+    const auto programs = co_await find_both_versions(work_);
     if (programs.has_error()) co_return programs.error();
     auto done = look_at_paths(*programs);
     if (done.has_value()) done = co_await ask_old_server();
@@ -105,10 +105,11 @@ class Examination {
     found.report.notes.push_back(fmt::format(text, std::forward<Args>(args)...));
   }
 
-  Result<void> look_at_paths(const std::string& programs) {
+  Result<void> look_at_paths(const BothVersions& programs) {
     const auto& data = work_.space.data();
     // pg_upgrade passes these paths to a shell without protecting these characters.
-    for (const auto& path : {data, work_.options.config_dir, work_.options.bin_dir, programs})
+    for (const auto& path :
+         {data, work_.options.config_dir, programs.old_programs, programs.new_programs})
       if (path.find_first_of("\"'`$\\\n") != std::string::npos)
         return Error(errc::unsupported, "pg_upgrade can't use the path " + path + ": rename it");
     for (const auto name : cluster_entries)

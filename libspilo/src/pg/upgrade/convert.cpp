@@ -10,7 +10,6 @@
 #include "spilo/pg/control_file.hpp"
 #include "upgrade/new_server.hpp"
 #include "upgrade/offer.hpp"
-#include "upgrade/versions.hpp"
 #include "wal/timeline_marks.hpp"
 
 namespace spilo::pg {
@@ -115,7 +114,7 @@ Async<void> begin_timeline(const UpgradeWork& work, NewServer& server, TimelineI
 }  // namespace
 
 Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
-  const auto programs = co_await find_programs(work.options, work.record.to, work.clock);
+  const auto programs = co_await find_both_versions(work);
   if (programs.has_error()) co_return programs.error();
   NewServer server(work, *programs);
   auto done = co_await link_tables(work, server);

@@ -20,6 +20,7 @@
 #include "server/postmaster.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -127,9 +128,21 @@ const std::vector<Assignment>& quiet_settings() {
   return settings;
 }
 
-NewServer::NewServer(const UpgradeWork& work, std::string programs)
+Async<BothVersions> find_both_versions(const UpgradeWork& work) {
+  const auto old =
+      co_await find_programs(work.options, major_of_data(work.space.data()), work.clock);
+  if (old.has_error()) co_return old.error();
+  const auto fresh = co_await find_programs(work.options, work.record.to, work.clock);
+  if (fresh.has_error()) co_return fresh.error();
+  BothVersions out{*old, *fresh};
+  co_return out;
+}
+
+NewServer::NewServer(const UpgradeWork& work, const BothVersions& versions)
     : work_(work), options_(work.options), sockets_(work.space.root()) {
-  options_.bin_dir = std::move(programs);
+  options_.bin_dir = versions.old_programs;
+  old_programs_ = parent_of(Programs(options_, work.clock).full_path("postgres"));
+  options_.bin_dir = versions.new_programs;
   std::string other = "/tmp/spilo-upgrade-XXXXXX";
   if (sockets_.size() > longest_socket_directory && ::mkdtemp(other.data()) != nullptr)
     sockets_ = other;
@@ -160,9 +173,9 @@ Command NewServer::program(const std::string& name) const {
 
 Command NewServer::pg_upgrade() const {
   auto command = program("pg_upgrade");
-  const auto old_programs = parent_of(Programs(work_.options, work_.clock).full_path("postgres"));
   command.arg("--link").arg("--username=" + superuser()).arg("--socketdir=" + sockets_);
-  command.arg("--old-bindir=" + old_programs).arg("--new-bindir=" + from_root(options_.bin_dir));
+  command.arg("--old-bindir=" + old_programs_)
+      .arg("--new-bindir=" + parent_of(program("postgres").argv[0]));
   command.arg("--old-datadir=" + work_.space.data()).arg("--new-datadir=" + work_.space.fresh());
   return command;
 }

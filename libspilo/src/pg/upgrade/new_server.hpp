@@ -16,6 +16,13 @@ namespace spilo::pg {
 // Settings with which a server changes no table by itself, and no commit waits.
 const std::vector<std::pair<std::string, std::string>>& quiet_settings();
 
+// The directories with the programs of both versions. Empty: they are in PATH.
+struct BothVersions {
+  std::string old_programs;
+  std::string new_programs;
+};
+Async<BothVersions> find_both_versions(const UpgradeWork& work);
+
 class NewServer {
  public:
   enum class Access {
@@ -25,8 +32,7 @@ class NewServer {
   };
   static constexpr int port = 50432;  // only a part of the socket's name
 
-  // `programs`: the directory of the new version.
-  NewServer(const UpgradeWork& work, std::string programs);
+  NewServer(const UpgradeWork& work, const BothVersions& versions);
   ~NewServer();  // kills the server
   NewServer(const NewServer&) = delete;
   NewServer& operator=(const NewServer&) = delete;
@@ -53,6 +59,7 @@ class NewServer {
 
   const UpgradeWork& work_;
   PgOptions options_;  // with the new programs
+  std::string old_programs_;
   std::string sockets_;
   pid_t pid_ = 0;
 };

@@ -17,7 +17,7 @@ namespace spilo::pg {
 struct UpgradeWork {
   Clock& clock;
   Logger log;
-  PgOptions options;  // with the cluster's configuration, and the programs that fit the data
+  PgOptions options;  // with the cluster's configuration
   DynamicConfig dynamic;
   upgrade::Record record;
   Workspace space;
