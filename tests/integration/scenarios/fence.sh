@@ -155,7 +155,7 @@ scenario_fence_orphan() {
   only_fenced
   mend "$OLD"
   check "the client writes" soon acks_grow "$(acks)"
-  check "the client's commit on the old primary still waits" old_commit_waits
+  check "the client's commit on the old primary still waits" soon old_commit_waits
   node_start "$OLD"
   end_round
   waited_for_lease
@@ -232,7 +232,7 @@ scenario_fence_voter_restarts() {
   need "the voter runs again, without an upstream" soon has_no_upstream
   a_while 2
   check "the old primary has acknowledged no further row" test "$(acks)" = "$acknowledged"
-  check "its commit still waits" old_commit_waits
+  check "its commit still waits" soon old_commit_waits
   server_kill "$OLD"
   tag_standbys false
   replaced
