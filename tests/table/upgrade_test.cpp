@@ -146,6 +146,15 @@ TEST_CASE("decide: a leader that has lost the lock does not stop for an upgrade"
       UpgradePhase::stop);
 }
 
+TEST_CASE("decide: the leader of a paused cluster does not stop for an upgrade") {
+  check_record_changes_nothing(
+      [](Case& c, UpgradePhase phase) {
+        leads_upgrade(c, phase);
+        c.config().pause = true;
+      },
+      UpgradePhase::stop);
+}
+
 TEST_CASE("decide: a replica streams until the old primary has stopped for an upgrade") {
   check_record_changes_nothing(follows_upgrade, UpgradePhase::stop);
 }

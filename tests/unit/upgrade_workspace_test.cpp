@@ -63,8 +63,7 @@ std::vector<SeenRename> renames_of(const pg::Workspace& space, ClusterMove where
   const FileDescriptor events(::inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
   REQUIRE(events.get() >= 0);
   std::map<int, std::string> watched;
-  for (const auto& directory :
-       {space.root(), space.data(), space.fresh(), space.path("old"), space.path("aside")}) {
+  for (const auto& directory : {space.root(), space.data(), space.fresh(), space.path("old")}) {
     fs::create_directories(directory);
     watched[::inotify_add_watch(events.get(), directory.c_str(), IN_MOVE)] = directory;
   }
@@ -77,10 +76,12 @@ std::vector<SeenRename> renames_of(const pg::Workspace& space, ClusterMove where
   for (std::size_t at = 0; at < static_cast<std::size_t>(size);) {
     inotify_event event{};
     std::memcpy(&event, &buffer[at], sizeof event);
-    if ((event.mask & IN_MOVED_FROM) != 0) out.emplace_back();
-    REQUIRE_FALSE(out.empty());
-    ((event.mask & IN_MOVED_FROM) != 0 ? out.back().from : out.back().to) =
-        watched[event.wd] + "/" + &buffer[at + sizeof event];
+    const auto name = "/" + std::string(&buffer[at + sizeof event]);
+    // The move itself creates the directory `aside`, so an arrival there has no event.
+    if ((event.mask & IN_MOVED_FROM) != 0)
+      out.push_back({watched[event.wd] + name, space.path("aside") + name});
+    else
+      out.at(out.size() - 1).to = watched[event.wd] + name;
     at += sizeof event + event.len;
   }
   return out;
