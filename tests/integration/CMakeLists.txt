@@ -114,7 +114,8 @@ major_upgrade(upgrade_asynchronous etcd "FROM=15;REPLICATION=asynchronous" upgra
 major_upgrade(upgrade_from_17 etcd FROM=17 upgrade)
 major_upgrade(upgrade_from_17_asynchronous etcd "FROM=17;REPLICATION=asynchronous" upgrade)
 major_upgrade(upgrade_debian etcd "FROM=15;LAYOUT=debian" upgrade upgrade_back)
-foreach(name refused command_killed leader_lost aborted member_absent)
+major_upgrade(upgrade_from_13 etcd "FROM=13;TO=14" upgrade)
+foreach(name alone refused command_killed leader_lost aborted member_absent)
   major_upgrade(upgrade_${name} etcd FROM=15 upgrade_${name})
 endforeach()
 major_upgrade(upgrade_speed etcd "FROM=15;TMPDIR=/var/tmp" upgrade_speed)  # needs about 10 GB

@@ -286,7 +286,7 @@ TEST_CASE_FIXTURE(ConvertedFiles, "workspace: a new run removes what an earlier 
   convert();
   REQUIRE(failure_in(space().mark("linked")) == "");
   REQUIRE(failure_in(space().create("run 2")) == "");
-  CHECK(tree_of(space().root()) == FileTree{{"run", "run 2"}});
+  CHECK(tree_of(space().root()) == FileTree{{"spilo.run", "run 2"}});
   CHECK(space().belongs_to("run 2"));
   CHECK_FALSE(space().belongs_to("run 1"));
   check_data(15);

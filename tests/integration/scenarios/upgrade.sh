@@ -148,9 +148,30 @@ scenario_upgrade_refused() {
   shop "$OLD" -c "drop table callbacks"
 
   need "a logical slot" sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
+  need "a view on a column that the new version lacks" shop "$OLD" -c "create view checkpoints as select checkpoints_timed from pg_stat_bgwriter"
+  need "an index with a collation of ICU" shop "$OLD" -c 'create index on stock ((amount::text) collate "de-x-icu")'
   upgrade_succeeds --check
   check "it notes the slot that will be lost" ctl_named feed
+  check "it notes the view" ctl_named checkpoints_timed
+  # Debian's build has an older ICU than the new version.
+  [[ ${PROGRAMS_15:-} != /usr/lib/* ]] || check "it notes the collation" ctl_named "de-x-icu changes its version in database shop"
   still_as_before "$server"
+}
+
+# A cluster of one node, whose operator answers the question.
+scenario_upgrade_alone() {
+  WAL_SEGMENT_MB=1 upgrade_cluster
+  set_config '{"synchronous_mode": false}' '"synchronous_mode": false'
+  stop_agent "$REPLICA"
+  stop_agent "$OTHER"
+  local NODES=("$OLD") REPLICATION=asynchronous
+  answers() { echo "$1" | ctl upgrade --to "$TO"; }
+  check "the answer no ends the command" eval '! answers n'
+  check "and changes nothing" runs_version "$OLD" "$FROM"
+  need "the answer yes upgrades" answers y
+  is_whole "$TO"
+  kept_unlogged_rows
+  kept_its_files "$OLD"
 }
 
 # Prints the times of an upgrade for each of the SIZES, in MB. It does not judge them, because they depend on the machine's load.

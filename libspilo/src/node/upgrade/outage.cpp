@@ -222,7 +222,7 @@ class Outage {
       return other_leader() != nullptr && other_leader()->role == "primary";
     };
     if (!co_await context_.until(led)) co_return Error(errc::cancelled);
-    if (!pg::exists(space_.path("run"))) done = space_.create(record.id);
+    if (!pg::exists(space_.path("spilo.run"))) done = space_.create(record.id);
     if (done.has_value()) done = co_await exchange_data(Move::aside);
     co_return done;
   }

@@ -19,7 +19,8 @@ std::string with_major(std::string path, int major) {
   for (auto last = path.find_last_of(digits); last != std::string::npos;) {
     const auto before = path.find_last_not_of(digits, last);
     const auto first = before + 1;
-    if (last == first + 1 && postgres_version_problem(std::atoi(&path[first])).empty())
+    const bool minor = before != std::string::npos && path[before] == '.';
+    if (last == first + 1 && !minor && postgres_version_problem(std::atoi(&path[first])).empty())
       return path.replace(first, 2, std::to_string(major));
     if (before == std::string::npos) break;
     last = path.find_last_of(digits, before);

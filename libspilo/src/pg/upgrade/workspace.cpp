@@ -67,14 +67,14 @@ mode_t Workspace::directory_mode() const {
 }
 
 bool Workspace::belongs_to(const std::string& run) const {
-  const auto id = read_file(path("run"));
+  const auto id = read_file(path("spilo.run"));
   return id.has_value() && *id == run;
 }
 
 Result<void> Workspace::create(const std::string& run) const {
-  // A person may have chosen this name, too. The agent creates the file `run` first, and removes it last.
+  // A person may have chosen this name, too. The agent creates the file `spilo.run` first, and removes it last.
   const auto names = names_in(root_);
-  if (!names.empty() && !exists(path("run")) && !exists(path("run.tmp")))
+  if (!names.empty() && !exists(path("spilo.run")) && !exists(path("spilo.run.tmp")))
     return Error(errc::conflict, root_ + " exists, and an upgrade needs this name: rename it");
   if (const auto removed = discard(); removed.has_error()) return removed;
   std::error_code error;
@@ -82,7 +82,7 @@ Result<void> Workspace::create(const std::string& run) const {
   if (error || ::chmod(root_.c_str(), 0700) != 0)
     return Error(errc::command_failed, fmt::format("create {}: {}", root_, error.message()));
   sync_directory(parent_of(root_));
-  return write_file(path("run"), run, 0600);
+  return write_file(path("spilo.run"), run, 0600);
 }
 
 Result<void> Workspace::mark(std::string_view name) const {
@@ -90,7 +90,7 @@ Result<void> Workspace::mark(std::string_view name) const {
 }
 
 Result<void> Workspace::recover() const {
-  if (!exists(path("run"))) return {};
+  if (!exists(path("spilo.run"))) return {};
   end_writers_of(root_);
   guard::end_server(fresh().c_str());
   if (exists(path("converts"))) {
@@ -193,13 +193,13 @@ Result<void> Workspace::remove_cluster(const std::string& directory) const {
 }
 
 Result<void> Workspace::discard() const {
-  if (!exists(path("run"))) return {};
+  if (!exists(path("spilo.run"))) return {};
   auto done = recover();
   if (done.has_value()) done = write_files({{.path = path("linked"), .removed = true}});
   for (const auto& cluster : {fresh(), path("old"), path("aside")})
     if (done.has_value() && exists(cluster)) done = remove_cluster(cluster);
   for (const auto& name : names_in(root_))
-    if (done.has_value() && name != "run") done = remove_entry(path(name));
+    if (done.has_value() && name != "spilo.run") done = remove_entry(path(name));
   return done.has_error() ? done : remove_entry(root_);
 }
 

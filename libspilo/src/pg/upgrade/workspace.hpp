@@ -1,6 +1,6 @@
 // The files of a major upgrade on one node. They are in one directory, on the disk of the data:
 //
-//   run        the id of the upgrade
+//   spilo.run  the id of the upgrade
 //   new/       the new version's cluster, until it has taken the old one's place
 //   old/       the old version's cluster after that
 //   aside/     all that was in the data directory, if the node needs a full copy
