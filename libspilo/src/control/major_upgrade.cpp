@@ -63,9 +63,10 @@ UpgradeReport end_of_run(const Record& record) {
   if (record.phase() == Phase::checked)
     return report(
         Exit::done,
-        fmt::format("The checks have found no problem for an upgrade from PostgreSQL {} to {}",
+        fmt::format("The checks have found no problem for an upgrade from PostgreSQL {} to {}{}",
                     record.from,
-                    record.to));
+                    record.to,
+                    notes_of(record).empty() ? "" : ". Read the notes first"));
   if (record.phase() == Phase::refused)
     return report(Exit::refused, "Upgrade refused, and nothing was changed: " + record.reason);
   return report(Exit::failed,

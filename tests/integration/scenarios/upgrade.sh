@@ -165,7 +165,7 @@ scenario_upgrade_alone() {
   stop_agent "$REPLICA"
   stop_agent "$OTHER"
   local NODES=("$OLD") REPLICATION=asynchronous
-  answers() { echo "$1" | ctl upgrade --to "$TO"; }
+  answers() { echo "$1" | as_user "$BIN/spiloctl" -c "$WORK/$OLD.yml" upgrade --to "$TO"; }
   check "the answer no ends the command" eval '! answers n'
   check "and changes nothing" runs_version "$OLD" "$FROM"
   need "the answer yes upgrades" answers y
