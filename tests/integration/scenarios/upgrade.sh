@@ -164,7 +164,8 @@ scenario_upgrade_alone() {
   set_config '{"synchronous_mode": false}' '"synchronous_mode": false'
   stop_agent "$REPLICA"
   stop_agent "$OTHER"
-  local NODES=("$OLD") REPLICATION=asynchronous
+  local REPLICATION=asynchronous
+  NODES=("$OLD")
   answers() { echo "$1" | as_user "$BIN/spiloctl" -c "$WORK/$OLD.yml" upgrade --to "$TO"; }
   check "the answer no ends the command" eval '! answers n'
   check "and changes nothing" runs_version "$OLD" "$FROM"
