@@ -1,6 +1,7 @@
 #include "backup.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <cctype>
@@ -313,7 +314,10 @@ class Reader {
     add("bootstrap.clone.keep_existing_recovery_conf", true, "CLONE_METHOD");
     add("bootstrap.clone.config", source_conf(server_.run_dir), "CLONE_METHOD");
     add("bootstrap.clone.address", source.address, "CLONE_METHOD");
-    if (server_.major != 0) add("bootstrap.clone.major", server_.major, "CLONE_METHOD");
+    if (!server_.majors.empty())
+      add("bootstrap.clone.majors",
+          fmt::format("{}", fmt::join(server_.majors, " ")),
+          "CLONE_METHOD");
     // After the loss of a cluster, its nodes get a new WAL_BUCKET_SCOPE_SUFFIX. So this cluster's
     // suffix does not tell which suffix the source had. An older source would lack changes.
     if (find("WAL_BUCKET_SCOPE_SUFFIX") != nullptr && !place.variable.ends_with("PREFIX") &&

@@ -29,7 +29,8 @@ struct Server {  // the PostgreSQL of this container
   std::string address;  // host under which the other nodes reach it
   std::string user;
   std::string password;
-  int major = 0;  // of PostgreSQL
+  int major = 0;            // of PostgreSQL, when the container starts
+  std::vector<int> majors;  // all that the agent can run; empty: not known
   int processors = 1;
 };
 

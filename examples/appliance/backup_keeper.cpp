@@ -124,20 +124,34 @@ class Keeper {
     const bool primary = columns[0] == "f";
     // Cancel a running backup if this server's role has changed. Otherwise the backup would contain
     // files of two servers, or of a server that is no longer the leader.
-    if (backup_ != 0 && primary != primary_) {
-      say("",
+    if (primary != primary_)
+      cancel_backup(
           "this node has changed its role, so its backup is cancelled; another node begins a new "
           "one");
-      ::kill(backup_, SIGTERM);
-      role_changed_ = true;
-    }
     primary_ = primary;
-    system_id_ = columns[1];
+    if (std::exchange(system_id_, columns[1]) != columns[1]) begin_with_new_data();
+    note_system_id(server_.data_dir, system_id_);
     segment_size_ = std::stoull(columns[2]);
     timeline_ = columns[3].substr(0, 8);
     archived_.reset();
     if (!columns[4].empty()) archived_ = std::stoll(columns[4]);
     gives_copy_ = columns[5] != "0";
+  }
+
+  // The server has answered for the first time, or after a major upgrade.
+  void begin_with_new_data() {
+    cancel_backup("the data were upgraded, so their backup is cancelled; a new one follows");
+    data_since_ = Clock::now();
+    prepare_at_ = catalog_at_ = backup_at_ = {};
+    failures_ = 0;
+    backup_problem_.clear();
+  }
+
+  void cancel_backup(std::string_view sentence) {
+    if (backup_ == 0) return;
+    say("", sentence);
+    ::kill(backup_, SIGTERM);
+    cancelled_ = true;
   }
 
   // Notes a problem if this node leads and its server accepts connections, but not ours.
@@ -165,22 +179,37 @@ class Keeper {
                                                                         : json::Value();
   }
 
+  // During an upgrade no node counts as the leader, because the cluster can still go back to its old
+  // data. The replicas have the state `upgrading` for so long.
   bool leads() const {
     const auto all = members();
-    return all.as_array() != nullptr &&
-           std::ranges::any_of(*all.as_array(), [&](const auto& member) {
-             return member.get_string("Member") == server_.name &&
-                    member.get_string("Role") == "Leader";
-           });
+    if (all.as_array() == nullptr) return false;
+    bool out = false;
+    for (const auto& member : *all.as_array()) {
+      if (member.get_string("State") == "upgrading") return false;
+      if (member.get_string("Member") == server_.name) out = member.get_string("Role") == "Leader";
+    }
+    return out;
   }
 
   // Creates the stanza, but not before this node is the leader. Until then the creation of a new
   // cluster can still fail, and the stanza would belong to data that is deleted. If the repository
   // has backups of another cluster, pgBackRest refuses to create the stanza and to archive WAL.
   void prepare_repository() {
-    if (prepared_for_ == system_id_ || Clock::now() < prepare_at_ || !leads()) return;
+    if (prepared_for_ == system_id_ || backup_ != 0 || Clock::now() < prepare_at_ || !leads())
+      return;
     prepare_at_ = Clock::now() + catalog_age;
-    const auto made = run(own({"stanza-create"}), 5min);
+    auto made = run(own({"stanza-create"}), 5min);
+    if (made.status == other_cluster_status) {
+      // Only an upgrade changes the system identifier within one data directory.
+      const auto listed = read_catalog(own_conf(server_.run_dir));
+      if (!listed) {
+        made = {.output = listed.error().detail()};
+      } else if (had_system_id(server_.data_dir, listed->system_id)) {
+        made = run(own({"stanza-upgrade"}), 5min);
+        if (made.ok()) say("", plan_.own.address + " now belongs to the upgraded data");
+      }
+    }
     repository_problem_.clear();
     if (made.ok()) {
       prepared_for_ = system_id_;
@@ -281,7 +310,7 @@ class Keeper {
     backup_ = start_beside(command, backup_log());
     backup_type_ = type;
     began_ = Clock::now();
-    role_changed_ = false;
+    cancelled_ = false;
     if (backup_ == 0) return failed(fmt::format("the {} can't be started", name_of(type)));
     say("", fmt::format("the {} to {} begins", name_of(type), plan_.own.address));
   }
@@ -338,7 +367,7 @@ class Keeper {
     backup_ = 0;
     catalog_at_ = {};
     const auto output = read_text(backup_log());
-    if (role_changed_) return;
+    if (cancelled_) return;
     if (!WIFEXITED(status) || WEXITSTATUS(status) != 0) {
       // pgBackRest removes old backups only after a successful one. If the repository is full, there
       // would never be one.
@@ -440,7 +469,7 @@ class Keeper {
     if (!backup_problem_.empty()) return backup_problem_;
     if (!repository_is_ours()) return {};
     const bool first = catalog_.backups.empty();
-    if (first ? Clock::now() < born_ + first_patience
+    if (first ? Clock::now() < data_since_ + first_patience
               : !backups_are_late(plan_, catalog_, wall_now()))
       return {};
     const std::string late =
@@ -493,7 +522,6 @@ class Keeper {
   const Backups& plan_;
   const Server& server_;
   const bool json_;
-  const Clock::time_point born_ = Clock::now();
 
   bool answers_ = false;
   std::string answer_;  // for messages
@@ -501,6 +529,7 @@ class Keeper {
   Clock::time_point refused_since_ = Clock::now();
   bool primary_ = false;
   std::string system_id_;
+  Clock::time_point data_since_{};  // when the server has first shown this identifier
   std::uint64_t segment_size_ = 0;
   std::string timeline_;                  // begins the names of its WAL files; only of a primary
   std::optional<std::int64_t> archived_;  // when the last WAL was archived
@@ -521,7 +550,7 @@ class Keeper {
   pid_t backup_ = 0;
   std::string backup_type_;
   Clock::time_point began_{}, backup_at_{};
-  bool role_changed_ = false;
+  bool cancelled_ = false;
   int failures_ = 0;
 
   pid_t serving_ = 0;

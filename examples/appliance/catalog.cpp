@@ -107,14 +107,15 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
   if (const auto failure = failure_in(about); !failure.empty())
     return spilo::Error(spilo::errc::command_failed, failure);
   Catalog out;
-  if (const auto* all = about.find("db"); all && all->as_array() && !all->as_array()->empty())
-    out.system_id = all->as_array()->back().find("system-id")
-                        ? all->as_array()->back().find("system-id")->scalar_text()
-                        : std::string();
+  // Each major upgrade adds an entry to `db`, and the last one describes the present data.
   std::map<std::int64_t, std::string> versions;  // id of the data -> version of PostgreSQL
+  std::int64_t present = 0;
   if (const auto* all = about.find("db"); all && all->as_array())
-    for (const auto& data : *all->as_array())
-      versions[data.get_int("id").value_or(0)] = data.get_string("version");
+    for (const auto& data : *all->as_array()) {
+      present = data.get_int("id").value_or(0);
+      versions[present] = data.get_string("version");
+      if (const auto* id = data.find("system-id")) out.system_id = id->scalar_text();
+    }
   if (const auto* all = about.find("archive"); all && all->as_array())
     for (const auto& archive : *all->as_array()) {
       out.has_wal = out.has_wal || !archive.get_string("max").empty();
@@ -129,8 +130,9 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
     Backup backup;
     backup.label = entry.get_string("label");
     backup.type = entry.get_string("type");
-    if (const auto* data = entry.find("database"))
-      backup.version = versions[data->get_int("id").value_or(0)];
+    const auto* data = entry.find("database");
+    const auto id = data == nullptr ? present : data->get_int("id").value_or(0);
+    backup.version = versions[id];
     if (const auto* times = entry.find("timestamp")) {
       backup.start = times->get_int("start").value_or(0);
       backup.stop = times->get_int("stop").value_or(0);
@@ -138,8 +140,9 @@ spilo::Result<Catalog> parse_catalog(std::string_view text) {
     if (const auto* lsn = entry.find("lsn")) backup.stop_lsn = lsn->get_string("stop");
     if (const auto* info = entry.find("info")) backup.size = info->get_int("size").value_or(0);
     if (const auto* wal = entry.find("archive")) backup.first_wal = wal->get_string("start");
-    out.backups.push_back(std::move(backup));
+    (id == present ? out.backups : out.earlier).push_back(std::move(backup));
   }
+  std::ranges::sort(out.earlier, {}, &Backup::stop);
   std::ranges::sort(out.backups, {}, &Backup::stop);
   return out;
 }
@@ -166,8 +169,9 @@ spilo::Result<Catalog> parse_walg_catalog(std::string_view text) {
 
 const Backup* backup_before(const Catalog& catalog, spilo::WallTime time) {
   const Backup* out = nullptr;
-  for (const auto& backup : catalog.backups)
-    if (backup.stop <= seconds_of(time)) out = &backup;
+  for (const auto* backups : {&catalog.earlier, &catalog.backups})
+    for (const auto& backup : *backups)
+      if (backup.stop <= seconds_of(time)) out = &backup;
   return out;
 }
 

@@ -27,9 +27,10 @@ struct Backup {
 
 struct Catalog {
   std::string system_id;        // of the cluster whose backups these are; empty: there is no stanza
-  std::vector<Backup> backups;  // the newest one is the last
+  std::vector<Backup> backups;  // of the data with this identifier; the newest one is the last
   std::string archive;          // directory of its WAL in the repository, such as 15-1
   bool has_wal = false;
+  std::vector<Backup> earlier;  // from before the last major upgrade, in the same order
 };
 
 // These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list
@@ -38,8 +39,8 @@ struct Catalog {
 spilo::Result<Catalog> parse_catalog(std::string_view text);
 spilo::Result<Catalog> parse_walg_catalog(std::string_view text);
 
-// Returns the newest backup that was complete at `time`, or null. The times in the repository come
-// from the clock of the node that made the backup.
+// Returns the newest backup that was complete at `time`, or null. It can be from before an upgrade.
+// The times in the repository come from the clock of the node that made the backup.
 const Backup* backup_before(const Catalog& catalog, spilo::WallTime time);
 
 // Returns the type of the backup that is due, or an empty text. A backup is due if none was made

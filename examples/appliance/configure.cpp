@@ -3,11 +3,13 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <functional>
 #include <iterator>
 #include <set>
 #include <string_view>
 #include <utility>
 
+#include "machine.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/model/spelling.hpp"
 #include "steps.hpp"
@@ -195,8 +197,10 @@ void set_backups(Draft& draft) {
   server.address.resize(std::min(server.address.rfind(':'), server.address.size()));
   server.user = draft.text("postgresql.authentication.superuser.username");
   server.processors = draft.facts.processors;
-  for (const auto& [major, programs] : draft.facts.engines)
+  for (const auto& [major, programs] : usable_engines(draft)) {
+    server.majors.push_back(major);
     if (programs == server.bin_dir) server.major = major;
+  }
   auto made = make_backups(draft.environment, server);
   draft.out.backups = std::move(made.backups);
   draft.lookup.used.merge(made.used);
@@ -212,10 +216,10 @@ void set_backups(Draft& draft) {
 }
 
 // Returns the environment of the jobs in CRONTAB, in which `psql` and `spiloctl` reach this node
-// without arguments. PostgreSQL's programs have the version of this node's server.
+// without arguments.
 std::map<std::string, std::string> client_environment(const Draft& draft) {
   const auto* path = draft.given("PATH");
-  return {{"PATH", draft.text("postgresql.bin_dir") + ":" + (path != nullptr ? *path : "/usr/bin")},
+  return {{"PATH", path != nullptr ? *path : "/usr/bin"},
           {"PGHOST", socket_directory(draft)},
           {"PGPORT", server_port(draft)},
           {"PGUSER", draft.text("postgresql.authentication.superuser.username")},
@@ -231,6 +235,13 @@ void set_jobs(Draft& draft) {
   if (lines == nullptr)
     return draft.error("CRONTAB", "must be a list in YAML, such as [\"0 3 * * * vacuumdb --all\"]");
   auto environment = client_environment(draft);
+  // PostgreSQL's programs have the version of this node's data, which an upgrade changes.
+  std::function<std::string()> programs = [engines = usable_engines(draft),
+                                           data_dir = draft.text("postgresql.data_dir"),
+                                           configured = draft.text("postgresql.bin_dir")] {
+    const auto found = engines.find(data_major(data_dir));
+    return found == engines.end() ? configured : found->second;
+  };
   for (const auto& line : *lines) {
     const auto entry = line.scalar_text();
     // As in a crontab, a line NAME=value sets a variable for the lines below it.
@@ -239,12 +250,14 @@ void set_jobs(Draft& draft) {
         entry.find_first_not_of(
             "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_0123456789") == equals) {
       environment[entry.substr(0, equals)] = entry.substr(equals + 1);
+      if (entry.starts_with("PATH=")) programs = nullptr;
       continue;
     }
     auto job = parse_crontab_line(entry);
     if (!job)
       return draft.error("CRONTAB", fmt::format("needs a schedule and a command in \"{}\"", entry));
     job->environment = environment;
+    job->programs = programs;
     draft.out.jobs.push_back(std::move(*job));
   }
 }
@@ -336,6 +349,7 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   // The following steps need all values that the user has set. The user can set the same value in
   // several ways, and the steps above read all of them.
   choose_engine(draft);
+  choose_copy_program(draft);
   set_memory(draft);
   check_shared_memory(draft);
   set_backups(draft);

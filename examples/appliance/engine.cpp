@@ -98,6 +98,22 @@ void choose_engine(Draft& draft) {
     draft.set("postgresql.bin_dir", engines.rbegin()->second, "newest version in the image");
 }
 
+std::map<int, std::string> usable_engines(const Draft& draft) {
+  const auto chosen = draft.text("postgresql.bin_dir");
+  for (const auto& [major, programs] : draft.facts.engines)
+    if (programs == chosen) return draft.facts.engines;
+  return {};
+}
+
+// A node without data does not know the version of the server that it copies. pg_basebackup copies
+// older servers, too, but no newer ones.
+void choose_copy_program(Draft& draft) {
+  const auto engines = usable_engines(draft);
+  const char* key = "postgresql.bin_name.pg_basebackup";
+  if (engines.size() > 1 && draft.find(key) == nullptr)
+    draft.set(key, engines.rbegin()->second + "/pg_basebackup", "newest version in the image");
+}
+
 void set_memory(Draft& draft) {
   const std::string node = "postgresql", cluster = "bootstrap.dcs.postgresql";
   const auto memory = draft.facts.memory_mib;

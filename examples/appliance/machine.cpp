@@ -30,6 +30,8 @@ namespace {
 
 namespace fs = std::filesystem;
 
+constexpr const char* system_ids = "/system_identifiers";
+
 std::string first_line(const std::string& path) {
   std::ifstream file(path);
   std::string out;
@@ -141,18 +143,19 @@ int data_major(const std::string& data_dir) {
   return static_cast<int>(number(first_line(data_dir + "/PG_VERSION")).value_or(0));
 }
 
-std::string version_problem(const std::map<int, std::string>& engines,
-                            int major,
-                            const std::string& programs) {
-  const auto right = engines.find(major);
-  const bool known =
-      std::ranges::any_of(engines, [&](const auto& engine) { return engine.second == programs; });
-  if (right == engines.end() || right->second == programs || !known) return {};
-  return fmt::format(
-      "this node has got data of PostgreSQL {0}, but uses the programs in {1}. The container ends, "
-      "and its next start uses version {0}. To avoid this, set PGVERSION={0}",
-      major,
-      programs);
+void note_system_id(const std::string& data_dir, const std::string& system_id) {
+  if (had_system_id(data_dir, system_id)) return;
+  const int fd = ::open(
+      (data_dir + system_ids).c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_DSYNC, 0600);
+  if (fd < 0) return;  // the next call tries again
+  ::dprintf(fd, "%s\n", system_id.c_str());
+  ::close(fd);
+}
+
+bool had_system_id(const std::string& data_dir, const std::string& system_id) {
+  return !system_id.empty() &&
+         ("\n" + read_text(data_dir + system_ids)).find("\n" + system_id + "\n") !=
+             std::string::npos;
 }
 
 Facts read_facts() {

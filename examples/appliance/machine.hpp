@@ -1,7 +1,6 @@
 // Reads facts about the container, and reads and writes files that hold secrets.
 #pragma once
 
-#include <map>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -15,11 +14,10 @@ Facts read_facts();
 // Returns the major version of PostgreSQL to which the data directory belongs, or 0 if it has no
 // data.
 int data_major(const std::string& data_dir);
-// Returns an error message if the data belong to another version of PostgreSQL than the chosen
-// programs, and `engines` has the right ones. `major`: version of the data; 0: there are none.
-std::string version_problem(const std::map<int, std::string>& engines,
-                            int major,
-                            const std::string& programs);
+// A file in the data directory lists the system identifiers that its data have had. An upgrade keeps
+// this file, and each copy of the data has it.
+void note_system_id(const std::string& data_dir, const std::string& system_id);
+bool had_system_id(const std::string& data_dir, const std::string& system_id);
 
 // Return the memory and the number of processors that the container can use: the limits of its
 // control groups (v1 or v2), or what the machine has. For tests, `root` is a prefix of /proc and

@@ -186,7 +186,7 @@ int start(const Configuration& configuration,
   // variables is most likely then.
   const bool empty = !fs::exists(data_dir + "/PG_VERSION");
   if (empty) {
-    problem = image_problem(configuration);
+    problem = image_problem(configuration, engines);
     if (problem.empty())
       problem = repository_problem(configuration.backups, standby_variable(configuration), json);
   }
@@ -208,17 +208,6 @@ int start(const Configuration& configuration,
   // The Pod's network ends with the container, but kube-proxy sends clients here for up to a second
   // more. Such a client must be refused, or it waits for its timeout before it tries the new leader.
   if (configuration.document.find("kubernetes") != nullptr) work.linger_seconds = 2;
-  // A node without data uses the newest version of PostgreSQL. Check this choice only once: an
-  // operator can upgrade the data later.
-  if (empty)
-    work.reason_to_end = [&engines,
-                          data_dir,
-                          programs = configuration.document.find_path("postgresql.bin_dir"),
-                          checked = false]() mutable {
-      const int major = checked || programs == nullptr ? 0 : data_major(data_dir);
-      checked = checked || major != 0;
-      return major == 0 ? std::string() : version_problem(engines, major, programs->scalar_text());
-    };
   return supervise(std::move(work));
 }
 

@@ -81,7 +81,9 @@ void set_clone(Draft& draft) {
         "is now; set CLONE_METHOD=CLONE_WITH_PGBACKREST");
   if (draft.find("bootstrap.method") != nullptr)
     return draft.error("CLONE_METHOD", "can't be used together with bootstrap.method");
-  const auto programs = draft.text("postgresql.bin_dir");
+  const auto engines = usable_engines(draft);  // the newest one can copy each source
+  const auto programs =
+      engines.empty() ? draft.text("postgresql.bin_dir") : engines.rbegin()->second;
   if (programs.empty()) return;  // this is an error already
   const auto connection = connection_setting("host", draft.value("CLONE_HOST")) +
                           connection_setting("port", fmt::format("{}", draft.port("CLONE_PORT"))) +

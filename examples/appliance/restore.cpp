@@ -67,7 +67,7 @@ class Restorer {
 
   int replica() {
     const auto catalog = list(option("config"), "the repository");
-    if (catalog.backups.empty()) refuse("there is no backup yet");
+    if (catalog.backups.empty()) refuse("there is no backup of the present data yet");
     const auto& backup = catalog.backups.back();
     if (!option("connstring").empty()) compare_with_leader(backup, catalog.system_id);
     auto command = restore_from(backup);
@@ -91,7 +91,7 @@ class Restorer {
         run({"psql", "-XAtqw", "-d", option("connstring") + " dbname=postgres", "-c", query}, 20s);
     if (!asked.ok()) refuse("the leader does not tell its position: " + asked.words());
     if (asked.output.starts_with("other"))
-      refuse("the repository has backups of another cluster, not of the leader's");
+      refuse("the backups belong to another cluster or version than the leader's data");
     const auto since = std::atoll(asked.output.c_str());
     if (since < 0) refuse("the last backup has changes that the leader does not have");
     const auto most =
@@ -112,15 +112,17 @@ class Restorer {
           "source, or to an empty text if the source had none");
     refuse_used_repository();
     const auto catalog = list(option("config"), option("address"));
-    if (catalog.backups.empty() && !option("walg").empty()) return clone_from_walg();
+    if (catalog.backups.empty() && catalog.earlier.empty() && !option("walg").empty())
+      return clone_from_walg();
     const auto backup = choose_backup(catalog, option("address"));
-    const auto major = option("major");
-    if (!major.empty() && !backup.version.empty() && backup.version != major)
+    const auto majors = option("majors");
+    if (!majors.empty() && !backup.version.empty() &&
+        (" " + majors + " ").find(" " + backup.version + " ") == std::string::npos)
       refuse(fmt::format(
-          "the backup belongs to PostgreSQL {0}, but this node uses PostgreSQL {1}; set "
-          "PGVERSION={0} on each node",
+          "the backup belongs to PostgreSQL {0}, but this image has {1}; use an image with "
+          "PostgreSQL {0}",
           backup.version,
-          major));
+          majors));
     std::printf("restoring the %s backup of %s from %s\n",
                 backup.type.c_str(),
                 as_text(backup.stop).c_str(),
@@ -143,15 +145,21 @@ class Restorer {
 
   // Returns the backup with which the clone begins. `source` names the repository in messages.
   Backup choose_backup(const Catalog& catalog, const std::string& source) const {
-    if (catalog.backups.empty())
+    if (catalog.backups.empty() && catalog.earlier.empty())
       refuse(source + " has no backup; are CLONE_SCOPE and the repository right?");
     const auto time = spilo::codec::parse_wall_time(option("time"));
+    // The recovery of an earlier backup ends at the upgrade, so the clone would silently lack changes.
+    if (!time && catalog.backups.empty())
+      refuse(source +
+             " has no backup since its major upgrade; wait for that backup, or set "
+             "CLONE_TARGET_TIME to a moment before the upgrade");
     const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
     if (backup == nullptr)
-      refuse(fmt::format("CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
-                         option("time"),
-                         source,
-                         as_text(catalog.backups.front().stop)));
+      refuse(fmt::format(
+          "CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
+          option("time"),
+          source,
+          as_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
     return *backup;
   }
 
@@ -161,7 +169,7 @@ class Restorer {
   void refuse_used_repository() const {
     if (option("own").empty()) return;
     const auto own = list(option("own"), "the repository for the new cluster's own backups");
-    if (!own.backups.empty() || own.has_wal)
+    if (!own.backups.empty() || !own.earlier.empty() || own.has_wal)
       refuse(
           "the repository for the new cluster's own backups already holds those of an earlier "
           "cluster. Set another SCOPE or another WAL_BUCKET_SCOPE_SUFFIX, such as -2, on each "

@@ -212,8 +212,9 @@ void Scheduler::start(Entry& entry, std::time_t now) {
     return;
   }
   entry.started = now;
-  entry.child =
-      start_process(entry.job.command, {.environment = entry.job.environment, .own_session = true});
+  Launch how{.environment = entry.job.environment, .own_session = true};
+  if (entry.job.programs) how.environment["PATH"].insert(0, entry.job.programs() + ":");
+  entry.child = start_process(entry.job.command, how);
   if (entry.child < 0) write_log(json_, fmt::format("job '{}' can't be started", entry.job.name));
 }
 

@@ -5,6 +5,7 @@
 
 #include <bitset>
 #include <ctime>
+#include <functional>
 #include <map>
 #include <optional>
 #include <string>
@@ -47,6 +48,8 @@ struct Job {
   Schedule when;
   std::vector<std::string> command;
   std::map<std::string, std::string> environment;  // in addition to that of process 1
+  // If set, returns the directory that comes first in PATH. It is called at each start of the job.
+  std::function<std::string()> programs = nullptr;
 };
 
 // Splits a line of a crontab, such as "0 3 * * * vacuumdb --all", into a schedule and a command for

@@ -1,7 +1,9 @@
 // The steps of configure(), grouped by the source file that contains them.
 #pragma once
 
+#include <map>
 #include <span>
+#include <string>
 #include <string_view>
 
 #include "draft.hpp"
@@ -21,6 +23,10 @@ void set_kubernetes(Draft& draft);
 // engine.cpp: the version of PostgreSQL and its parameters
 void set_engine_defaults(Draft& draft);
 void choose_engine(Draft& draft);
+// Returns the versions among which the agent chooses by its data. Returns none if the user's bin_dir
+// names other programs than those of the image.
+std::map<int, std::string> usable_engines(const Draft& draft);
+void choose_copy_program(Draft& draft);
 void set_memory(Draft& draft);
 void check_shared_memory(Draft& draft);
 void set_archiving(Draft& draft);

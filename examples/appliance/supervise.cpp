@@ -151,17 +151,8 @@ int supervise(Work work) {
     return result == Refreshed::changed;
   };
   bool told_to_stop = false;
-  bool must_end = false;
   bool more = true;
   while (agent > 0) {
-    if (const auto reason =
-            work.reason_to_end && !told_to_stop ? work.reason_to_end() : std::string();
-        !reason.empty()) {
-      write_log(work.json, "error: " + reason);
-      must_end = told_to_stop = true;
-      ::kill(agent, SIGTERM);
-      scheduler.stop();
-    }
     std::array<pollfd, 3> waiting{
         {{signals, POLLIN, 0}, {changes, POLLIN, 0}, {more ? STDOUT_FILENO : -1, POLLOUT, 0}}};
     int pause = scheduler.start_due(std::time(nullptr));
@@ -198,7 +189,6 @@ int supervise(Work work) {
       for (auto& follower : followers)
         while (follower.copy()) {
         }
-      if (must_end) return 1;
       if (told_to_stop) linger(work.linger_seconds);
       return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     }

@@ -3,7 +3,6 @@
 // output.
 #pragma once
 
-#include <functional>
 #include <string>
 #include <vector>
 
@@ -17,10 +16,7 @@ struct Work {
   std::vector<std::string> logs;   // files in one directory, which exists
   std::vector<Job> jobs;
   Tls tls;
-  bool json = false;  // lines of the log are JSON objects
-  // Returns the reason if the container must end, or an empty text. It is called when a file beside
-  // the logs changes.
-  std::function<std::string()> reason_to_end;
+  bool json = false;       // lines of the log are JSON objects
   int linger_seconds = 0;  // how long the container outlives an agent that was told to stop
 };
 

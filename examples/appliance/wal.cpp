@@ -100,6 +100,15 @@ bool runs(const fs::path& wal) {
   return status.find("\nready") != std::string::npos;
 }
 
+// Returns true if pgBackRest's message says that the stanza does not exist, or that it has another
+// version of PostgreSQL than the data of this WAL file. backup_keeper.cpp mends both.
+bool lacks_stanza(const std::string& message, const fs::path& wal) {
+  const auto has = [&](const std::string& words) { return message.find(words) != message.npos; };
+  const auto major = data_major(wal.parent_path() / "..");
+  return has("stanza-create") ||
+         (has("stanza version ") && !has(fmt::format("stanza version {},", major)));
+}
+
 // Repeats `command` until it gets the file `name`, or exits with `absent`: no such file.
 int get_for_new_cluster(const Words& command,
                         int absent,
@@ -188,9 +197,7 @@ int put_wal(const std::string& config, const std::string& path, const WalLimits&
     const auto status = child > 0 ? wait_for(child, 24h) : std::nullopt;
     const auto output = read_text(fmt::format("/proc/self/fd/{}", how.output));
     ::close(how.output);
-    // If the stanza has not been created yet, pgBackRest's error message contains "stanza-create".
-    const bool prepared = output.find("stanza-create") == std::string::npos;
-    if (prepared || !runs(path) || Clock::now() + limits.retry >= deadline) {
+    if (!lacks_stanza(output, path) || !runs(path) || Clock::now() + limits.retry >= deadline) {
       std::printf("%s", output.c_str());
       if (!status) return 1;
       return WIFEXITED(*status) ? WEXITSTATUS(*status) : 128 + WTERMSIG(*status);

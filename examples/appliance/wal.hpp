@@ -23,7 +23,7 @@ struct WalLimits {
   // In the recovery of a new cluster: the time for all attempts to get a file, and the pause
   // between two attempts.
   Time attempts = std::chrono::minutes(10), pause = std::chrono::seconds(5);
-  // In a new cluster: how long archive_command waits until the stanza is created.
+  // In a new or upgraded cluster: how long archive_command waits until the stanza fits the data.
   Time preparation = std::chrono::seconds(30);
   // The pause between two attempts of archive_command, and of a promotion that needs a file.
   Time retry = std::chrono::milliseconds(500);
@@ -40,9 +40,9 @@ int get_wal(const WalRequest& request, const WalLimits& limits = {});
 // The same with wal-g, which is only used in the recovery of a new cluster.
 int get_walg_wal(const WalRequest& request, const WalLimits& limits = {});
 
-// Archives a WAL file, and returns the exit status for PostgreSQL. A new cluster has WAL to archive
-// before backup_keeper.cpp has created the stanza. So this function waits for the stanza while the
-// server runs. If it failed instead, PostgreSQL would log errors and pause for a minute.
+// Archives a WAL file, and returns the exit status for PostgreSQL. A new or upgraded cluster has WAL
+// to archive before backup_keeper.cpp has prepared the stanza. So this function waits for the stanza
+// while the server runs. If it failed instead, PostgreSQL would log errors and pause for a minute.
 int put_wal(const std::string& config, const std::string& path, const WalLimits& limits = {});
 
 // Return the values of PostgreSQL's restore_command and archive_command.

@@ -3,13 +3,16 @@
 #include "configure.hpp"
 
 #include <doctest/doctest.h>
+#include <stdlib.h>
 
+#include <filesystem>
 #include <fstream>
 #include <sstream>
 #include <string>
 #include <vector>
 
 #include "image_check.hpp"
+#include "machine.hpp"
 #include "support/text.hpp"
 #include "variables.hpp"
 
@@ -136,6 +139,10 @@ TEST_CASE("appliance: a variable, and what it makes of the configuration") {
       {{{"PGDATA", "/v/d"}}, "postgresql.data_dir", "/v/d", "PGDATA"},
       {{}, "postgresql.bin_dir", "/usr/lib/postgresql/17/bin", "newest version in the image"},
       {{{"PGVERSION", "15"}}, "postgresql.bin_dir", "/usr/lib/postgresql/15/bin", "PGVERSION"},
+      {{{"PGVERSION", "15"}},
+       "postgresql.bin_name.pg_basebackup",
+       "/usr/lib/postgresql/17/bin/pg_basebackup",
+       "newest version in the image"},
       {{{"CALLBACK_SCRIPT", "/c x"}}, "postgresql.callbacks.on_stop", "/c x", "CALLBACK_SCRIPT"},
       {{}, parameters + "shared_buffers", "1024MB", "memory of the container"},
       {{{"KUBERNETES_SERVICE_HOST", "k"}},
@@ -349,7 +356,7 @@ TEST_CASE("appliance: a small /dev/shm is named before PostgreSQL fails") {
 
 TEST_CASE("appliance: a library or locale that the image lacks is named") {
   const auto problem = [](const Environment& more) {
-    return image_problem(configure(with(more), machine()));
+    return image_problem(configure(with(more), machine()), {});
   };
   CHECK(problem({{"INITDB_LOCALE", "C"}}) == "");
   CHECK(problem({{"INITDB_LOCALE", "xx_YY"}}).starts_with("INITDB_LOCALE: "));
@@ -453,7 +460,22 @@ TEST_CASE("appliance: scheduled jobs reach their node without arguments") {
   REQUIRE(result.jobs.size() == 1);
   CHECK(result.jobs[0].environment.at("PGHOST") == "/dev/shm/spilo");
   CHECK(result.jobs[0].environment.at("PGDATABASE") == "app");
-  CHECK(result.jobs[0].environment.at("PATH") == "/usr/lib/postgresql/17/bin:/usr/bin");
+  CHECK(result.jobs[0].environment.at("PATH") == "/usr/bin");
+}
+
+TEST_CASE("appliance: a job gets the programs that fit the data at the job's start") {
+  char data_dir[] = "/tmp/spilo-data-XXXXXX";
+  REQUIRE(::mkdtemp(data_dir) != nullptr);
+  const auto jobs =
+      configure(with({{"PGDATA", data_dir}, {"CRONTAB", R"(["@daily a", "PATH=/p", "@daily b"])"}}),
+                machine())
+          .jobs;
+  REQUIRE(jobs.size() == 2);
+  CHECK(jobs[0].programs() == "/usr/lib/postgresql/17/bin");
+  CHECK(write_private(std::string(data_dir) + "/PG_VERSION", "15\n"));
+  CHECK(jobs[0].programs() == "/usr/lib/postgresql/15/bin");
+  CHECK_FALSE(jobs[1].programs);
+  std::filesystem::remove_all(data_dir);
 }
 
 TEST_CASE("appliance: --print-config shows sources and no secrets") {

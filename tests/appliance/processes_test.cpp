@@ -14,7 +14,6 @@
 #include <cstdio>
 #include <filesystem>
 #include <functional>
-#include <map>
 #include <string>
 #include <utility>
 #include <vector>
@@ -22,7 +21,6 @@
 #include "backup_keeper.hpp"
 #include "machine.hpp"
 #include "restore.hpp"
-#include "supervise.hpp"
 #include "tools.hpp"
 
 using namespace appliance;
@@ -101,6 +99,12 @@ const std::string catalog =
     R"([{"db":[{"id":1,"system-id":7,"version":"15"}],"backup":[{"database":{"id":1},)"
     R"("label":"b","type":"full","timestamp":{"start":1,"stop":2}}],"status":{"code":0}}])";
 
+// The same repository after an upgrade to PostgreSQL 17, without a new backup.
+const std::string upgraded_catalog =
+    R"([{"db":[{"id":1,"system-id":7,"version":"15"},{"id":2,"system-id":8,"version":"17"}],)"
+    R"("backup":[{"database":{"id":1},"label":"b","type":"full",)"
+    R"("timestamp":{"start":1,"stop":2}}],"status":{"code":0}}])";
+
 struct Restored {
   int status = 0;
   std::string log;
@@ -157,9 +161,9 @@ TEST_CASE("appliance: a clone is refused before the copy if its result would be 
     std::string option;
     std::string variable;  // in the message
   };
-  for (const auto& row : {Row{"--major=17", "PGVERSION=15"},
+  for (const auto& row : {Row{"--majors=16 17", "an image with PostgreSQL 15"},
                           Row{"--unclear=yes", "CLONE_WAL_BUCKET_SCOPE_SUFFIX"},
-                          Row{"--major=15", ""}}) {
+                          Row{"--majors=15 17", ""}}) {
     CAPTURE(row.option);
     const auto restored = restore_with(scripts, {"--config=c", "--datadir=d", row.option});
     CHECK(restored.status == (row.variable.empty() ? 0 : 1));
@@ -246,18 +250,55 @@ TEST_CASE("appliance: the leader reports a repository that it can't read") {
       [&] { return read_text(status_file(server.run_dir)).find("outage") != std::string::npos; }));
 }
 
-TEST_CASE("appliance: a node that gets data of another version ends, and its restart uses them") {
+TEST_CASE("appliance: the stanza follows an upgrade of the data, and no other cluster") {
   const Scripts scripts;
-  const std::map<int, std::string> engines = {{15, "/15"}, {17, "/17"}};
-  for (const int major : {0, 13, 17}) CHECK(version_problem(engines, major, "/17") == "");
-  Work work;
-  work.agent = {"sleep", "30"};
-  work.logs = {scripts.directory + "/data.log"};
-  work.reason_to_end = [&] {
-    return version_problem(engines, data_major(scripts.directory), "/17");
+  // The third list of members is the first one without a way back.
+  scripts.add("spiloctl",
+              R"(echo >>$here/lists; [ $(wc -l <$here/lists) -ge 3 ] && s=streaming || s=upgrading
+                 echo '[{"Member":"n1","Role":"Leader"},{"Member":"n2","State":"'$s'"}]')");
+  scripts.add("psql", "echo 'f|8|16777216|000000020000000000000001||0'");
+  scripts.add("pgbackrest",
+              "case \" $* \" in\n  *' info '*) echo '" + catalog +
+                  "' ;;\n"
+                  "  *' stanza-create '*) exit 28 ;;\n"
+                  "  *' stanza-upgrade '*) wc -l <$here/lists >$here/done ;;\nesac\n");
+  Server server;
+  server.name = "n1";
+  server.run_dir = server.data_dir = server.bin_dir = scripts.directory;
+  const auto plan = make_backups({{"BACKUP_DIRECTORY", "/b"}}, server).backups;
+  bool upgraded = true;
+  SUBCASE("the directory has held the data of the stanza") {
+    note_system_id(server.data_dir, "7");
+  }
+  SUBCASE("it has held other data") {
+    note_system_id(server.data_dir, "77");
+    REQUIRE(write_private(scripts.directory + "/lists", "\n\n"));
+    upgraded = false;
+  }
+  const Child container(scripts.directory + "/log", [&] {
+    keep_backups(plan, false);
+    return ::pause();
+  });
+  const auto* sentence = upgraded ? "belongs to the upgraded data" : "backups of another cluster";
+  CHECK(becomes_true([&] { return scripts.text("log").find(sentence) != std::string::npos; }));
+  CHECK(scripts.text("done") == (upgraded ? "3\n" : ""));
+  CHECK(had_system_id(server.data_dir, "8"));
+}
+
+TEST_CASE("appliance: a backup from before an upgrade serves only for a moment before it") {
+  const Scripts scripts;
+  scripts.add("pgbackrest",
+              "case \" $* \" in *' info '*) echo '" + upgraded_catalog +
+                  "' ;; *) echo x >>$here/done ;; esac\n");
+  const auto with = [&](const char* option) {
+    return restore_with(scripts, {"--config=c", "--datadir=d", option});
   };
-  Child container(scripts.directory + "/log", [&] { return supervise(std::move(work)); });
-  REQUIRE(write_private(scripts.directory + "/PG_VERSION", "15\n"));
-  CHECK(container.exit_status() == 1);
-  CHECK(scripts.text("log").find("PGVERSION=15") != std::string::npos);
+  CHECK(with("--role=replica").log.starts_with("there is no backup of the present data"));
+  CHECK(with("--walg=w").log.find("no backup since its major upgrade") != std::string::npos);
+  CHECK(with("--own=c").log.find("already holds") != std::string::npos);
+  CHECK(scripts.text("done") == "");
+  CHECK(with("--time=1970-01-02 00:00:00+00").status == 0);
+  CHECK(scripts.text("done") == "x\n");
+  CHECK(due_backup({}, parse_catalog(catalog).value(), {}) == "");
+  CHECK(due_backup({}, parse_catalog(upgraded_catalog).value(), {}) == "full");
 }

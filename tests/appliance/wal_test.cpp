@@ -202,3 +202,16 @@ TEST_CASE("appliance: a new cluster archives its WAL as soon as the repository i
   repository.attempts = 20ms;
   CHECK(repository.put() == 103);
 }
+
+TEST_CASE("appliance: an upgraded cluster waits for its stanza, and another cluster does not") {
+  const FakeRepository repository;
+  REQUIRE(write_private(repository.directory + "/postmaster.pid", "1\nready   \n"));
+  repository.answers("[ $(wc -l <" + repository.directory +
+                     "/asked) -ge 3 ] || { echo 'do not match repo1 stanza version 15, system-id "
+                     "7'; exit 103; }");
+  REQUIRE(write_private(repository.directory + "/PG_VERSION", "15\n"));
+  CHECK(repository.put() == 103);
+  REQUIRE(write_private(repository.directory + "/PG_VERSION", "17\n"));
+  CHECK(repository.put() == 0);
+  CHECK(repository.questions() == 3);
+}
