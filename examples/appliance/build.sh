@@ -2,7 +2,7 @@
 # build.sh [OPTION…]: makes the container image of the appliance, on Debian 12, Debian 13 or Ubuntu 24.04. It installs the packages that this machine
 # lacks for that, as root or with sudo. Defaults are in parentheses.
 #   --engine NAME        docker, podman or buildah (the first one that is installed)
-#   --major "N …"        major versions of PostgreSQL (the one of the release)
+#   --major "N …"        major versions of PostgreSQL (the one of the release); `spiloctl upgrade` needs the old and the new one
 #   --extension PACKAGE  add this package and all that it needs, such as postgresql-15-postgis-3; may be repeated
 #   --locale "N …"       locales besides C.UTF-8 (en_US), such as "en_US de_DE"
 #   --base IMAGE         image whose PostgreSQL packages are used. It must be of this machine's release (such as debian:bookworm-slim)

@@ -66,6 +66,17 @@ add_link_targets() {
   done
 }
 
+# check_pgbackrest MAJOR: fails if pgBackRest can't read data of this version. An upgrade to it would end the archiving, and has no way back.
+check_pgbackrest() (
+  trial=$(mktemp -d -p /tmp) as_user=()
+  trap 'rm -rf "$trial"' EXIT
+  cd "$trial"
+  [ "$(id -u)" != 0 ] || { chown nobody . && as_user=(setpriv --reuid=nobody --regid=nogroup --clear-groups); }
+  LC_ALL=C "${as_user[@]}" "/usr/lib/postgresql/$1/bin/initdb" --no-sync -A trust -D data >/dev/null
+  "${as_user[@]}" pgbackrest --no-config --no-online --log-level-file=off --stanza=trial "--pg1-path=$trial/data" "--repo1-path=$trial" \
+    "--lock-path=$trial" stanza-create || fail "$(pgbackrest version) can't back up PostgreSQL $1; install a newer package pgbackrest"
+)
+
 mkdir -p "$target"/{usr/{bin,lib,lib64,sbin,libexec},etc,dev,proc,sys,run,root,home/postgres/pgdata}
 for name in bin lib lib64 sbin; do ln -s "usr/$name" "$target/$name"; done
 ln -s dev/shm "$target/tmp" # writable, too, if the root is read-only
@@ -104,6 +115,7 @@ add_packages ncurses-base
 
 # Backups. With the link, `pgbackrest` finds its configuration without arguments. A directory for the backups can be mounted at /backups.
 cp /usr/bin/pgbackrest "$target/usr/bin/" || fail "install the package pgbackrest"
+[ ${#majors[@]} = 1 ] || check_pgbackrest "$(printf '%s\n' "${majors[@]}" | sort -n | tail -1)"
 mkdir -p "$target"/{etc/pgbackrest,backups}
 ln -s /dev/shm/spilo/pgbackrest.conf "$target/etc/pgbackrest/pgbackrest.conf"
 
