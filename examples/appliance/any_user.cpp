@@ -1,13 +1,14 @@
-// Preloaded into initdb if the container's user has no entry in /etc/passwd. initdb looks up the
-// user's name and fails if there is none, although it does not need the name.
+// Preloaded into the agent's programs if the container's user has no entry in /etc/passwd. initdb
+// and pg_upgrade look up the user's name and fail if there is none, although they do not need it.
 #include <dlfcn.h>
 #include <pwd.h>
 #include <unistd.h>
 
-extern "C" passwd* getpwuid(uid_t user) {
-  using Function = passwd* (*)(uid_t);
-  static const auto system = reinterpret_cast<Function>(::dlsym(RTLD_NEXT, "getpwuid"));
-  if (passwd* known = system == nullptr ? nullptr : system(user)) return known;
+#include <cstring>
+
+namespace {
+
+passwd* as_postgres(uid_t user) {
   static char name[] = "postgres", none[] = "", home[] = "/home/postgres", shell[] = "/bin/sh";
   static passwd made{};
   made.pw_name = name;
@@ -17,4 +18,21 @@ extern "C" passwd* getpwuid(uid_t user) {
   made.pw_dir = home;
   made.pw_shell = shell;
   return &made;
+}
+
+}  // namespace
+
+extern "C" passwd* getpwuid(uid_t user) {
+  using Function = passwd* (*)(uid_t);
+  static const auto system = reinterpret_cast<Function>(::dlsym(RTLD_NEXT, "getpwuid"));
+  if (passwd* known = system == nullptr ? nullptr : system(user)) return known;
+  return as_postgres(user);
+}
+
+// In a restore, pgBackRest gives files to the owner of the data directory, which it knows by name.
+extern "C" passwd* getpwnam(const char* name) {
+  using Function = passwd* (*)(const char*);
+  static const auto system = reinterpret_cast<Function>(::dlsym(RTLD_NEXT, "getpwnam"));
+  if (std::strcmp(name, "postgres") == 0) return as_postgres(::geteuid());
+  return system == nullptr ? nullptr : system(name);
 }
