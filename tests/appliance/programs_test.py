@@ -11,7 +11,7 @@ from pathlib import Path
 STRINGS = re.compile(r'''//[^\n]*|'(?:\\.|[^'\\\n])'|((?:(?:R"\(.*?\)"|"(?:\\.|[^"\\\n])*")\s*)+)''', re.S)
 STRING = re.compile(r'R"\((.*?)\)"|"((?:\\.|[^"\\\n])*)"', re.S)
 SHELL_SYNTAX = re.compile(r'\$[({]|"\$\w|&&|\]\s*\|\||\|\| (exit|rm)|/dev/null')
-FIRST_WORD = re.compile(r'(?:Command \w+\(|\bpath\(|_path\(|Words \w+\{|(?:run|start_\w+)\(\{)"(?:/bin/)?([\w-]+)"')
+FIRST_WORD = re.compile(r'(?:Command \w+\(|(?<!space\.)\bpath\(|_path\(|Words \w+\{|(?:run|start_\w+)\(\{)"(?:/bin/)?([\w-]+)"')
 # Words of scripts count only if they are programs of these packages, because the scripts also have words such as `file`.
 TOOLS = ["bash", "coreutils", "diffutils", "findutils", "grep", "gzip", "mawk", "procps", "sed", "tar", "util-linux"]
 
