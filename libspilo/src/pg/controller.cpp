@@ -82,10 +82,9 @@ Async<void> PgController::Impl::ensure_programs() {
   programs.forget_moved(postmaster.alive());
   if (programs.major() != 0) co_return Result<void>{};
   const auto found = co_await programs.look();
-  if (found.has_error() && found.error().is(errc::cancelled)) co_return found;
+  if (found.has_error()) co_return found;
   // If no programs fit the data, the observation says so.
   (void)co_await use_programs_of_data();
-  if (programs.major() == 0 && found.has_error()) co_return found;
   if (programs.major() == 0) co_return Error(errc::unavailable, "the programs have just changed");
   apply_settings();
   co_return Result<void>{};
