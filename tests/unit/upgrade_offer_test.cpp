@@ -205,6 +205,18 @@ TEST_CASE_FIXTURE(OfferedCluster, "offer: an entry that can't be understood is r
   CHECK(fs::is_empty(built));
 }
 
+TEST_CASE("offer: the secret in the store opens no part without the replication password") {
+  const auto stored = net::new_secret().value();
+  pg::PgOptions node;
+  node.replication.password = "right";
+  const auto sealed = net::seal(pg::offer_secret(stored, node), 0, "catalogs").value();
+  CHECK(net::unseal(pg::offer_secret(stored, node), 0, sealed).value() == "catalogs");
+  CHECK(net::unseal(stored, 0, sealed).has_error());
+  node.replication.password = "";
+  CHECK(net::unseal(pg::offer_secret(stored, node), 0, sealed).has_error());
+  CHECK(net::seal(pg::offer_secret(stored, node), 0, "catalogs").has_value());
+}
+
 TEST_CASE_FIXTURE(OfferedCluster, "offer: random parts with the right secret cause no crash") {
   const auto space = replica.space();
   auto before = tree_of(replica.data);

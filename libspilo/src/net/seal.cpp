@@ -1,6 +1,7 @@
 #include "seal.hpp"
 
 #include <openssl/evp.h>
+#include <openssl/hmac.h>
 #include <openssl/rand.h>
 
 #include <array>
@@ -51,6 +52,19 @@ Result<std::string> new_secret() {
   if (RAND_bytes(bytes_in(key), static_cast<int>(key.size())) != 1)
     return Error(errc::unavailable, "OpenSSL gives no random numbers");
   return base64(key);
+}
+
+std::string with_password(std::string_view secret, std::string_view password) {
+  std::string key(seal_key_bytes, '\0');
+  std::string text(password);
+  const auto* made = HMAC(EVP_sha256(),
+                          secret.data(),
+                          static_cast<int>(secret.size()),
+                          bytes_in(text),
+                          text.size(),
+                          bytes_in(key),
+                          nullptr);
+  return made == nullptr ? std::string() : base64(key);
 }
 
 Result<std::string> seal(std::string_view secret, std::uint64_t number, std::string_view message) {

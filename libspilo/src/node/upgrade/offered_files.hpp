@@ -1,5 +1,5 @@
 // Answers GET /upgrade/files/N with one part of the leader's offer to its replicas. The parts are
-// encrypted with a secret in the store, so the request needs no password.
+// encrypted (see pg::offer_secret()), so the request needs no password.
 #pragma once
 
 #include <charconv>

@@ -91,11 +91,12 @@ Async<void> build_new_cluster(UpgradeContext& context) {
   const UpgradeContext::Condition offered = [&] { return context.record().parts != 0; };
   if (!co_await context.until(offered)) co_return Error(errc::cancelled);
   record = context.record();
+  const auto secret = pg::offer_secret(record.secret, context.config.postgresql);
   net::HttpClient client(context.executor, context.clock, peer_options(context.config).http);
   for (std::uint64_t number = 0; number < record.parts; ++number) {
     auto part = co_await fetch_part(context, client, record.leader, number);
     if (part.has_error()) co_return part.error();
-    step = [space, secret = record.secret, number, sealed = std::move(*part)](const auto&) {
+    step = [space, secret, number, sealed = std::move(*part)](const auto&) {
       return pg::take_part(space, secret, number, sealed);
     };
     done = co_await pg::run_disk_work(context.clock, std::move(step), TimePoint::max());

@@ -128,8 +128,10 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
   if (secret.has_error()) co_return secret.error();
 
   const auto parts = std::make_shared<std::uint64_t>();
-  LongDiskWork offer = [space = work.space, key = *secret, parts, timeline](
-                           const std::atomic<bool>& called_off) -> Result<void> {
+  LongDiskWork offer = [space = work.space,
+                        key = offer_secret(*secret, work.options),
+                        parts,
+                        timeline](const std::atomic<bool>& called_off) -> Result<void> {
     const auto written = write_offer(space, key, called_off);
     if (written.has_error()) return written.error();
     *parts = *written;

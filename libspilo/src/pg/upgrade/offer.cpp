@@ -224,6 +224,10 @@ Result<void> take_entry(const Workspace& space,
 
 }  // namespace
 
+std::string offer_secret(const std::string& in_store, const PgOptions& options) {
+  return net::with_password(in_store, options.replication.password);
+}
+
 Result<std::uint64_t> write_offer(const Workspace& space,
                                   const std::string& secret,
                                   const std::atomic<bool>& called_off) {
@@ -235,7 +239,7 @@ Result<void> take_part(const Workspace& space,
                        std::uint64_t number,
                        const std::string& sealed) {
   const auto part = net::unseal(secret, number, sealed);
-  if (part.has_error()) return part.error();
+  if (part.has_error()) return part.error().in("all nodes need the same replication password");
   if (number == 0 && ::mkdir(space.fresh().c_str(), 0700) != 0)
     return file_error("create", space.fresh());
   for (std::string_view rest = *part; !rest.empty();) {

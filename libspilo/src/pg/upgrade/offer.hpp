@@ -14,6 +14,9 @@
 
 namespace spilo::pg {
 
+// Returns the secret of the parts. The right to read the store must not give access to the catalogs.
+std::string offer_secret(const std::string& in_store, const PgOptions& options);
+
 // Writes the parts into the leader's workspace, and returns their number.
 Result<std::uint64_t> write_offer(const Workspace& space,
                                   const std::string& secret,
