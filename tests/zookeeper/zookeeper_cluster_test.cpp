@@ -153,5 +153,7 @@ TEST_CASE("a server that has left the ensemble is not used until it has joined a
       60s));
 
   ensemble[0].restart_as(true);
+  // The server has logged sessions of its own, and ZooKeeper may not notice that its log differs.
+  ensemble[0].restart_empty();
   CHECK(wait_until([&] { return w.put(running, "config", "4", 15s).has_value(); }, 60s));
 }
