@@ -84,7 +84,8 @@ struct Members {
 
 TEST_CASE_FIXTURE(Members, "page: an upgrade replaces the advice about stopped servers") {
   const auto enter = [&](upgrade::Phase phase) {
-    const upgrade::Record record{.to = 18, .leader = NodeName("n1"), .steps = {{phase}}};
+    upgrade::Record record{.to = 18, .leader = NodeName("n1"), .steps = {{phase}}};
+    for (const char* name : {"n1", "n2", "n3"}) record.members[NodeName(name)] = {};
     view().upgrade = json::parse(dump_record(record)).value();
   };
   enter(upgrade::Phase::check);

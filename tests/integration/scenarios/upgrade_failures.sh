@@ -101,6 +101,7 @@ command_tells_result() {
 
 # ---- scenarios ----------------------------------------------------------------------------------
 
+# With ONCE=1, only pg_upgrade fails.
 scenario_upgrade_back() {
   local node
   failing_cluster
@@ -118,6 +119,7 @@ scenario_upgrade_back() {
   # Like the real programs, pg_upgrade reports on its standard output, and postgres on its standard error.
   wrap pg_upgrade convert "$OLD" "$(after_linking 'echo "could not write: the disk is broken"; echo "Failure, exiting"; exit 1')"
   goes_back convert "the disk is broken"
+  [ -z "${ONCE:-}" ] || return 0
   wrap postgres start "$OLD" 'echo "FATAL:  the memory is broken" >&2; exit 1'
   goes_back start "the memory is broken"
   upgrade_succeeds --force
