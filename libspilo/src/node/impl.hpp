@@ -100,8 +100,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::string silent_at;  // an agent with our name may run at this address, which does not answer
   std::optional<json::Value> last_known;  // configuration of the cluster
   std::string other_programs;             // of the cluster's version; empty: bin_dir has them
-  bool in_upgrade = false;                // an upgrade has taken the place of the supervisor
-  bool announced = false;
+  bool announced = false;  // from now on, only an upgrade leaves the node without a supervisor
   Signal stop_signal;
 
   // These members are in the order of their dependencies, because they are destroyed in reverse

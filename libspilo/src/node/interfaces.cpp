@@ -29,7 +29,7 @@ awaitable<void> Node::Impl::watch_certificates() {
 
 Async<std::pair<int, std::string>> Node::Impl::ask(ha::OperatorRequest request) {
   if (supervisor) co_return co_await supervisor->ask(std::move(request));
-  if (in_upgrade) co_return std::pair<int, std::string>(503, board.get()->summary);
+  if (announced) co_return std::pair<int, std::string>(503, board.get()->summary);
   co_return std::pair<int, std::string>(503, "the store has not answered this agent yet");
 }
 

@@ -1,10 +1,9 @@
-// How a node changes its major version of PostgreSQL: the programs that fit its data, and the time
+// How a node changes its major version of PostgreSQL: the programs of its cluster, and the time
 // without a supervisor.
 #include "pg/upgrade/versions.hpp"
 #include "impl.hpp"
 #include "pg/base/warn_of.hpp"
 #include "pg/settings/settings.hpp"
-#include "spilo/guard/end_server.hpp"
 #include "upgrade/interlude.hpp"
 
 namespace spilo {
@@ -70,7 +69,6 @@ awaitable<std::optional<ClusterView>> Node::Impl::yield_to_upgrade(ClusterView v
   }
   if (view.config) postgres->configure(*view.config);
   node::Interlude interlude(*upgrades, std::move(view));
-  in_upgrade = true;
   upgrade_calls->start(interlude.keep_session());
   upgrade_calls->start(interlude.keep_view());
   upgrade_calls->start(interlude.keep_member_key());
@@ -79,7 +77,6 @@ awaitable<std::optional<ClusterView>> Node::Impl::yield_to_upgrade(ClusterView v
       co_await with_limit(wait_for_stop(), node::pass_outage(*upgrades, say, last_words));
   cancelled = passed.has_error() && !stop_asked;
   co_await end_upgrade_calls();
-  in_upgrade = false;
   if (passed.has_value()) {
     co_await choose_programs(upgrades->view());
     co_return upgrades->view();

@@ -1,8 +1,5 @@
 // The steps of a major upgrade for which no supervisor runs. Each step begins with what the store and
 // the workspace show, so a restarted agent goes on where the last one has ended.
-#include <fmt/format.h>
-#include <fmt/ranges.h>
-
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 

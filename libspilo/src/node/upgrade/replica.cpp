@@ -1,8 +1,6 @@
 // Gives a replica the new version's data without a copy of its tables.
 #include <fmt/format.h>
 
-#include <boost/asio/this_coro.hpp>
-
 #include "../parts.hpp"
 #include "context.hpp"
 #include "pg/base/files.hpp"

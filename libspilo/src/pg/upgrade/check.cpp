@@ -5,11 +5,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <boost/asio/this_coro.hpp>
 #include <cstdlib>
 #include <map>
 #include <set>
 
+#include "base/background.hpp"
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
 #include "datadir/linked_places.hpp"
@@ -312,8 +312,7 @@ Async<Findings> examine(const UpgradeWork& work) {
   };
   auto done = co_await run_disk_work(work.clock, create, TimePoint::max());
   if (done.has_value()) done = co_await examination.run();
-  const auto state = co_await boost::asio::this_coro::cancellation_state;
-  if (state.cancelled() != boost::asio::cancellation_type::none) co_return Error(errc::cancelled);
+  if (co_await cancelled()) co_return Error(errc::cancelled);
   auto& report = examination.found.report;
   if (done.has_error()) report.problems.push_back(done.error().detail());
   shorten(report.problems);
