@@ -163,6 +163,14 @@ TEST_CASE("decide: a leader whose data were replaced by older ones") {
        [&](Case& c) { alone(c, "n2"); },
        "acquire-lock",
        {"acquire-lock term=3"}},
+      {"a node whose promotion has failed takes the lock although `history` has an earlier one",
+       [&](Case& c) {
+         alone(c, "n1");
+         c.cluster().term.timeline = TimelineId{2};
+         c.cluster().term.reserved = TimelineId{4};
+       },
+       "acquire-lock",
+       {"acquire-lock term=3"}},
   });
 }
 

@@ -245,6 +245,13 @@ TEST_CASE("decide: a replica recognises another timeline with the number of a pr
     c.cluster().history->push_back(promotion);
     foreign = false;
   }
+  SUBCASE("the replica has begun the timeline, and the next leader's promotion has failed") {
+    c.node().history = {HistoryLine{.timeline = TimelineId{1}, .switch_lsn = Lsn{600}}};
+    term.lsn = Lsn{700};
+    term.lsn_timeline = TimelineId{2};
+    term.reserved = TimelineId{4};
+    foreign = false;
+  }
   SUBCASE("the store's history lacks the leader's second promotion") {
     term.lsn = Lsn{800};
     foreign = false;

@@ -33,6 +33,9 @@ bool went_back(const dcs::Version& now, const dcs::Version& before) noexcept;
 // Whether a log that ends at `end` lacks a part of an earlier log that ended at `led`. `recovered`:
 // crash recovery might have removed an incomplete record from the end of the earlier log.
 bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) noexcept;
+// Whether the last grant was for a promotion that the store does not show yet, or that has failed.
+// Then `history` ends with an earlier promotion, even if that one names the same holder.
+bool promotion_unrecorded(const ClusterView& cluster) noexcept;
 
 // ---- members.cpp
 // Returns the last leader of this cluster. Empty: the store names none, and this node has seen

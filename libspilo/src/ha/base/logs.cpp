@@ -34,4 +34,9 @@ bool is_older(const LogPosition& end, const LogPosition& led, bool recovered) no
          (end.timeline == led.timeline && to_int(end.lsn) + part_of_record < to_int(led.lsn));
 }
 
+bool promotion_unrecorded(const ClusterView& cluster) noexcept {
+  return !cluster.term.keeps_timeline &&
+         cluster.term.reserved > std::max(cluster.newest_timeline(), TimelineId{1});
+}
+
 }  // namespace spilo::ha

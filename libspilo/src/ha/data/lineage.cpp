@@ -116,7 +116,8 @@ bool on_other_branch(const Situation& s) {
   if (s.node->timeline < s.cluster->timeline()) return false;
   if (s.node->timeline == s.cluster->timeline()) return own.timeline == stored.timeline;
   // If the leader has skipped numbers, only `term` has the number of its timeline.
-  if (s.node->timeline != term.timeline || stored.new_leader != term.holder.str()) return false;
+  if (s.node->timeline != term.timeline || promotion_unrecorded(*s.cluster)) return false;
+  if (stored.new_leader != term.holder.str()) return false;
   // `history` may still end with an earlier promotion of the same leader.
   const bool is_last = term.lsn != Lsn{} && stored.switch_lsn >= term.lsn;
   return is_last ||

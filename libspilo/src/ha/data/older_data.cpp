@@ -9,7 +9,7 @@ namespace {
 LogPosition last_led(const Situation& s) {
   const auto& cluster = *s.cluster;
   const auto& seen = s.mem.led_until;
-  if (cluster.term.holder != s.id.node) return seen;
+  if (cluster.term.holder != s.id.node || promotion_unrecorded(cluster)) return seen;
   // Until `history` shows this node's promotion, the position in `status` is an earlier leader's.
   // No promotion begins timeline 1, so a primary on it has written `status` itself.
   const auto& history = cluster.history;

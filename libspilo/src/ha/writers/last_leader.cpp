@@ -51,9 +51,8 @@ bool may_become_primary(Inquiry& s) {
   const auto* key = key_of_last_leader(s);
   const bool promoted = key != nullptr && key->role == "promoted";
   const auto& term = s.cluster->term;
-  const bool unrecorded = term.holder == last && term.reserved > TimelineId{1} &&
-                          term.reserved > s.cluster->newest_timeline() && !term.keeps_timeline &&
-                          s.cluster->member(last) == nullptr;
+  const bool unrecorded =
+      term.holder == last && promotion_unrecorded(*s.cluster) && s.cluster->member(last) == nullptr;
   if (!stands_by || last == s.id.node || term.released_by(last)) return false;
   return (promoted || unrecorded) && agents_denial(s) == nullptr;
 }
