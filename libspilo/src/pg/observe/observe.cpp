@@ -220,7 +220,7 @@ void PgController::Impl::look_at_wal_timeline(NodeView& view, pid_t server, bool
 void PgController::Impl::look_at_address(NodeView& view, const PostmasterFile& file) const {
   if (file.single_user || file.port == 0) return;
   // postmaster.pid has only the first host. So use the command line, or else the server's answer.
-  auto hosts = postmaster.listen_addresses();
+  auto hosts = listen_addresses_of(places.data_dir());
   const auto* change = view.pending_restart_reason.find("listen_addresses");
   if (hosts.empty() && view.running() && view.problem.empty())
     hosts = change != nullptr ? change->get_string("old_value") : local.listen;

@@ -19,24 +19,28 @@ constexpr Duration probe_every = 30s;
 constexpr Duration probe_limit = 3s;
 constexpr Duration login_limit = 1min;
 
-}  // namespace
-
-std::string LocalSession::host(const PostmasterFile& file, bool unix_socket) const {
-  if (unix_socket && file.socket_dir.starts_with('/')) return file.socket_dir;
+std::string local_host(const PgOptions& options, const PostmasterFile& file) {
+  if (options.use_unix_socket && file.socket_dir.starts_with('/')) return file.socket_dir;
   // If the configured address has changed, the server uses it only after its next restart. So
   // connect to the address on which the server listens now.
-  const auto running = postmaster_.listen_addresses();
-  return local_address(running.empty() ? options_.listen : running);
+  const auto running = listen_addresses_of(options.data_dir);
+  return local_address(running.empty() ? options.listen : running);
+}
+
+}  // namespace
+
+ConnectParams local_login(const PgOptions& options, const PostmasterFile& file) {
+  ConnectParams out;
+  if (const auto host = local_host(options, file); !host.empty()) out.set("host", host);
+  out.set("port", std::to_string(file.port != 0 ? file.port : options.port));
+  if (!options.database.empty()) out.set("dbname", options.database);
+  add_account(out, options.superuser);
+  return out;
 }
 
 ConnectParams LocalSession::params(const PostmasterFile& file, bool statement_timeout) const {
-  ConnectParams out;
-  const auto address =
-      private_socket_.empty() ? host(file, options_.use_unix_socket) : private_socket_;
-  if (!address.empty()) out.set("host", address);
-  out.set("port", std::to_string(file.port != 0 ? file.port : options_.port));
-  if (!options_.database.empty()) out.set("dbname", options_.database);
-  add_account(out, options_.superuser);
+  auto out = local_login(options_, file);
+  if (is_private()) out.set("host", private_socket_);
   out.set("application_name", "libspilo");
   out.set("client_encoding", "UTF8");
   // Since PostgreSQL 17, a login trigger that fails or hangs could lock the agent out.
@@ -128,7 +132,7 @@ void LocalSession::look_for_silence(const PostmasterFile& file) {
 
 Async<void> LocalSession::probe(PostmasterFile file) {
   // `listen` can have a host name, which the probe does not look up. So ask the address that has answered.
-  const std::string address = address_.empty() ? host(file, options_.use_unix_socket) : address_;
+  const std::string address = address_.empty() ? local_host(options_, file) : address_;
   const int port = file.port != 0 ? file.port : options_.port;
   const auto limit = clock_.now() + probe_limit;
   const auto answer = co_await probe_new_connection(clock_, address, port, limit);

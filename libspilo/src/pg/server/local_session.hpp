@@ -13,6 +13,9 @@
 
 namespace spilo::pg {
 
+// The address of the local server, its database, and the superuser's account.
+ConnectParams local_login(const PgOptions& options, const PostmasterFile& file);
+
 class LocalSession {
  public:
   LocalSession(const PgOptions& options,
@@ -58,7 +61,6 @@ class LocalSession {
   void close() { idle_.reset(); }
 
  private:
-  std::string host(const PostmasterFile& file, bool unix_socket) const;
   Async<void> probe(PostmasterFile file);
   Async<void> log_in(PostmasterFile file);
 

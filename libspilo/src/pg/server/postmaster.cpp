@@ -194,9 +194,9 @@ bool Postmaster::server_can_act() const {
   return guard::can_act(child_ != 0 ? child_ : watch_.pid()) || guard::server_can_act(home_);
 }
 
-std::string Postmaster::listen_addresses() const {
+std::string listen_addresses_of(const std::string& data_dir) {
   constexpr std::string_view option = "\"--listen_addresses=";
-  const auto text = read_file(places_.data_dir() + "/postmaster.opts");
+  const auto text = read_file(data_dir + "/postmaster.opts");
   const auto at = text.has_value() ? text->find(option) : std::string::npos;
   if (at == std::string::npos) return {};
   const auto begin = at + option.size();

@@ -33,6 +33,8 @@ struct PostmasterFile {
   std::string status;  // "starting", "stopping", "ready", "standby", or empty
 };
 std::optional<PostmasterFile> read_postmaster_file(const std::string& data_dir);
+// The listen_addresses that the server was started with. Empty: its command line has none.
+std::string listen_addresses_of(const std::string& data_dir);
 
 // The state of the process in /proc/PID/stat: S sleeping, T stopped by a signal, Z zombie. 0: there
 // is no such process.
@@ -79,8 +81,6 @@ class Postmaster {
   // False if no process of the server runs any code. Killed processes can still wait for the disk:
   // see left_nothing(). Needs no access to the disk.
   bool server_can_act() const;
-  // The listen_addresses that the server was started with. Empty: its command line has none.
-  std::string listen_addresses() const;
   // True if Patroni has started the server.
   bool started_by_patroni() const;
   // The process id of the watched postmaster; 0: none.

@@ -3,19 +3,15 @@
 #include <fmt/format.h>
 
 #include "base/conninfo.hpp"
-#include "server/postmaster.hpp"
-#include "settings/settings.hpp"
+#include "server/local_session.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
-Sessions::Sessions(Clock& clock, const PgOptions& options) : clock_(clock) {
-  const auto file = read_postmaster_file(options.data_dir).value_or(PostmasterFile{});
-  const bool by_socket = options.use_unix_socket && file.socket_dir.starts_with('/');
-  server_.set("host", by_socket ? file.socket_dir : local_address(options.listen));
-  server_.set("port", std::to_string(file.port != 0 ? file.port : options.port));
-  if (!options.database.empty()) server_.set("dbname", options.database);
-  add_account(server_, options.superuser);
+Sessions::Sessions(Clock& clock, const PgOptions& options)
+    : Sessions(
+          clock,
+          local_login(options, read_postmaster_file(options.data_dir).value_or(PostmasterFile{}))) {
 }
 
 Async<Rows> Sessions::ask(std::string sql, std::string database, std::string settings) const {
