@@ -5,7 +5,7 @@
 #include <chrono>
 #include <utility>
 
-#include "is_cancelled.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "spilo/net/http.hpp"
 
 namespace spilo::node {

@@ -275,7 +275,7 @@ Async<void> PgController::Impl::perform(ha::Task task) {
   task_running = false;
   progress.clear();
   if (done.has_value() || done.error().is(errc::cancelled)) co_return done;
-  if (co_await cancelled()) co_return Error(errc::cancelled, done.error().text());
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, done.error().text());
   co_return done;
 }
 

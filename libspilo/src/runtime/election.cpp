@@ -7,6 +7,7 @@
 #include <exception>
 #include <utility>
 
+#include "is_cancelled.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/ha/times.hpp"
 #include "spilo/runtime/call_set.hpp"
@@ -119,13 +120,13 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     while (true) {
       const auto deadline = clock.now() + options.ttl;
       auto snapshot = co_await store.read(dcs::Freshness::linearizable, deadline);
-      if (co_await cancelled()) co_return;
+      if (co_await is_cancelled()) co_return;
       Duration nap{};
       dcs::Index seen;
       if (snapshot.has_value()) {
         seen = snapshot->index();
         nap = co_await look(*snapshot);
-        if (co_await cancelled()) co_return;
+        if (co_await is_cancelled()) co_return;
       } else {
         nap = retry_after();
       }
@@ -135,17 +136,13 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
       }
       const auto until = clock.now() + 60s;
       auto news = co_await store.changed_since(seen, until);
-      if (co_await cancelled()) co_return;
+      if (co_await is_cancelled()) co_return;
       if (news.has_error() && !news.error().is(errc::timed_out)) {
         if (!co_await sleep_until(clock, clock.now() + retry_after())) co_return;
       }
     }
   }
 
-  static awaitable<bool> cancelled() {
-    const auto state = co_await boost::asio::this_coro::cancellation_state;
-    co_return state.cancelled() != boost::asio::cancellation_type::none;
-  }
   Duration retry_after() const { return ha::times::store_retry(options.ttl); }
 
   // Looks for the election's key in `snapshot`, and takes the key if it is free. If the key is ours
@@ -190,7 +187,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     if (committed.has_error()) co_return committed.error().is(errc::conflict) ? 1ms : retry_after();
     // If the election was stopped or has resigned in the meantime, do not tell the listener about
     // the new grant.
-    const bool left = co_await cancelled();
+    const bool left = co_await is_cancelled();
     if (left || stopping || clock.now() < stand_back_until) co_return 1ms;
     const auto version = committed->version_of(options.key);
     // The key is bound to the session in which the request was sent. If there is a newer session
@@ -286,7 +283,7 @@ Async<void> Election::run() {
     const bool waited = co_await impl->pause(next);
     // A listener might have cancelled this coroutine while it was running. The next wait would not
     // notice that, so check for it here.
-    const bool told = co_await Impl::cancelled();
+    const bool told = co_await is_cancelled();
     going = waited && !told;
   }
   impl->lose("the election was left");

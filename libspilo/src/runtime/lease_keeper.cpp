@@ -4,6 +4,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <optional>
 
+#include "is_cancelled.hpp"
 #include "spilo/ha/times.hpp"
 #include "spilo/runtime/pause.hpp"
 
@@ -32,11 +33,6 @@ boost::asio::awaitable<std::optional<bool>> has_bound_key(dcs::Store& store,
   const auto snapshot = co_await store.read(dcs::Freshness::linearizable, deadline);
   if (snapshot.has_error()) co_return std::nullopt;
   co_return std::ranges::count(snapshot->all(), session, &dcs::Entry::owner) > 0;
-}
-
-boost::asio::awaitable<bool> is_cancelled() {
-  const auto state = co_await boost::asio::this_coro::cancellation_state;
-  co_return state.cancelled() != boost::asio::cancellation_type::none;
 }
 
 }  // namespace

@@ -5,8 +5,8 @@
 #include <functional>
 #include <string>
 
-#include "../is_cancelled.hpp"
 #include "pg/upgrade/work.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "runtime/upgrade_keys.hpp"
 #include "spilo/config/config.hpp"
 #include "spilo/ports/postgres.hpp"

@@ -2,7 +2,6 @@
 
 #include <boost/asio/bind_cancellation_slot.hpp>
 #include <boost/asio/co_spawn.hpp>
-#include <boost/asio/this_coro.hpp>
 
 namespace spilo::pg {
 namespace asio = boost::asio;
@@ -16,11 +15,6 @@ Async<void> holding(std::shared_ptr<void>, Async<void> work) {
 }
 
 }  // namespace
-
-asio::awaitable<bool> cancelled() {
-  const auto state = co_await asio::this_coro::cancellation_state;
-  co_return state.cancelled() != asio::cancellation_type::none;
-}
 
 void Background::changed() {
   if (wake_ && !closed_) wake_();

@@ -8,15 +8,13 @@
 #include <memory>
 #include <string>
 
+#include "../../runtime/is_cancelled.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/runtime/cancellation.hpp"
 
 namespace spilo::pg {
-
-// True if the calling coroutine was cancelled.
-boost::asio::awaitable<bool> cancelled();
 
 class Background {
  public:

@@ -122,7 +122,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
   auto free = check_port();
   if (free.has_error()) co_return free.error();
   task.upstream = co_await others.choose_host(task.upstream);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   // following() creates our replication slot on the upstream server before the copy begins. So the
   // upstream server keeps the WAL that this server needs after the copy.
   Following wanted;
@@ -131,7 +131,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
-  if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   auto methods = co_await choose_copy_methods(task);
   if (methods.has_error()) co_return methods.error();
   const bool was_empty = has_no_data();
@@ -145,7 +145,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
   const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
   if (copied.has_error()) co_return copied.error().in("copy from " + source);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   if (!*copied) {
     // No rule has compared data that came into the directory during the copy. They can lack
     // PG_VERSION: `mv` puts them below a directory that exists, and `cp` may not have finished.

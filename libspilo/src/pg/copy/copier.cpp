@@ -205,7 +205,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
       const auto recorded = co_await old_data_.record(method.name);
       if (recorded.has_error()) co_return recorded.error();
     }
-    if (co_await cancelled()) co_return Error(errc::cancelled, "copy");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
     usable_data_ = has_data() ? places_.data_dir() : "";
     const bool moves_aside =
         in_place || (places_.inside().empty() && exists(places_.data_dir() + "/global"));
@@ -232,7 +232,7 @@ Async<bool> Copier::copy(ha::Upstream upstream, std::vector<DirectoryMethod> met
     if (copied.has_error() && cleaned.has_error() && cleaned.error().is(errc::cancelled)) break;
     warn_of(log_, cleaned);
     if (checked.has_error()) co_return checked.error();
-    if (co_await cancelled()) break;
+    if (co_await is_cancelled()) break;
     // The next method would replace data that have come back.
     if (problem.is(errc::conflict) || (!had_data && has_data())) break;
     if (&method != &methods.back()) log_.warning("{}; trying the next method", problem.text());

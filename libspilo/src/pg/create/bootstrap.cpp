@@ -198,7 +198,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   if (restored && !in_place) marked = update_backup_marker(places, copy, data, made.has_error());
   if (marked.has_error()) log.error("{}", marked.error().text());
   if (made.has_error()) co_return made.error();
-  if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
   const auto directory = in_place ? options.data_dir : places.new_dir();
   const auto control = read_control_file(directory);
   if (control.has_error())
@@ -232,7 +232,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     auto users = co_await new_cluster.create_users();
     if (users.has_error()) co_return users.error();
   }
-  if (co_await cancelled()) co_return Error(errc::cancelled, "bootstrap");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
   auto posted = co_await new_cluster.run_post_bootstrap();
   if (posted.has_error()) co_return posted.error();
   if (tagged_identity(options.data_dir) != created) co_return came_back;

@@ -419,7 +419,7 @@ Async<void> PgController::Impl::wait_until_recovered() {
   const auto files = tagged_identity(options.data_dir);
   Duration pause = 5ms;
   for (;;) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "recover the restored cluster");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "recover the restored cluster");
     if (postmaster.child() != 0) postmaster.ended(postmaster.child());
     if (postmaster.child() == 0)
       co_return Error(

@@ -200,7 +200,7 @@ Async<void> PgController::Impl::add_upstream_state(RejoinFacts* facts,
     // In a standby cluster, do not wait for a promotion. No member is promoted there, and the
     // external server might be promoted much later.
     if (!was_primary || !state->in_recovery || dynamic.standby_cluster) break;
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     if (clock.now() >= patience)
       co_return Error(errc::unavailable,
                       fmt::format("rejoin: {} is not a primary yet, and a former primary can "
@@ -267,7 +267,7 @@ Async<void> PgController::Impl::add_wal_comparison(RejoinFacts* facts,
       configuration.restores() && control.wal_segment_size != 0) {
     const auto file = complete_segment(*facts, common->at);
     const auto segment = co_await archived_file(file, 30s);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     facts->begun_twice =
         segment.has_value() && upstream_log.differs_from(**segment, control, common->at);
   }

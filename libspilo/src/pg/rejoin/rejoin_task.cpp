@@ -93,7 +93,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
   const bool runs_as_standby = postmaster.live() && postmaster.is_standby();
   if (!runs_as_standby || task.force || task.unchanged)
     task.upstream = co_await others.choose_host(task.upstream);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
   if (task.unchanged) co_return co_await rejoin_unchanged(std::move(task));
   if (task.force && task.upstream.remote) {
     const auto allowed = co_await may_copy_outside(task);
@@ -163,7 +163,7 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
                                                const NodeView* live,
                                                StreamProblem problem) {
   for (int round = 0; round < 3; ++round) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     say("comparing our history with " + task.upstream.name.str());
     auto facts = co_await rejoin_facts(task, live, problem);
     if (facts.has_error()) co_return facts.error().in("rejoin");
@@ -204,7 +204,7 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
       continue;
     }
     const auto recovered = co_await recover_standby();
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin: recovery");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin: recovery");
     if (recovered.has_error()) {
       log.warning("this crashed replica can't be made consistent: {}", recovered.error().text());
       // Try pg_rewind although the recovery has failed. If pg_rewind can't work, its dry run says
@@ -308,14 +308,14 @@ Async<void> PgController::Impl::repair(ha::Task task,
   if (decision.step == RejoinStep::keep) co_return co_await start_with_own_history(task, decision);
   if (decision.step == RejoinStep::replay_first) co_return co_await start_alone(task);
   const auto archived = co_await archive_rest(task, decision, problem);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
   if (archived.has_error())
     log.warning("some WAL of this server's time as the primary may be missing in the archive: {}",
                 archived.error().text());
   if (decision.step == RejoinStep::rewind) {
     bool needs_copy = false;
     auto done = co_await rewinder.rewind(task, &needs_copy);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin: pg_rewind");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin: pg_rewind");
     if (done.has_error() && kept_files.can_undo()) {
       const auto undone = co_await kept_files.put_back();
       if (undone.has_error()) log.error("{}", undone.error().text());

@@ -100,7 +100,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
         fmt::format(
             "this node needs a new copy (`spiloctl reinit`): {}, and pg_rewind can't undo that",
             *leaves));
-  if (co_await cancelled()) co_return Error(errc::cancelled, "pg_rewind");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "pg_rewind");
   // An earlier agent might have kept copies of files before its own pg_rewind. Remove them now. If
   // they were put back later, they would undo the new pg_rewind.
   end_writers_of(places_.data_dir());
@@ -113,7 +113,7 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
     if (state.has_error()) co_return state.error();
     begin = state->flush;
     const auto done = co_await kept_files_.keep(std::move(*listed));
-    if (co_await cancelled()) co_return Error(errc::cancelled, "pg_rewind");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "pg_rewind");
     kept = done.has_value() && *done;
   }
   auto marked = data_.mark_rewinding(true);

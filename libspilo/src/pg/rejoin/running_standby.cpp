@@ -113,7 +113,7 @@ boost::asio::awaitable<bool> PgController::Impl::needs_restart_for_archive(ha::T
       seen->streaming || seen->replay_paused)
     co_return false;
   const bool answers = co_await archive_answers(seen->timeline);
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   co_return answers && !called_off;
 }
 
@@ -317,7 +317,7 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
   if (!keeps_slot) {
     // The other site's agent drops a slot that its configuration does not list, and will do so again.
     if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     if (has_streaming_receiver(postmaster.pid())) co_return false;
   }
   if (keeps_slot) {

@@ -32,7 +32,7 @@ Async<void> PgController::Impl::recover_standby() {
   const std::vector<std::string> more{
       "--recovery_target_timeline=" + target, "--restore_command=", "--wal_keep_size=1000000000"};
   const auto started = co_await start_server(false, nobody, limit, more, true);
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   if (started.has_value() && !called_off)
     co_return co_await stop_server(ha::StopMode::fast, false, 10min);
   const auto killed = postmaster.kill_now();
@@ -52,10 +52,10 @@ Async<void> PgController::Impl::recover_single_user(bool archive_mode) {
   auto signals = standby_signal(options.data_dir, false);
   const auto signalled = co_await writer.write(std::move(signals), TimePoint::max());
   if (signalled.has_error()) co_return signalled.error();
-  if (co_await cancelled()) co_return Error(errc::cancelled, "crash recovery");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "crash recovery");
   const auto command = single_user_server(archive_mode);
   const auto recovered = co_await run_recovery(command);
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   auto before = configuration.accepted_settings();
   if (recovered.has_value() || called_off || !before) co_return recovered;
   if (recovered.error().is(errc::timed_out)) co_return recovered;  // it was not refused
@@ -67,7 +67,7 @@ Async<void> PgController::Impl::recover_single_user(bool archive_mode) {
   configuration.swap(*before);
   const auto command_before = single_user_server(archive_mode);
   configuration.swap(*before);
-  if (co_await cancelled()) again = Error(errc::cancelled, "crash recovery");
+  if (co_await is_cancelled()) again = Error(errc::cancelled, "crash recovery");
   if (again.has_value()) again = co_await run_recovery(command_before);
   configuration.put_back_files();
   const auto restored = co_await configuration.write_beside(none, TimePoint::max());

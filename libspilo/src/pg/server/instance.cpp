@@ -86,14 +86,14 @@ Async<void> PgController::Impl::prepare_start(bool as_primary,
   if (signalled.has_error()) co_return signalled.error();
   // If this start was cancelled, the node might no longer have the right to run the server. Check
   // this after each wait.
-  if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   if (wanted && !wanted->conninfo.empty())
     slot_files.remove_without_logical_wal(dynamic.logical_slots);
   if (!as_primary) {
     marks.remove_unused();
     const auto completed = co_await marks.complete_newest(deadline, true);
     if (completed.has_error()) co_return completed.error();
-    if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   }
   marks.remove_topmost();
   marks.forget_promotion();  // that promotion was the previous server's
@@ -166,7 +166,7 @@ Async<void> PgController::Impl::start_as_before(Launch launch, Error refusal) {
   const auto moved = co_await configuration.set_files_aside();
   if (moved.has_error()) co_return refusal;
   auto possible = co_await configuration.write_beside(launch.following, launch.deadline, &*before);
-  if (possible.has_value() && co_await cancelled())
+  if (possible.has_value() && co_await is_cancelled())
     possible = Error(errc::cancelled, "start PostgreSQL");
   if (possible.has_value() && launch.as_primary)
     possible = may_write("start PostgreSQL as the primary");
@@ -204,7 +204,7 @@ Async<void> PgController::Impl::wait_until_ready(TimePoint deadline, bool only_r
   refused_start = false;
   bool recovers = false;  // the server has accepted its configuration
   for (;;) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
     if (postmaster.child() != 0) postmaster.ended(postmaster.child());
     if (postmaster.child() == 0) {
       refused_start = !recovers && postmaster.refused();
@@ -302,7 +302,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   postmaster.adopt(file->pid);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
   if (fast) co_await leave_silent_readers(writes, starts_again);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
   postmaster.note_stop();
   postmaster.signal(file->pid, fast ? SIGINT : SIGQUIT);
@@ -317,7 +317,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     const auto next = std::min<TimePoint>(deadline, clock.now() + options.pg_ctl_timeout);
     ended = co_await silent_readers.wait_for_end(file->pid, next);
     if (ended) break;
-    if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
     if (starts_again && only_read_from()) {
       log.warning(
           "killing PostgreSQL: its shutdown only waits for archive_command or for a replica. "
@@ -366,7 +366,7 @@ Async<void> PgController::Impl::stop_in_order(ha::Task task) {
     say("waiting until all is archived and sent");
     const auto pid = postmaster.pid();
     const bool ended = co_await wait_for_end(clock, pid, clock.now() + 10s);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
     if (!ended) continue;
     postmaster.ended(pid);
     stopped = Result<void>{};
@@ -435,13 +435,13 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   if (stopped.has_error()) co_return stopped.error();
   const auto written = co_await slot_files.install(task.upstream, slots);
   warn_of(log, written);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
   Result<void> started;
   if (standby)
     started = co_await start_standby(task, wanted);
   else
     started = co_await start_server(true, wanted, task.timeout);
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   if (started.has_error() && !slots.empty() && !postmaster.live() && !called_off) {
     log.warning("{}; starting without the logical slots that were copied", started.error().text());
     slot_files.remove(slots);

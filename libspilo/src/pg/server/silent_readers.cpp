@@ -114,7 +114,7 @@ boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster, TimeP
     const auto next = readers_.empty() ? deadline : std::min(deadline, clock_.now() + 100ms);
     const bool ended = co_await pg::wait_for_end(clock_, postmaster, next);
     if (ended || clock_.now() >= deadline) co_return ended;
-    const bool called_off = co_await cancelled();
+    const bool called_off = co_await is_cancelled();
     if (called_off) co_return false;
     const auto control = read_control_file(places_.data_dir());
     look(control.has_value() && control->clean());

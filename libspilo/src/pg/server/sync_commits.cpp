@@ -137,7 +137,8 @@ Async<void> SyncCommits::wait_until_they_count(std::string names,
   std::vector<std::string> params;
   params.push_back(std::move(names));
   while (clock_.now() < deadline) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "wait for the parameter to count");
+    if (co_await is_cancelled())
+      co_return Error(errc::cancelled, "wait for the parameter to count");
     auto taken = co_await session_.take(deadline);
     if (taken.has_error() && has_other_names && clock_.now() >= deadline) break;
     if (taken.has_error()) co_return taken.error();

@@ -56,7 +56,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
   // Choose the host of a list before the stop. Afterwards a silent host would block writes for longer.
   if (task.upstream.conn_url.find(',') != std::string::npos) {
     const auto chosen = co_await others.ask(task.upstream, answer_due(5s), false);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
     if (chosen.has_error()) co_return chosen.error().in("PostgreSQL was not stopped");
     task.upstream.conn_url = chosen->conn_url;
   }
@@ -66,7 +66,7 @@ Async<void> PgController::Impl::stop(ha::Task task) {
   const auto stopped = co_await stop_in_order(task);
   if (stopped.has_error()) co_return stopped.error();
   const auto after = co_await giving_way.ask(task.upstream);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
   demotion_called_off = after.has_error();
   if (after.has_error())
     co_return Error(errc::conflict,

@@ -143,7 +143,7 @@ Async<void> PgController::Impl::restore_rest() {
     const auto left_at = co_await archived_end_of(own.timeline);
     if (!left_at || *left_at >= own.lsn) show_archived_timelines();
   }
-  if (co_await cancelled()) co_return Error(errc::cancelled);
+  if (co_await is_cancelled()) co_return Error(errc::cancelled);
   ha::Task alone;
   alone.kind = ha::TaskKind::follow;
   const auto left = co_await follow(alone);

@@ -58,7 +58,7 @@ Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoin
     more.push_back("--restore_command=" + seen->restore_command);
   const auto own = seen ? seen->timeline : TimelineId{};
   const auto restarted = co_await restart_standby(wanted, deadline, std::move(more));
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   if (restarted.has_value() || called_off || postmaster.live() || !postmaster.refused() ||
       own == TimelineId{} || !configuration.keeps_site_restore_command())
     co_return restarted;
@@ -86,7 +86,7 @@ Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
   const LogPosition start{seen->timeline, seen->replayed};
   const auto received = seen->received;
   const auto intact = co_await own_log.find_damage(start, received, deadline);
-  if (co_await cancelled()) co_return Error(errc::cancelled);
+  if (co_await is_cancelled()) co_return Error(errc::cancelled);
   if (intact.has_error() || *intact == Lsn{}) co_return Result<void>{};
   replay.note_damage(*intact, received);
   co_return Error(
@@ -139,7 +139,7 @@ Async<void> PgController::Impl::fetch_last_wal(ha::Task task) {
   if (!task.upstream.conn_url.empty()) {
     const auto received = co_await receive_rest(task);
     if (received.has_value() && *received) may_lack_wal = false;
-    if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "promote");
     if (received.has_error())
       log.warning("{} may have commits that this server lacks: {}",
                   task.upstream.name.str(),
@@ -147,7 +147,7 @@ Async<void> PgController::Impl::fetch_last_wal(ha::Task task) {
   }
   if (may_lack_wal) {
     const auto restored = co_await restore_rest();
-    if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "promote");
     if (restored.has_error())
       log.warning("the archive may have commits that this server lacks: {}",
                   restored.error().text());
@@ -206,7 +206,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
   if (!options.pre_promote.empty()) {
     // The script gets up to 10 minutes, because it might have to fence another machine.
     auto ready = co_await run_script("pre_promote", options.pre_promote, 10min, false);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "promote");
     if (ready.has_error()) co_return ready.error();
   }
   const auto deadline =
@@ -232,7 +232,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     possible = co_await marks.take_lower(task.timeline_min, deadline);
   const auto attempt = std::min(deadline, clock.now() + 2s);
   auto taken = co_await session.take_soon(attempt);
-  if (co_await cancelled()) possible = Error(errc::cancelled, "promote");
+  if (co_await is_cancelled()) possible = Error(errc::cancelled, "promote");
   if (possible.has_value()) possible = may_write("promote");
   if (possible.has_error()) {
     // The server stays a standby. If the next leader is on a timeline that has a mark here, this
@@ -390,7 +390,7 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
   std::vector<pid_t> restoring;
   Duration restore_limit = 30s;
   for (;;) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "promote");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "promote");
     const auto file = postmaster.live();
     if (!file)
       co_return Error(errc::command_failed,

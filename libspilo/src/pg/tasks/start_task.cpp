@@ -50,7 +50,7 @@ Async<void> PgController::Impl::start(ha::Task task) {
   }
   auto made = co_await following(task.upstream);
   if (made.has_error()) co_return made.error();
-  if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   std::optional<Following> wanted;
   wanted = *made;
   if (task.upstream.conn_url.empty() && !task.keeps_log_end) {
@@ -111,7 +111,7 @@ Async<void> PgController::Impl::recover_for_standby() {
     reason = "its WAL may end with an incomplete record";
     needed = co_await own_log.ends_with_split_record(*control, clock.now() + 30s);
   }
-  if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   warn_of(log, needed);
   if (needed.has_error() || !*needed) co_return Result<void>{};
   log.info("recovering PostgreSQL first: {}", reason);
@@ -182,7 +182,7 @@ boost::asio::awaitable<bool> PgController::Impl::unhide_timelines(TimelineId hid
   if (foreign.has_error()) co_return foreign.error().is(errc::not_found);
   if (foreign->empty()) co_return false;
   const auto newest = co_await newest_archived_history(std::max(hidden, own));
-  if (co_await cancelled()) co_return false;
+  if (co_await is_cancelled()) co_return false;
   if (newest.has_error()) co_return false;
   // The timeline is not foreign if this server has since streamed it.
   const auto ours =
@@ -249,7 +249,7 @@ boost::asio::awaitable<void> PgController::Impl::hide_new_timelines(ha::Task tas
   if (task.upstream.conn_url.empty() || task.upstream.remote) line = std::max(line, newest);
   for (; line <= newest; line = after(line)) {
     const bool archived = co_await is_archived(line);
-    if (co_await cancelled()) co_return;
+    if (co_await is_cancelled()) co_return;
     if (archived) continue;
     newest = own;
     // Follow the upstream's history up to the gap. The archive may have WAL of our timeline that the upstream has given up.
@@ -346,7 +346,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
   archive_hangs = archive_refused = false;
   const auto foreign = co_await foreign_timeline(task);
   co_await hide_new_timelines(task);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
   // A standby cluster may get all its WAL from the archive.
   const bool will_stream = task.upstream.remote && !task.upstream.conn_url.empty();
   const bool only_archive =
@@ -383,7 +383,7 @@ Async<void> PgController::Impl::start_standby(ha::Task task,
   if (const auto hidden = put_own_wal_first(task); hidden.has_error()) co_return hidden;
   const auto own = marks.newest();
   auto started = co_await start_server(false, wanted, task.timeout, std::move(more), only_replay);
-  const bool called_off = co_await cancelled();
+  const bool called_off = co_await is_cancelled();
   if (started.has_value() || called_off || postmaster.live() || !postmaster.refused())
     co_return started;
   log.warning(

@@ -312,7 +312,7 @@ Async<Findings> examine(const UpgradeWork& work) {
   };
   auto done = co_await run_disk_work(work.clock, create, TimePoint::max());
   if (done.has_value()) done = co_await examination.run();
-  if (co_await cancelled()) co_return Error(errc::cancelled);
+  if (co_await is_cancelled()) co_return Error(errc::cancelled);
   auto& report = examination.found.report;
   if (done.has_error()) report.problems.push_back(done.error().detail());
   shorten(report.problems);

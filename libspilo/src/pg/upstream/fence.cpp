@@ -71,7 +71,7 @@ Async<void> PgController::Impl::fence(ha::Task task) {
                                 auto_conf));
   if (fenced_server == file->pid) co_return Result<void>{};
   done = co_await end_receiver(file->pid, alone, task.fences);
-  if (co_await cancelled()) co_return Error(errc::cancelled, "fence");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "fence");
   if (done.has_value()) {
     fenced_server = file->pid;
   } else if (postmaster.runs_as_standby()) {

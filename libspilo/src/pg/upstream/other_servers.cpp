@@ -518,7 +518,7 @@ Async<void> OtherServers::wait_for_checkpoint_on(ha::Upstream upstream, TimePoin
       to_int(state->timeline));
   Duration pause = 10ms;
   for (;;) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "rejoin");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     const auto answer = co_await connection->query(question, clock_.now() + 5s);
     if (answer.has_error()) co_return answer.error().in("before pg_rewind");
     if (answer->is_true(0, 0)) co_return Result<void>{};

@@ -96,7 +96,7 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
   const auto call = children_of(startup);
   const auto deadline = clock.now() + 10s;
   while (!call.empty() && children_of(startup) == call) {
-    if (co_await cancelled()) co_return Error(errc::cancelled);
+    if (co_await is_cancelled()) co_return Error(errc::cancelled);
     if (clock.now() >= deadline) co_return Error(errc::timed_out, "restore_command does not end");
     end_long_restore(startup, 1s, clock.now());
     co_await sleep_until(clock, clock.now() + 5ms);
@@ -108,7 +108,7 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
   const auto restored = options.data_dir + "/pg_wal/RECOVERYXLOG";
   const auto renamed_by = clock.now() + 1s;
   while (is_left_segment(restored, *control, state->history) && children_of(startup).empty()) {
-    if (co_await cancelled()) co_return Error(errc::cancelled);
+    if (co_await is_cancelled()) co_return Error(errc::cancelled);
     if (clock.now() >= renamed_by)
       co_return Error(errc::unavailable, "this server restores WAL that its upstream may lack");
     co_await sleep_until(clock, clock.now() + 5ms);
@@ -133,7 +133,7 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   // A member usually has our slot, and commits may wait for this standby. So connect before the check.
   auto made = co_await following(task.upstream, task.upstream.remote);
   if (made.has_error()) co_return made.error();
-  if (co_await cancelled()) co_return Error(errc::cancelled, "follow");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "follow");
   const Following wanted = std::move(*made);
   if (configuration.settings().depends_on_role) apply_settings(role_of(false, wanted));
   auto valid = co_await configuration.validate(wanted);
@@ -151,7 +151,7 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   const auto deadline = clock.now() + 10s;
   Duration pause = 1ms;
   for (;;) {
-    if (co_await cancelled()) co_return Error(errc::cancelled, "follow");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "follow");
     auto taken = co_await session.take(deadline);
     if (taken.has_error()) co_return taken.error().in("follow");
     auto connection = std::move(*taken);

@@ -199,7 +199,7 @@ Async<bool> UpstreamLog::has_removed(ha::Upstream upstream, Lsn position) {
     const auto answer = co_await (*opened)->query(statement, answer_due(clock_, options_, 5s));
     if (answer.has_value()) co_return answer->is_true(0, 0);
   }
-  if (co_await cancelled()) co_return Error(errc::cancelled, "ask " + upstream.name.str());
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "ask " + upstream.name.str());
   // The upstream may refuse this account, or the account may lack the right to list files.
   const auto line = std::ranges::find_if(
       state->history, [position](const TimelineEnd& one) { return position < one.end; });

@@ -217,7 +217,7 @@ Async<std::string> OwnLog::commits_after(Divergence parted, GiveWayFacts own) co
     auto command = wal_dump(*control, {span.timeline, span.begin}, span.end);
     command.arg("--rmgr=Transaction").arg("--stats=record");
     const auto outcome = co_await run_program(clock_, command, clock_.now() + 30s);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "counting commits");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "counting commits");
     complete = complete && outcome.has_value() && outcome->ok();
     // A prepared transaction was promised to its client, too. It has two records once it is committed.
     if (outcome.has_value())

@@ -73,11 +73,11 @@ Async<void> UnarchivedWal::archive(TimePoint limit, std::string foreign) {
   say_(fmt::format("archiving {} WAL files that are not in the archive yet", files.size()));
   const auto archived = co_await archive_from(data_dir, std::move(files), limit);
   if (archived.has_value() || archived.error().is(errc::unsupported)) co_return archived;
-  if (co_await cancelled()) co_return archived;
+  if (co_await is_cancelled()) co_return archived;
   files = waiting_files(data_dir, foreign);
   say_(fmt::format("keeping {} files that the archive does not take", files.size()));
   const auto kept = co_await keep(std::move(files), std::max<TimePoint>(limit, clock_.now() + 30s));
-  if (co_await cancelled()) co_return Error(errc::cancelled, "archiving");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "archiving");
   const auto why = archived.error().text();
   if (kept.has_error())
     co_return Error(errc::command_failed,
@@ -144,7 +144,7 @@ Async<void> UnarchivedWal::archive_from(std::string directory,
     command.arg("-c").arg(archive_command_for(*archiver, file, wal + file));
     command.working_directory = places_.data_dir();
     const auto outcome = co_await run_twice(clock_, command, limit);
-    if (co_await cancelled()) co_return Error(errc::cancelled, "archiving");
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "archiving");
     if (outcome.has_error()) co_return outcome.error();
     const auto path = directory + "/pg_wal/archive_status/" + file;
     if (outcome->ok()) {
@@ -263,7 +263,7 @@ Async<void> UnarchivedWal::archive_kept() {
   }
   const auto archived = co_await archive_from(directory, std::move(files), clock_.now() + 6h);
   next_attempt_ = clock_.now() + 10min;
-  if (co_await cancelled()) co_return Error(errc::cancelled, "archiving");
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "archiving");
   const auto left = waiting_files(directory, "");
   if (left.empty()) {
     std::error_code ignored;
