@@ -8,6 +8,7 @@
 #include "spilo/core/json.hpp"
 #include "support/etcd_server.hpp"
 #include "support/flaky_proxy.hpp"
+#include "support/process.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

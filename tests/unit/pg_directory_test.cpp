@@ -472,6 +472,7 @@ TEST_CASE("the agent reaches a running server at the address with which it was s
   pg::Postmaster postmaster(parts.places, parts.background, parts.log, [] {});
   pg::LocalSession session(parts.options, postmaster, parts.clock, parts.background, parts.log);
   const auto host = [&] { return *session.params({}, false).find("host"); };
+  parts.options.data_dir = parts.path;
   parts.options.listen = "10.0.0.2";
   CHECK(host() == "10.0.0.2");
   parts.write("postmaster.opts", "/bin/postgres \"-D\" \"/pg\" \"--port=5432\"\n");

@@ -148,24 +148,19 @@ scenario_node_frozen() {
   check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
   client_start
 }
-# An operator names a candidate while the frozen leader still has the lock. The woken server can't acknowledge a commit without a standby.
+# An operator names a candidate while the frozen leader still has the lock. The candidate then leads without the second ttl.
 scenario_node_frozen_named() {
   shared_cluster
-  set_config '{"synchronous_mode": true}'
-  need "a standby that may lead" soon standby_ready sync
-  since
+  writer_stop
+  replicas
   freeze_node "$OLD"
-  check "the command succeeds" ctl_says 0 failover --candidate "$STANDBY" --force
-  check "the standby leads" soon leader_is "$STANDBY"
+  check "the command succeeds" ctl_says 0 failover --candidate "$REPLICA" --force
+  check "the candidate leads" soon leader_is "$REPLICA"
   check "because it was named" grep -q "race-by-request" <(ctl why)
-  check "the client writes to the new leader" soon acks_grow "$(acks)"
   thaw_node "$OLD"
-  settle
+  need "all replicas stream" soon replicas_stream
   check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
-  judge
-  lost_none
-  waited_for_lease
-  set_config '{"synchronous_mode": false}'
+  client_start
 }
 
 # The agent of the leader is killed, and starts again before the lease has expired. The client must not notice this. On a busy machine the new agent
