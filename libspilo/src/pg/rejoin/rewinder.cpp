@@ -180,7 +180,9 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
   Command command(programs_.path("pg_rewind"));
   command.arg("-D").arg(places_.data_dir()).arg("--progress");
   auto source = others_.params_for(upstream, others_.rewind_account());
-  source.set("options", *source.find("options") + " -c statement_timeout=0");
+  // The planner overestimates pg_rewind's query for the list of files. To compile that query would
+  // take a third of a second.
+  source.set("options", *source.find("options") + " -c statement_timeout=0 -c jit=off");
   const auto conninfo = others_.conninfo_for(command, source);
   if (conninfo.has_error()) co_return conninfo.error();
   command.arg("--source-server=" + *conninfo);
