@@ -16,6 +16,7 @@
 #include <sstream>
 #include <string>
 
+#include "pg/initdb_once.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/controller.hpp"
@@ -77,6 +78,7 @@ class Node {
     options.log_file = bench.directory / (name + ".log");
     options.pgpass = bench.directory / (name + ".pgpass");
     options.bin_dir = programs_directory();
+    options.bin_name["initdb"] = initdb_once();
     options.listen = "127.0.0.1";
     options.port = free_port();
     options.connect_address = "127.0.0.1:" + std::to_string(options.port);
