@@ -9,9 +9,13 @@ if(NOT SPILO_SANITIZE)
   endforeach()
   spilo_long(packaging_fetch_from_git)
   if(SPILO_BUILD_PROGRAMS)
-    add_test(NAME packaging_debian COMMAND
-      ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} ${CMAKE_C_COMPILER})
-    set_tests_properties(packaging_debian PROPERTIES LABELS Packaging TIMEOUT 900 COST 40 SKIP_RETURN_CODE 77)
+    foreach(test IN ITEMS packaging_debian packaging_debian_library)
+      add_test(NAME ${test} COMMAND
+        ${CMAKE_CURRENT_SOURCE_DIR}/debian_test.sh ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER} ${CMAKE_C_COMPILER})
+      set_tests_properties(${test} PROPERTIES LABELS Packaging TIMEOUT 900 COST 40 SKIP_RETURN_CODE 77)
+    endforeach()
+    set_tests_properties(packaging_debian_library PROPERTIES ENVIRONMENT LINT_LIBRARY=1)
+    spilo_long(packaging_debian_library)
   endif()
   set_tests_properties(packaging_install PROPERTIES FIXTURES_SETUP packaging_prefix)
   set_tests_properties(packaging_components packaging_find_package packaging_pkg_config packaging_front packaging_third_party_store

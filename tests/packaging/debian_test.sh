@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # debian_test.sh BUILD_DIR CXX CC: makes the Debian packages, checks them with lintian, builds programs with them, installs them below a temporary
 # directory, and upgrades them while an installed spilod runs.
+# With LINT_LIBRARY=1, lintian also checks libspilo-dev. It needs a minute for the static libraries.
 # Exit status 77 (skipped): dpkg needs root or a user namespace, and neither is available.
 set -euo pipefail
 build=$1 cxx=$2 cc=$3
@@ -26,7 +27,7 @@ until_true() { # until_true SECONDS COMMAND…
 package=$(ls "$work"/packages/spilo_*.deb)
 library=$(ls "$work"/packages/libspilo-dev_*.deb)
 shared=$(ls "$work"/packages/libspilo1_*.deb)
-lintian --fail-on error "$package" "$shared" "$library" >"$work/lintian.log" 2>&1 || die "lintian reports an error"
+lintian --fail-on error "$package" "$shared" ${LINT_LIBRARY:+"$library"} >"$work/lintian.log" 2>&1 || die "lintian reports an error"
 [ "$(dpkg-deb -f "$package" Description | sed -n 1p)" != "$(dpkg-deb -f "$library" Description | sed -n 1p)" ] || die "the synopses are equal"
 files=$work/files
 dpkg-deb -x "$package" "$files"

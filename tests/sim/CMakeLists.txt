@@ -26,15 +26,15 @@ function(spilo_seeds name first all)
   set_tests_properties(${name} ${name}_long PROPERTIES LABELS sim TIMEOUT 2400 RESOURCE_LOCK computing)
   spilo_long(${name}_long)
 endfunction()
-spilo_seeds(sim_seeds 200 2000)
+spilo_seeds(sim_seeds 100 2000)
 set_tests_properties(sim_seeds sim_seeds_long PROPERTIES PROCESSORS 2 COST 200)
 # These faults happen only with the option --fault.
 foreach(fault replay noreads nowrites badkey)
-  spilo_seeds(sim_seeds_${fault} 20 200 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 10 200 --fault ${fault})
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.
 foreach(fault coldstore mount promote handover)
-  spilo_seeds(sim_seeds_${fault} 10 60 --fault ${fault})
+  spilo_seeds(sim_seeds_${fault} 5 60 --fault ${fault})
 endforeach()
 # Short schedules of failovers in each synchronous mode.
 foreach(mode on strict quorum)
