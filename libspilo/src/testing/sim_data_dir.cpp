@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "sim_logs.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/testing/sim_server.hpp"
 
@@ -12,20 +13,6 @@ namespace {
 using Process = NodeView::Process;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
-
-// The last WAL position up to which both directories have the same history, as pg_rewind determines
-// it.
-Lsn common_ancestor(const SimDataDir& a, const SimDataDir& b) {
-  const auto end_of = [](const SimDataDir& dir, std::size_t i) {
-    return i + 1 < dir.history.size() ? dir.history[i + 1].begin : dir.end();
-  };
-  Lsn shared{};
-  for (std::size_t i = 0; i < a.history.size() && i < b.history.size(); ++i) {
-    if (a.history[i] != b.history[i]) break;
-    shared = std::min(end_of(a, i), end_of(b, i));
-  }
-  return shared;
-}
 
 }  // namespace
 

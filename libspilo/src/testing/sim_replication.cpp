@@ -3,6 +3,7 @@
 #include <iterator>
 #include <span>
 
+#include "sim_logs.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/testing/sim_server.hpp"
 
@@ -16,13 +17,6 @@ using std::chrono::seconds;
 constexpr Duration receiver_timeout = seconds(6);  // a standby notices a silent upstream
 constexpr Duration receiver_retry = milliseconds(500);
 constexpr Duration receiver_heartbeat = seconds(1);
-
-// Whether the WAL of `other` begins with all records of `dir`. Real PostgreSQL can't check this: it
-// compares only timelines and positions.
-bool is_prefix(const SimDataDir& dir, const SimDataDir& other) {
-  if (dir.wal.size() > other.wal.size()) return false;
-  return dir.wal.empty() || other.wal[dir.wal.size() - 1].id == dir.wal.back().id;
-}
 
 }  // namespace
 

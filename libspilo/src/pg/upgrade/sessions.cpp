@@ -4,6 +4,7 @@
 
 #include "base/conninfo.hpp"
 #include "server/local_session.hpp"
+#include "settings/settings.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
