@@ -21,7 +21,7 @@ constexpr const char* exit_codes = R"(Exit codes:
   1  an error, or a precondition does not hold: nothing was done; of query: the statement failed
   2  wrong arguments
   3  the cluster refused: nothing was done
-  4  it began and failed
+  4  the operation began and failed
   5  the outcome is unknown or not reached in time: look at `list` and `why` before trying again
 With --compat, or called as patronictl: 0 also when the cluster refused, as Patroni's tool does.)";
 
@@ -29,7 +29,7 @@ constexpr const char* about =
     R"(spiloctl shows and operates PostgreSQL clusters of libspilo and Patroni.
 
 It reads the same YAML file as a node does (only the store, `scope`, `namespace`, `ctl` and the
-credentials of `restapi` count), from -c, $SPILOCTL_CONFIG_FILE, $PATRONICTL_CONFIG_FILE,
+credentials of `restapi` apply), from -c, $SPILOCTL_CONFIG_FILE, $PATRONICTL_CONFIG_FILE,
 ~/.config/spilo/spiloctl.yaml or ~/.config/patroni/patronictl.yaml. CLUSTER may be left out when the
 file has a `scope`.)";
 
@@ -37,11 +37,11 @@ constexpr const char* first_steps = R"~(Examples:
   spiloctl -c node1.yml list                      the cluster of that node
   spiloctl -d etcd3://10.0.0.1:2379 list demo     without a file
   spiloctl --node http://10.0.0.5:8008 list       through one node's REST interface
-  spiloctl switchover --candidate node2 --force   planned, loses nothing
+  spiloctl switchover --candidate node2 --force   planned, without data loss
   spiloctl failover --candidate node2             when there is no leader to hand over
   spiloctl why --since 10min                      what the nodes decided, and why
   eval "$(spiloctl completion bash)"              completion in this shell
-`spiloctl VERB --help` explains a verb. Options that are listed here also work after the verb.
+`spiloctl COMMAND --help` explains a command. The options above also work after the command.
 
 )~";
 
@@ -78,7 +78,7 @@ class Builder {
     sub->fallthrough();
     sub->footer(
         std::string("Examples:\n") + examples +
-        "\n`spiloctl --help` lists the options of all verbs, such as -c, and the exit codes.");
+        "\n`spiloctl --help` lists the options of all commands, such as -c, and the exit codes.");
     sub->callback([this, function = std::move(function)] {
       line_.chosen = [this, function](App& app) { return function(app, line_.verb); };
     });
@@ -106,7 +106,7 @@ class Builder {
                    "any")
         ->type_name("ROLE");
   }
-  void force(CLI::App& sub, const char* text = "ask nothing") {
+  void force(CLI::App& sub, const char* text = "skip the confirmation") {
     sub.add_flag("--force", line_.verb.force, text);
   }
   void watch(CLI::App& sub,
@@ -171,7 +171,7 @@ void add_views(Builder& make) {
                 "  spiloctl why\n  spiloctl why --since 10min\n  spiloctl why -e demo node1\n",
                 why);
   make.members(reasons);
-  reasons.add_option("--since", v.since, "back from now (30min, 2h), or a point of time")
+  reasons.add_option("--since", v.since, "back from now (30min, 2h), or a timestamp")
       ->type_name("WHEN");
   reasons.add_option("-n,--lines", v.lines, "only the newest N decisions")
       ->check(CLI::PositiveNumber)
@@ -180,15 +180,18 @@ void add_views(Builder& make) {
   make.format(reasons, "pretty (the default), json or yaml");
 
   auto& versions = make.verb("version",
-                             "Show the version of this program and, with CLUSTER, of its members",
+                             "Show the version of spiloctl and, with CLUSTER, of its members",
                              "  spiloctl version\n  spiloctl version demo\n",
                              version);
-  make.members(versions, "the cluster, then its members; without a cluster, only this program");
+  make.members(versions, "the cluster, then its members; without a cluster, only spiloctl");
 
   auto& where = make.verb("dsn",
                           "Print host and port of a member, for libpq",
                           "  psql \"$(spiloctl dsn) user=app dbname=app\"\n"
-                          "  spiloctl dsn -r replica\n",
+                          "  spiloctl dsn -r replica\n"
+                          "To survive a failover, an application lists all hosts instead, with:\n"
+                          "  target_session_attrs=read-write connect_timeout=3\n"
+                          "  tcp_user_timeout=7000 keepalives_idle=2 keepalives_interval=1\n",
                           dsn);
   make.cluster(where);
   make.role(where);
@@ -196,7 +199,7 @@ void add_views(Builder& make) {
       ->type_name("MEMBER");
 
   auto& sql = make.verb("query",
-                        "Run SQL on a member and print what it answers",
+                        "Run SQL on a member and print the result",
                         "  spiloctl query -c 'SELECT pg_is_in_recovery()' -r replica -U postgres\n"
                         "  spiloctl query demo -m node2 -f report.sql --format json\n",
                         query);
@@ -204,7 +207,7 @@ void add_views(Builder& make) {
   make.role(sql);
   sql.add_option("-m,--member", v.member, "this member; default: the leader")->type_name("MEMBER");
   sql.add_option("-c,--command", v.sql, "the statement")->type_name("SQL");
-  sql.add_option("-f,--file", v.sql_file, "a file that has it; - is standard input")
+  sql.add_option("-f,--file", v.sql_file, "a file with the statement; - is standard input")
       ->type_name("FILE");
   sql.add_option("-U,--username", v.user, "the user in the database")->type_name("NAME");
   sql.add_option("-d,--dbname", v.database, "the database")->type_name("NAME");
@@ -225,17 +228,17 @@ void add_views(Builder& make) {
 void add_handovers(Builder& make) {
   auto& v = make.line().verb;
   auto& planned = make.verb("switchover",
-                            "Hand the primary's role to another member; loses nothing",
+                            "Hand the primary's role to another member, without data loss",
                             "  spiloctl switchover\n"
                             "  spiloctl switchover --candidate node2 --force\n"
                             "  spiloctl switchover --scheduled 2026-05-06T03:00 --force\n",
                             switchover);
   make.cluster(planned);
-  planned.add_option("--leader,--primary,--master", v.leader, "the present leader, to be sure")
+  planned.add_option("--leader,--primary,--master", v.leader, "refuse unless this member leads")
       ->type_name("MEMBER");
   planned.add_option("--candidate", v.candidate, "the next leader; without it, the healthiest")
       ->type_name("MEMBER");
-  planned.add_option("--scheduled", v.scheduled, "a point of time, or now")->type_name("WHEN");
+  planned.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
   make.force(planned);
   make.no_wait(planned);
   make.timeout(planned, "how long to wait for the outcome (30 s, or more with a long loop_wait)");
@@ -268,10 +271,10 @@ void add_upgrade(Builder& make) {
   auto* to = sub.add_option("--to", v.to, "the new version; install it on each node first")
                  ->type_name("VERSION");
   auto* check = sub.add_flag("--check", v.check, "only run the checks, which change nothing");
-  sub.add_flag("--abort", v.abort, "go back to the old version, unless the new one has run")
+  sub.add_flag("--abort", v.abort, "roll back to the old version, unless the new one has run")
       ->excludes(to, check);
   make.force(sub);
-  make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade goes on");
+  make.timeout(sub, "how long to wait for the outcome (no limit); the upgrade continues");
 }
 
 void add_standby(Builder& make) {
@@ -325,8 +328,8 @@ void add_actions(Builder& make) {
                           restart);
   make.members(again);
   make.role(again);
-  again.add_flag("--any", v.any, "only one of them, taken by chance");
-  again.add_option("--scheduled", v.scheduled, "a point of time, or now")->type_name("WHEN");
+  again.add_flag("--any", v.any, "only one of the members, chosen at random");
+  again.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
   again.add_option("--pg-version", v.pg_version, "only servers older than this")
       ->type_name("VERSION");
   again.add_flag("--pending", v.pending, "only members with a pending restart");
@@ -338,16 +341,18 @@ void add_actions(Builder& make) {
   make.force(again);
   make.no_wait(again);
 
-  auto& anew = make.verb(
-      "reinit", "Copy the data of replicas anew", "  spiloctl reinit demo node3\n", reinit);
-  make.members(anew, "the cluster, then the members to copy; --force requires members");
+  auto& anew = make.verb("reinit",
+                         "Reinitialize replicas with a new base backup",
+                         "  spiloctl reinit demo node3\n",
+                         reinit);
+  make.members(anew, "the cluster, then the replicas; --force requires members");
   make.force(anew,
-             "ask nothing; cancel a running task; delete data that only this member has and the "
-             "leader lacks");
-  anew.add_flag("--from-leader", v.from_leader, "copy from the leader, not from a replica");
-  anew.add_flag("--wait", v.wait, "wait for the copy (the default, unless --compat)");
+             "skip the confirmation; cancel a running task; delete data that only this member has "
+             "and the leader lacks");
+  anew.add_flag("--from-leader", v.from_leader, "take the base backup from the leader");
+  anew.add_flag("--wait", v.wait, "wait for the base backup (the default, unless --compat)");
   make.no_wait(anew);
-  make.timeout(anew, "how long to wait for the copy (24 hours)");
+  make.timeout(anew, "how long to wait for the base backup (24 hours)");
 
   auto& files = make.verb("reload",
                           "Read the local configuration files again",
@@ -358,12 +363,12 @@ void add_actions(Builder& make) {
   make.force(files);
 
   auto& discard = make.verb("flush",
-                            "Discard what is scheduled: restart or switchover",
+                            "Cancel a scheduled restart or switchover",
                             "  spiloctl flush demo switchover\n"
                             "  spiloctl flush demo node2 restart --force\n",
                             flush);
   make.words(discard,
-             "the cluster, members, and at the end what to discard",
+             "the cluster, members, and at the end what to cancel",
              "[CLUSTER [MEMBER...]] restart|switchover");
   make.role(discard);
   make.force(discard);
@@ -375,7 +380,7 @@ void add_actions(Builder& make) {
         on ? "  spiloctl pause --wait\n" : "  spiloctl resume --wait\n",
         on ? pause : resume);
     make.cluster(sub);
-    sub.add_flag("--wait", v.wait, "until all members have recognised it");
+    sub.add_flag("--wait", v.wait, "wait until all members have applied it");
   }
   auto& forget = make.verb(
       "remove",
@@ -408,9 +413,9 @@ void add_config(Builder& make) {
   edit.add_option("-p,--pg", v.pg, "the same for a PostgreSQL parameter")
       ->type_name("NAME=VALUE")
       ->allow_extra_args(false);
-  edit.add_option("--apply", v.apply_file, "merge this YAML file into it; - is standard input")
+  edit.add_option("--apply", v.apply_file, "merge this YAML file; - is standard input")
       ->type_name("FILE");
-  edit.add_option("--replace", v.replace_file, "put this YAML file in its place")
+  edit.add_option("--replace", v.replace_file, "replace everything with this YAML file")
       ->type_name("FILE");
   make.force(edit);
 
@@ -425,10 +430,10 @@ void add_global(CLI::App& root, GlobalOptions& global) {
   root.add_option("-c,--config-file", global.config_file, "the configuration")->type_name("FILE");
   root.add_option("-d,--dcs-url,--dcs",
                   global.dcs_url,
-                  "the store instead of the file's: etcd3://host:port/namespace, "
+                  "the store (DCS) instead of the file's: etcd3://host:port/namespace, "
                   "kubernetes://namespace or sqlite:///path/to/file")
       ->type_name("URL");
-  root.add_option("--node", global.node_url, "look through this node's REST interface")
+  root.add_option("--node", global.node_url, "read through this node's REST interface")
       ->type_name("URL");
   root.add_flag("-k,--insecure", global.insecure, "don't verify the certificates of the nodes");
   root.add_flag(
@@ -476,7 +481,7 @@ std::string wrong_verb(const std::vector<std::string>& arguments) {
   std::vector<std::string_view> verbs;
   for (const auto& [name, options] : known) verbs.push_back(name);
   const auto meant = closest_name(verb, verbs);
-  return fmt::format("There is no verb {}{}",
+  return fmt::format("There is no command {}{}",
                      verb,
                      meant.empty() ? "." : fmt::format("; did you mean {}?", meant));
 }
@@ -529,7 +534,7 @@ int run(const std::vector<std::string>& arguments, Terminal& terminal) {
       verb =
           "The only plain argument is the cluster. Name a member with an option, such as "
           "--candidate.";
-    terminal.err(fmt::format("Error: {}\n`{} --help` shows verbs, options and examples.\n",
+    terminal.err(fmt::format("Error: {}\n`{} --help` shows commands, options and examples.\n",
                              verb.empty() ? wrong.what() : verb,
                              line.global.program));
     return static_cast<int>(Exit::usage);

@@ -86,10 +86,10 @@ TEST_CASE("wrong arguments exit with 2 and are named") {
   world.put_cluster();
   const auto unknown = world.ctl({"explode"});
   CHECK(unknown.code == 2);
-  CHECK(has(unknown.err, "There is no verb explode.\n"));
+  CHECK(has(unknown.err, "There is no command explode.\n"));
   CHECK(has(unknown.err, "--help"));
   CHECK(has(world.ctl({"swichover", "demo"}).err,
-            "There is no verb swichover; did you mean switchover?"));
+            "There is no command swichover; did you mean switchover?"));
   CHECK(has(world.ctl({"demote-cluster"}).err, "--host, --port or --restore-command is needed"));
   CHECK(world.ctl({}).code == 2);
   CHECK(world.ctl({"list", "--colour"}).code == 2);
@@ -107,7 +107,7 @@ TEST_CASE("wrong arguments exit with 2 and are named") {
   CHECK(has(swapped.err, "The first word is the cluster"));
 }
 
-TEST_CASE("--help shows verbs, examples and exit codes") {
+TEST_CASE("--help shows commands, examples and exit codes") {
   CliWorld world;
   const auto ran = world.bare({"--help"});
   CHECK(ran.code == 0);
