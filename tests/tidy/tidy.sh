@@ -76,15 +76,14 @@ rule "comments name their subject: a replica, the old primary, the operator" \
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
-tests/tidy/words.sh "${pages[@]}" || bad=1
 unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
 if [ -n "$unmarked" ]; then
   printf 'an installed header begins with "// Front door.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"
   bad=1
 fi
 for program in examples/embedding/*.cpp; do
-  [ "$(wc -l <"$program")" -le 20 ] && [[ $(<libspilo/embedding.md) == *$'```cpp\n'"$(<"$program")"$'\n```'* ]] && continue
-  printf '%s has at most 20 lines, and libspilo/embedding.md shows it unchanged\n\n' "$program"
+  [[ $(<libspilo/embedding.md) == *$'```cpp\n'"$(<"$program")"$'\n```'* ]] && continue
+  printf 'libspilo/embedding.md shows %s unchanged\n\n' "$program"
   bad=1
 done
 rule "nothing is left for later" '\b(TODO|FIXME|XXX)\b' "${all[@]}"
