@@ -40,7 +40,7 @@ constexpr Key keys[] = {
      Kind::text,
      "",
      "name in the node's certificate, for this check"},
-    {"cacert", Kind::text, "", "authority for the servers' certificates"},
+    {"cacert", Kind::text, "", "CA certificate for the servers' certificates"},
     {"cert", Kind::text, "", "certificate that is shown to the servers"},
     {"key"},
     {"key_password"},

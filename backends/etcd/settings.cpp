@@ -28,7 +28,7 @@ constexpr Key keys[] = {
     {"proxy", Kind::text, "", "the same as `url` with `use_proxies`"},
     {"username", Kind::text, "", "account in etcd"},
     {"password"},
-    {"cacert", Kind::text, "", "authority for the servers' certificates"},
+    {"cacert", Kind::text, "", "CA certificate for the servers' certificates"},
     {"cert", Kind::text, "", "certificate that is shown to the servers"},
     {"key"},
     {"key_password"},

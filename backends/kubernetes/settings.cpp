@@ -33,7 +33,7 @@ constexpr Key keys[] = {
     {"ports", Kind::list, "only 5432", "their ports: `name`, `port`, `protocol`"},
     {"kubeconfig", Kind::text, "", "default: `KUBECONFIG`, the Pod's account, `~/.kube/config`"},
     {"context", Kind::text, "", "default: the current one"},
-    {"cacert", Kind::text, "", "authority for the server's certificate"},
+    {"cacert", Kind::text, "", "CA certificate for the server's certificate"},
     {"bypass_api_service", Kind::boolean, "", "no effect", Use::ignored},
     {"retriable_http_codes", Kind::any, "", "", Use::ignored}};
 

@@ -1,4 +1,4 @@
-# A configuration of Prometheus for the cluster in examples/spilod/README.md.
+# A configuration of Prometheus for the cluster in libspilo/manual/install.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import combinations
 
 # A suspended machine may still answer clients for this many seconds after it wakes up (see
-# libspilo/limits.md).
+# libspilo/manual/limits.md).
 AWAKE = 0.2
 
 

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: critical, job: spilo, scope: a}
             exp_annotations:
               summary: "No node leads a. `spiloctl why` tells the reason."
-              runbook_url: examples/spilod/README.md#when-no-node-leads
+              runbook_url: libspilo/manual/troubleshooting.md#when-no-node-leads
   - name: primaries of two clusters are no problem
     interval: 1m
     input_series:
@@ -38,7 +38,7 @@ tests:
           - exp_labels: {severity: critical, job: spilo, scope: a}
             exp_annotations:
               summary: "2 nodes of a run as a primary."
-              runbook_url: libspilo/procedures.md#a-promotion-by-hand
+              runbook_url: libspilo/manual/troubleshooting.md#split-brain
   - name: all agents of one job are down
     interval: 1m
     input_series:
@@ -54,7 +54,7 @@ tests:
           - exp_labels: {severity: critical, job: spilo}
             exp_annotations:
               summary: "Prometheus reaches no agent, so it can't tell whether a node leads."
-              runbook_url: examples/spilod/README.md#when-no-node-leads
+              runbook_url: libspilo/manual/troubleshooting.md#when-no-node-leads
   - name: Prometheus has no target
     interval: 1m
     input_series:
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "Prometheus reaches no agent, so it can't tell whether a node leads."
-              runbook_url: examples/spilod/README.md#when-no-node-leads
+              runbook_url: libspilo/manual/troubleshooting.md#when-no-node-leads
   - name: commits wait for a standby or a disk
     interval: 1m
     input_series:
@@ -85,11 +85,11 @@ tests:
           - exp_labels: {severity: critical, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "Commits on n1 of a may wait for a standby or for the disk."
-              runbook_url: examples/prometheus/README.md#commits-wait
+              runbook_url: libspilo/manual/troubleshooting.md#commits-wait
           - exp_labels: {severity: critical, job: spilo, scope: a, name: n2}
             exp_annotations:
               summary: "Commits on n2 of a may wait for a standby or for the disk."
-              runbook_url: examples/prometheus/README.md#commits-wait
+              runbook_url: libspilo/manual/troubleshooting.md#commits-wait
   - name: one node has lost the store
     interval: 1m
     input_series:
@@ -104,7 +104,7 @@ tests:
           - exp_labels: {severity: critical, job: spilo, scope: a}
             exp_annotations:
               summary: "The store does not answer 1 of the nodes of a."
-              runbook_url: examples/prometheus/README.md#the-store-is-away
+              runbook_url: libspilo/manual/troubleshooting.md#the-store-is-unavailable
   - name: a disk is full
     interval: 1m
     input_series:
@@ -118,7 +118,7 @@ tests:
           - exp_labels: {severity: critical, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "A disk of n1 of a has less than 64 MB left."
-              runbook_url: examples/prometheus/README.md#a-disk-fills-up
+              runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
   - name: one candidate is enough, and a pause has its own alert
     interval: 1m
     input_series:
@@ -135,7 +135,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a}
             exp_annotations:
               summary: "No replica of a could take over if the leader failed."
-              runbook_url: examples/prometheus/README.md#no-candidate
+              runbook_url: libspilo/manual/monitoring.md#no-candidate
   - name: a pause was forgotten
     interval: 1m
     input_series:
@@ -149,7 +149,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a}
             exp_annotations:
               summary: "a is paused, so it has no automatic failover."
-              runbook_url: libspilo/procedures.md#pause
+              runbook_url: libspilo/manual/operating.md#maintenance-mode
   - name: one agent is down; a job without agents has its own alert
     interval: 1m
     input_series:
@@ -164,7 +164,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, instance: n1}
             exp_annotations:
               summary: "The agent at n1 does not answer."
-              runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+              runbook_url: libspilo/manual/operating.md#add-replace-or-remove-a-node
   - name: a server is down
     interval: 1m
     input_series:
@@ -178,7 +178,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "PostgreSQL on n1 of a is down, or its data are being copied."
-              runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+              runbook_url: libspilo/manual/operating.md#add-replace-or-remove-a-node
   - name: a decision or a refused setting needs an operator
     interval: 1m
     input_series:
@@ -196,11 +196,11 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "n1 of a waits for an operator."
-              runbook_url: examples/prometheus/README.md#a-node-waits-for-you
+              runbook_url: libspilo/manual/monitoring.md#a-node-waits-for-you
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n2}
             exp_annotations:
               summary: "n2 of a waits for an operator."
-              runbook_url: examples/prometheus/README.md#a-node-waits-for-you
+              runbook_url: libspilo/manual/monitoring.md#a-node-waits-for-you
   - name: a replica lags
     interval: 1m
     input_series:
@@ -214,7 +214,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "n1 of a lags by 128MiB."
-              runbook_url: examples/prometheus/README.md#a-replica-lags
+              runbook_url: libspilo/manual/monitoring.md#a-replica-lags
   - name: a guard does not start
     interval: 1m
     input_series:
@@ -228,7 +228,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "n1 of a can't lead, because its guard or its watchdog does not work."
-              runbook_url: examples/prometheus/README.md#the-guard-is-missing
+              runbook_url: libspilo/manual/monitoring.md#the-guard-is-missing
   - name: one disk is full in 5 hours, and another one in 50
     interval: 1m
     input_series:
@@ -242,7 +242,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "At the rate of the last hour, the WAL disk of n1 of a is full within 6 hours."
-              runbook_url: examples/prometheus/README.md#a-disk-fills-up
+              runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
   - name: the newest backup of a cluster counts
     interval: 1m
     input_series:
@@ -257,7 +257,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a}
             exp_annotations:
               summary: "The last backup of a is 3d 0h 0m 0s old."
-              runbook_url: examples/appliance/README.md#make-backups
+              runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
   - name: backups fail
     interval: 1m
     input_series:
@@ -271,7 +271,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a}
             exp_annotations:
               summary: "Backups or the WAL archive of a are late or fail. `spiloctl list` tells the reason."
-              runbook_url: examples/appliance/README.md#make-backups
+              runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
   - name: a certificate expires
     interval: 1m
     input_series:
@@ -285,7 +285,7 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "A certificate of n1 of a expires soon, or has expired. `spiloctl list` tells the date."
-              runbook_url: examples/spilod/README.md#passwords-and-certificates
+              runbook_url: libspilo/manual/security.md#rotate-passwords-and-certificates
   - name: a logical slot is lost
     interval: 1m
     input_series:
@@ -299,4 +299,4 @@ tests:
           - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
             exp_annotations:
               summary: "PostgreSQL on n1 of a has invalidated a logical slot, so its reader has lost changes."
-              runbook_url: libspilo/procedures.md#logical-slots
+              runbook_url: libspilo/manual/replication.md#logical-slots

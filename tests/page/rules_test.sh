@@ -40,7 +40,7 @@ check_chart() {
   grep -q 'replacement: "spilo/shop/db"' "$work/objects" || die "the Pods do not get the job of the release"
   [ "$(grep -o 'job=[^}]*' "$work/rules.yml" | sort -u)" = 'job="spilo/shop/db"' ] || die "the rules select another job"
   [ "$(grep -c '"release":"metrics"' "$work/objects")" = 2 ] || die "monitoring.labels has no effect"
-  grep -q 'runbook_url: https://git.example/spilo/examples/spilod/README.md#' "$work/rules.yml" || die "monitoring.manualUrl has no effect"
+  grep -q 'runbook_url: https://git.example/spilo/libspilo/manual/troubleshooting.md#' "$work/rules.yml" || die "monitoring.manualUrl has no effect"
   render nodes=1
   ! grep SpiloNoFailoverCandidate "$work/rules.yml" || die "a single node would have this alert for ever"
 }

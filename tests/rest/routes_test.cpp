@@ -1,4 +1,4 @@
-// Tests that the page libspilo/rest.md has the current line for each route.
+// Tests that the page libspilo/manual/reference/rest.md has the current line for each route.
 #include "spilo/rest/routes.hpp"
 
 #include <doctest/doctest.h>

@@ -1,10 +1,9 @@
-// Checks that the page libspilo/settings.md, the sample configuration and the variables PATRONI_*
+// Checks that the page libspilo/manual/reference/settings.md, the sample configuration and the variables PATRONI_*
 // match the tables of settings in the code, and that a node uses the defaults of these tables.
 #include <doctest/doctest.h>
 
-#include <algorithm>
+#include <cstdlib>
 #include <fstream>
-#include <iterator>
 #include <map>
 #include <sstream>
 #include <string>
@@ -28,16 +27,10 @@ using config::Use;
 
 namespace {
 
-// The rows of settings.md that describe a setting, grouped by the heading above their table.
-std::map<std::string, std::vector<std::string>> rows_on_page() {
-  std::map<std::string, std::vector<std::string>> out;
-  std::ifstream page(SPILO_SETTINGS_PAGE);
-  std::string heading;
-  for (std::string line; std::getline(page, line);) {
-    if (line.starts_with("## ")) heading = line.substr(3);
-    if (line.starts_with("| `")) out[heading].push_back(line);
-  }
-  return out;
+std::string settings_page() {
+  std::ostringstream text;
+  text << std::ifstream(SPILO_SETTINGS_PAGE).rdbuf();
+  return text.str();
 }
 
 // Collects the rows that settings.md must have.
@@ -53,11 +46,11 @@ class PageTable {
       rows_.push_back({key, std::string(initial), std::string(about)});
     }
   }
-  std::vector<std::string> texts() const {
-    std::vector<std::string> out;
+  std::string text() const {
+    std::string out;
     for (const auto& row : rows_)
-      out.push_back("| " + row.keys + " |" + (row.initial.empty() ? "" : " " + row.initial) +
-                    " | " + row.about + " |");
+      out += "| " + row.keys + " |" + (row.initial.empty() ? "" : " " + row.initial) + " | " +
+             row.about + " |\n";
     return out;
   }
 
@@ -70,10 +63,19 @@ class PageTable {
   std::vector<Row> rows_;
 };
 
-void compare(const std::vector<std::string>& page, const PageTable& table) {
-  const auto wanted = table.texts();
-  for (std::size_t i = 0; i < std::max(page.size(), wanted.size()); ++i)
-    CHECK((i < page.size() ? page[i] : "") == (i < wanted.size() ? wanted[i] : ""));
+// Compares the table with the one below this heading. With SPILO_REWRITE, replaces that one.
+void compare(const std::string& heading, const PageTable& table) {
+  auto page = settings_page();
+  const auto before = page.find("\n| `", page.find("\n## " + heading + "\n"));
+  REQUIRE(before != page.npos);
+  const auto length = page.find("\n\n", before) - before;
+
+  if (std::getenv("SPILO_REWRITE") != nullptr) {
+    std::ofstream(SPILO_SETTINGS_PAGE) << page.replace(before + 1, length, table.text());
+  } else {
+    CHECK_MESSAGE(page.substr(before + 1, length) == table.text(),
+                  "run tests/manual/references.py build/bin");
+  }
 }
 
 struct PageSection {
@@ -91,30 +93,28 @@ constexpr PageSection page_sections[] = {{"The node", ""},
 }  // namespace
 
 TEST_CASE("settings: the page shows the table of each section") {
-  auto page = rows_on_page();
   for (const auto& section : page_sections) {
     CAPTURE(section.heading);
     PageTable rows;
     for (const Key& key : keys_of(section.name))
       if (key.use == Use::used || !key.about.empty()) rows.add(key.name, key.initial, key.about);
-    compare(page[section.heading], rows);
+    compare(section.heading, rows);
   }
   for (const auto& store : config::store_settings()) {
     const auto heading = "`" + std::string(store.sections.front()) + "`";
     CAPTURE(heading);
     PageTable rows;
     for (const Key& key : store.keys) rows.add(key.name, key.initial, key.about);
-    compare(page[heading], rows);
+    compare(heading, rows);
   }
   PageTable rows;
   for (const auto& setting : cluster_settings)
     if (setting.listed) rows.add(setting.name, setting.initial, setting.about);
-  compare(page["The cluster"], rows);
+  compare("The cluster", rows);
 }
 
 TEST_CASE("settings: the page names each key without effect") {
-  std::ifstream file(SPILO_SETTINGS_PAGE);
-  const std::string page(std::istreambuf_iterator<char>(file), {});
+  const auto page = settings_page();
   for (const auto& section : page_sections)
     for (const Key& key : keys_of(section.name)) {
       if (key.use != Use::ignored && key.use != Use::not_yet) continue;

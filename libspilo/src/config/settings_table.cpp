@@ -28,7 +28,7 @@ constexpr Key restapi[] = {
     {"certfile", Kind::text, "", "certificate and key; with them the interface speaks HTTPS"},
     {"keyfile"},
     {"keyfile_password"},
-    {"cafile", Kind::text, "", "authority for the certificates of clients"},
+    {"cafile", Kind::text, "", "CA certificate that verifies clients"},
     {"verify_client",
      Kind::text,
      "`none`",
@@ -58,7 +58,7 @@ constexpr Key ctl[] = {
     {"certfile", Kind::text, "", "certificate that is shown to the node"},
     {"keyfile"},
     {"keyfile_password"},
-    {"cacert", Kind::text, "", "authority for the nodes' certificates"},
+    {"cacert", Kind::text, "", "CA certificate for the nodes' certificates"},
     {"insecure", Kind::boolean, "`false`", "the nodes' certificates are not checked"}};
 constexpr Key watchdog[] = {
     {"mode",
@@ -136,9 +136,9 @@ constexpr Key postgresql[] = {
      "where the server's configuration files are, their name, and a file that is included first"},
     {"config_base_name"},
     {"custom_conf"},
-    {"bin_dir", Kind::text, "", "directory of PostgreSQL's programs, and other names for them"},
+    {"bin_dir", Kind::text, "", "directory of PostgreSQL's binaries, and other names for them"},
     {"bin_name", Kind::object, "", "", Use::used, programs},
-    {"pgpass", Kind::text, "", "file in which passwords are handed to PostgreSQL's programs"},
+    {"pgpass", Kind::text, "", "file in which passwords are handed to PostgreSQL's binaries"},
     {"database", Kind::text, "`postgres`", "database for the agent's connections"},
     {"authentication",
      Kind::object,
@@ -154,13 +154,13 @@ constexpr Key postgresql[] = {
     {"parameters_primary",
      Kind::object,
      "",
-     "parameters that count only in that role; `synchronous_commit` always has the primary's "
+     "parameters that apply only in that role; `synchronous_commit` always has the primary's "
      "value"},
     {"parameters_replica", Kind::object},
     {"parameters_standby_leader", Kind::object},
     {"pg_hba", Kind::lines, "", "the lines of `pg_hba.conf` and `pg_ident.conf`"},
     {"pg_ident", Kind::lines},
-    {"pg_hba_primary", Kind::lines, "", "lines that count only in that role"},
+    {"pg_hba_primary", Kind::lines, "", "lines that apply only in that role"},
     {"pg_hba_replica", Kind::lines},
     {"pg_hba_standby_leader", Kind::lines},
     {"pg_ident_primary", Kind::lines},
@@ -188,20 +188,20 @@ constexpr Key postgresql[] = {
     {"remove_data_directory_on_rewind_failure",
      Kind::boolean,
      "`true`",
-     "a server that cannot be rewound is copied anew. The old data are kept until the copy is "
+     "a server that cannot be rewound is reinitialized. The old data are kept until the copy is "
      "complete"},
     {"remove_data_directory_on_diverged_timelines", Kind::boolean},
     {"callbacks",
      Kind::object,
      "",
-     "programs for `on_start`, `on_stop`, `on_restart`, `on_reload`, `on_role_change`, see "
-     "[interfaces.md](interfaces.md#callbacks)",
+     "scripts for `on_start`, `on_stop`, `on_restart`, `on_reload`, `on_role_change`, see "
+     "[Callbacks](../operating.md#callbacks)",
      Use::used,
      callbacks},
     {"pre_promote",
      Kind::text,
      "",
-     "programs that run before a promotion and before an orderly stop. If `pre_promote` fails, the "
+     "scripts that run before a promotion and before an orderly stop. If `pre_promote` fails, the "
      "node is not promoted"},
     {"before_stop"},
     {"backup_status",
@@ -241,7 +241,7 @@ constexpr Key bootstrap[] = {
     {"post_bootstrap",
      Kind::text,
      "",
-     "program that runs once in the new cluster; it gets a connection string"},
+     "script that runs once in the new cluster; it gets a connection string"},
     {"post_init"},
     {"users", Kind::object, "", "", Use::not_yet}};
 // The keys at the top level of the file that are listed before the sections of the stores.
@@ -252,11 +252,11 @@ constexpr Key node_keys[] = {
     {"guard",
      Kind::boolean,
      "`true`",
-     "a separate process ends PostgreSQL before the lease expires. Without it two primaries are "
+     "a separate process kills PostgreSQL before the lease expires. Without it two primaries are "
      "possible"},
     {.name = "tags",
      .kind = Kind::object,
-     .about = "see [interfaces.md](interfaces.md#tags)",
+     .about = "see [Tags](../replication.md#tags)",
      .variable = false}};
 constexpr Key other_keys[] = {{"restapi", Kind::object, "", "", Use::unlisted, restapi},
                               {"ctl", Kind::object, "", "", Use::unlisted, ctl},

@@ -40,7 +40,7 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "acknowledged commit"},
     {"failsafe_mode",
      "`true`",
-     "while the store is away, the leader continues on the promises of all members"},
+     "while the store is unavailable, the leader continues on the promises of all members"},
     {"synchronous_mode",
      "`false`",
      "`true`: commits wait for chosen standbys. `quorum`: they wait for any "

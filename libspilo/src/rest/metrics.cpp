@@ -190,7 +190,7 @@ void add_cluster(Page& page, const PublicStatus& status, Instant at) {
              status.node && status.node->pending_restart);
   page.gauge(
       "spilo_logical_slots_lost",
-      "Logical slots that PostgreSQL has invalidated: their readers have lost changes.",
+      "Logical slots that PostgreSQL has invalidated: their consumers have lost changes.",
       fmt::to_string(
           status.node ? std::ranges::count_if(status.node->logical_slots, &LogicalSlot::lost) : 0));
   page.gauge("spilo_configuration_refused",

@@ -1,4 +1,4 @@
-# Alerts for clusters of libspilo. examples/prometheus/README.md tells how to use them.
+# Alerts for clusters of libspilo. libspilo/manual/monitoring.md tells how to use them.
 # The name of the job that scrapes a cluster must begin with `spilo`. Each runbook_url is a path in libspilo's source tree.
 groups:
   - name: spilo
@@ -12,42 +12,42 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node leads {{ $labels.scope }}. `spiloctl why` tells the reason."
-          runbook_url: examples/spilod/README.md#when-no-node-leads
+          runbook_url: libspilo/manual/troubleshooting.md#when-no-node-leads
       - alert: SpiloTwoPrimaries
         expr: sum by (job, scope) (patroni_primary{job=~"spilo.*"} * patroni_postgres_running{job=~"spilo.*"}) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.scope }} run as a primary."
-          runbook_url: libspilo/procedures.md#a-promotion-by-hand
+          runbook_url: libspilo/manual/troubleshooting.md#split-brain
       - alert: SpiloNoAgent
         expr: max by (job) (up{job=~"spilo.*"}) == 0 or absent(up{job=~"spilo.*"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus reaches no agent, so it can't tell whether a node leads."
-          runbook_url: examples/spilod/README.md#when-no-node-leads
+          runbook_url: libspilo/manual/troubleshooting.md#when-no-node-leads
       - alert: SpiloCommitsWait
         expr: spilo_sync_problem{job=~"spilo.*"} + spilo_disk_problem{job=~"spilo.*"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Commits on {{ $labels.name }} of {{ $labels.scope }} may wait for a standby or for the disk."
-          runbook_url: examples/prometheus/README.md#commits-wait
+          runbook_url: libspilo/manual/troubleshooting.md#commits-wait
       - alert: SpiloStoreAway
         expr: sum by (job, scope) (spilo_store_problem{job=~"spilo.*"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The store does not answer {{ $value }} of the nodes of {{ $labels.scope }}."
-          runbook_url: examples/prometheus/README.md#the-store-is-away
+          runbook_url: libspilo/manual/troubleshooting.md#the-store-is-unavailable
       - alert: SpiloDiskFull
         expr: spilo_disk_low{job=~"spilo.*"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "A disk of {{ $labels.name }} of {{ $labels.scope }} has less than 64 MB left."
-          runbook_url: examples/prometheus/README.md#a-disk-fills-up
+          runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
 
       # ---- the cluster would not survive the next fault ----
       - alert: SpiloNoFailoverCandidate
@@ -58,56 +58,56 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No replica of {{ $labels.scope }} could take over if the leader failed."
-          runbook_url: examples/prometheus/README.md#no-candidate
+          runbook_url: libspilo/manual/monitoring.md#no-candidate
       - alert: SpiloPaused
         expr: max by (job, scope) (patroni_is_paused{job=~"spilo.*"}) == 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.scope }} is paused, so it has no automatic failover."
-          runbook_url: libspilo/procedures.md#pause
+          runbook_url: libspilo/manual/operating.md#maintenance-mode
       - alert: SpiloAgentDown
         expr: up{job=~"spilo.*"} == 0 and on (job) max by (job) (up{job=~"spilo.*"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The agent at {{ $labels.instance }} does not answer."
-          runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+          runbook_url: libspilo/manual/operating.md#add-replace-or-remove-a-node
       - alert: SpiloServerDown
         expr: patroni_postgres_running{job=~"spilo.*"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "PostgreSQL on {{ $labels.name }} of {{ $labels.scope }} is down, or its data are being copied."
-          runbook_url: examples/spilod/README.md#a-lost-or-damaged-node
+          runbook_url: libspilo/manual/operating.md#add-replace-or-remove-a-node
       - alert: SpiloNeedsOperator
         expr: spilo_needs_operator{job=~"spilo.*"} + spilo_configuration_refused{job=~"spilo.*"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} waits for an operator."
-          runbook_url: examples/prometheus/README.md#a-node-waits-for-you
+          runbook_url: libspilo/manual/monitoring.md#a-node-waits-for-you
       - alert: SpiloReplicaLags
         expr: spilo_replay_lag_bytes{job=~"spilo.*"} > 64 * 1024 * 1024
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} lags by {{ $value | humanize1024 }}B."
-          runbook_url: examples/prometheus/README.md#a-replica-lags
+          runbook_url: libspilo/manual/monitoring.md#a-replica-lags
       - alert: SpiloGuardMissing
         expr: spilo_guard_problem{job=~"spilo.*"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.name }} of {{ $labels.scope }} can't lead, because its guard or its watchdog does not work."
-          runbook_url: examples/prometheus/README.md#the-guard-is-missing
+          runbook_url: libspilo/manual/monitoring.md#the-guard-is-missing
       - alert: SpiloDiskFillsUp
         expr: predict_linear(spilo_wal_disk_free_bytes{job=~"spilo.*"}[1h], 6 * 3600) < 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "At the rate of the last hour, the WAL disk of {{ $labels.name }} of {{ $labels.scope }} is full within 6 hours."
-          runbook_url: examples/prometheus/README.md#a-disk-fills-up
+          runbook_url: libspilo/manual/monitoring.md#a-disk-fills-up
       # Raise the age if you make backups less often than daily.
       - alert: SpiloBackupOld
         expr: min by (job, scope) (spilo_backup_age_seconds{job=~"spilo.*"}) > 50 * 3600
@@ -115,25 +115,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The last backup of {{ $labels.scope }} is {{ $value | humanizeDuration }} old."
-          runbook_url: examples/appliance/README.md#make-backups
+          runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
       - alert: SpiloBackupFails
         expr: max by (job, scope) (spilo_backup_problem{job=~"spilo.*"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Backups or the WAL archive of {{ $labels.scope }} are late or fail. `spiloctl list` tells the reason."
-          runbook_url: examples/appliance/README.md#make-backups
+          runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
       - alert: SpiloCertificateExpires
         expr: spilo_certificate_problem{job=~"spilo.*"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.name }} of {{ $labels.scope }} expires soon, or has expired. `spiloctl list` tells the date."
-          runbook_url: examples/spilod/README.md#passwords-and-certificates
+          runbook_url: libspilo/manual/security.md#rotate-passwords-and-certificates
       - alert: SpiloLogicalSlotLost
         expr: spilo_logical_slots_lost{job=~"spilo.*"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "PostgreSQL on {{ $labels.name }} of {{ $labels.scope }} has invalidated a logical slot, so its reader has lost changes."
-          runbook_url: libspilo/procedures.md#logical-slots
+          runbook_url: libspilo/manual/replication.md#logical-slots

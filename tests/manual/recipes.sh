@@ -1,0 +1,187 @@
+#!/usr/bin/env bash
+# recipes.sh BIN: follows the manual on three machines, with the commands and files that its pages show. Machine 9 is a client.
+# Exit status 77 (skipped): the machines are namespaces, which need root or sudo.
+set -euo pipefail
+as_root=()
+[ "$(id -u)" = 0 ] || as_root=(sudo -n)
+"${as_root[@]}" unshare --net --mount --pid --fork true || exit 77
+here=$(cd "$(dirname "$0")" && pwd)
+source "$here/../../examples/appliance/namespaces.sh"
+source "$here/../../examples/postgres_programs.sh"
+source "$here/machines.sh"
+
+# All files are in memory, and vanish with the namespaces. Copy first, because the source tree can lie below /mnt.
+stage=$(mktemp -d)
+mount -t tmpfs -o mode=755 tmpfs "$stage"
+install -D -t "$stage/bin" "$1"/{spilod,spiloctl,spilo-guard} "$here/merge_yaml.py"
+mkdir "$stage"/{blocks,home}
+install -d -o postgres "$stage/backups"
+for page in install operating replication connecting monitoring security backup; do
+  sed "s|/usr/lib/postgresql/15/bin|$(postgres_programs)|" "$here/../../libspilo/manual/$page.md" | awk -v prefix="$stage/blocks/$page" '
+    /^```/ { kind = substr($0, 4); file = sprintf("%s.%03d", prefix, NR); next }
+    kind != "" && (kind != "console" || sub(/^\$ /, "")) { print >file }'
+done
+mount -n --move "$stage" /mnt
+rmdir "$stage"
+export PATH=/mnt/bin:$PATH:/usr/sbin PGPASSWORD=SUPERUSER_PASSWORD
+unset TMPDIR
+exec </dev/null
+
+die() { echo "FAILED: $*" >&2; exit 1; }
+trap '[ $? = 0 ] || tail -n 25 /mnt/machine*/spilod*.log /mnt/last.log' EXIT
+soon() {
+  local end=$((SECONDS + 180))
+  until "$@" >/mnt/last.log 2>&1; do
+    [ $SECONDS -lt $end ] || die "not reached in time: $*"
+    read -rt 1 <> <(:) || true
+  done
+}
+
+# block N PAGE TEXT: prints the page's first block of code that contains TEXT, as it is meant for machine N.
+block() {
+  local files
+  mapfile -t files < <(grep -lF -- "$3" "/mnt/blocks/$2".*)
+  [ ${#files[@]} != 0 ] || die "$2.md has no block with '$3'"
+  echo "${files[0]}" >>/mnt/used
+  sed -E "s/\bn1\b/n$1/g; s/NAME=e1/NAME=e$1/; /connect_address|_URLS=/s/10\.0\.0\.1/10.0.0.$1/; s/2026-05-06 07:08:00\+00/${target:-}/" "${files[0]}"
+}
+run() { # run N PAGE TEXT
+  local commands
+  commands=$(block "$@") || exit
+  echo "==== $2.md on machine $1: $3"
+  on "$1" "$commands" || die "$commands"
+}
+add() { block "$@" | on "$1" "merge_yaml.py /etc/spilo/n$1.yml"; }
+add_and_reload() { add "$@"; on "$1" "systemctl reload spilod@n$1"; }
+each() { for n in 1 2 3; do "$1" $n "${@:2}"; done; }
+
+listed() { [ "$(on 1 'spiloctl list' | tee -a /mnt/last.log | grep -cE "$2")" = "$1" ]; } # listed COUNT PATTERN
+healthy() { soon listed 3 'Leader +\| running|\| streaming'; }
+has_quorum() { soon listed 2 'Quorum Standby +\| streaming'; }
+sql() { on "$1" "sudo -u postgres psql -XAtq -v ON_ERROR_STOP=1" <<<"$2"; }
+answers() { [ "$(sql "$1" "$2")" = "$3" ]; }
+shows() { soon answers "$@"; } # shows N QUERY RESULT
+application() { on 9 "$(block 9 connecting target_session_attrs) -XAtq -v ON_ERROR_STOP=1" <<<"$1"; }
+
+installation() {
+  each run install /etc/default/etcd
+  block 1 install 'cmake --install' >/dev/null # see tests/packaging
+  each run install --generate-sample-config
+  for n in 1 2 3; do block $n install 'scope: demo' | on $n "cat >/etc/spilo/n$n.yml"; done
+  run 1 install 'enable --now'
+  soon listed 1 'Leader +\| running'
+  for n in 2 3; do run $n install 'enable --now'; done
+  healthy
+  run 1 install 'yml list'
+  application 'CREATE TABLE orders AS SELECT generate_series(1, 100) AS id'
+}
+
+operation() {
+  run 1 operating 'spiloctl list'
+  run 1 operating switchover
+  healthy
+  run 1 operating history
+  run 1 operating edit-config
+  soon listed 3 max_connections
+  run 1 operating --pending
+  each shows 'SHOW max_connections' 200
+  run 1 replication synchronous_mode=quorum
+  has_quorum
+  run 1 replication 'spiloctl list'
+  run 9 monitoring /metrics
+}
+
+security() {
+  run 9 security 'openssl req'
+  each run security 'n1.key'
+  each add_and_reload security ssl_cert_file
+  each shows 'SHOW ssl' on
+  each add_and_reload security hostssl
+  for n in 1 2 3; do soon on 9 "! psql 'host=10.0.0.$n user=postgres sslmode=disable' -c ''"; done
+  run 1 security switchover
+  has_quorum
+  each shows "SELECT count(*) FROM pg_stat_wal_receiver WHERE conninfo !~ 'sslmode=verify-full'" 0
+  on 1 'spiloctl switchover --candidate n2 --force'
+  shows 2 'SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl' 2
+  run 2 security pg_stat_ssl
+  PGSSLMODE=verify-full PGSSLROOTCERT=ca.crt application 'SELECT 1'
+
+  each add_and_reload security 'ctl:'
+  each add_and_reload security verify_client
+  for n in 1 2 3; do soon on 9 "curl -f --cacert ca.crt https://10.0.0.$n:8008/health"; done
+  run 9 security 'POST https' | grep certificate || die "a change needs no client certificate"
+
+  on 1 'spiloctl pause --wait'
+  each run security ETCD_CLIENT_CERT_AUTH
+  each add security 'etcd3:'
+  each on 'systemctl restart spilod@n$MACHINE'
+  healthy
+  on 1 'spiloctl resume --wait'
+  ! on 9 'curl -sf --cacert ca.crt https://10.0.0.1:2379/version' || die "etcd needs no client certificate"
+}
+
+backups() {
+  each run backup /etc/pgbackrest.conf
+  run 2 backup stanza-create
+  soon listed 3 archive_mode
+  run 2 backup --pending
+  run 2 backup 'pgbackrest info'
+  each run backup /etc/cron.d
+  each on 'sudo -u postgres /usr/local/bin/backup-demo'
+  [ "$(on 1 'sudo -u postgres pgbackrest info' | grep -c 'full backup')" = 2 ] || die "the job has not made exactly one backup"
+  each add_and_reload backup backup_status
+  soon on 9 'curl --cacert ca.crt https://10.0.0.2:8008/metrics | grep ^spilo_backup_age_seconds'
+}
+
+point_in_time_recovery() {
+  application 'INSERT INTO orders VALUES (101)'
+  target=$(application 'SELECT now()')
+  application 'DROP TABLE orders'
+  on 2 'sudo -u postgres pgbackrest --stanza=main check'
+  block 1 backup 'scope: rescue' | on 1 'sudo -u postgres cp /etc/spilo/{n1,rescue}.yml; merge_yaml.py /etc/spilo/rescue.yml'
+  run 1 backup --type=time
+  soon on 1 "spiloctl list rescue | grep 'Leader *| running'"
+  run 1 backup pg_dump
+  shows 2 'SELECT count(*) FROM orders' 101
+}
+
+whole_restore() {
+  on 2 'sudo -u postgres pgbackrest --stanza=main check'
+  for n in 1 3 2; do run $n backup demo.before-restore; done
+  run 1 backup 'spiloctl remove' <<<$'demo\nYes I am aware'
+  soon listed 1 'Leader +\| running'
+  run 1 backup --replace
+  for n in 2 3; do on $n "systemctl start spilod@n$n"; done
+  has_quorum
+  on 1 'spiloctl restart --pending --force'
+  on 1 'sudo -u postgres /usr/local/bin/backup-demo'
+  each shows 'SELECT count(*) FROM orders' 101
+}
+
+# The leader is the first host of the connection string. Its packets vanish while a client waits for a result.
+silent_leader() {
+  has_quorum
+  { application 'SELECT pg_sleep(3600)' || touch /mnt/noticed; } &
+  shows 1 "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'" 1
+  # Without a fixed entry, a failed ARP request would tell the client that the host is gone.
+  on 9 "ip neighbour change 10.0.0.1 dev eth0 nud permanent"
+  local since=$SECONDS
+  ip link set cable1 nomaster
+  soon test -e /mnt/noticed
+  echo "the client has noticed after $((SECONDS - since)) s"
+  soon application 'INSERT INTO orders VALUES (102)'
+  echo "the client writes again after $((SECONDS - since)) s"
+}
+
+start_network
+for n in 1 2 3 9; do start_machine $n; done
+installation
+operation
+security
+backups
+point_in_time_recovery
+whole_restore
+silent_leader
+for file in /mnt/blocks/{install,operating,security,backup}.*; do
+  grep -qxF "$file" /mnt/used || die "this test does not run: $(<"$file")"
+done
