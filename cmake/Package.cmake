@@ -77,6 +77,12 @@ if(SPILO_BUILD_PROGRAMS AND NOT CMAKE_CROSSCOMPILING)  # the programs must run h
   spilo_manual_page(spilo_appliance "run a PostgreSQL node that environment variables configure")
 endif()
 
+if(SPILO_BUILD_PROGRAMS)
+  install(CODE "
+    include(\"${CMAKE_CURRENT_LIST_DIR}/Documentation.cmake\")
+    spilo_install_documentation(\"${PROJECT_SOURCE_DIR}\" \"${CMAKE_INSTALL_DATAROOTDIR}/doc/spilo\")" COMPONENT programs)
+endif()
+
 # Builds everything that `cmake --install` copies. Tests are not part of it.
 add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program)
 if(SPILO_BUILD_PROGRAMS)

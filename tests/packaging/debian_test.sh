@@ -41,6 +41,7 @@ for program in "$files"/usr/bin/*; do
 done
 zgrep -qx '.SS switchover' "$files/usr/share/man/man1/spiloctl.1.gz" || die "the manual page of spiloctl lacks the commands"
 source=$(cd "$(dirname "$0")/../.." && pwd)
+"$source/tests/tidy/links.py" "$files"/usr/share/doc/spilo/libspilo/manual/{,reference/}*.md || die "the installed manual is incomplete"
 ! grep -rlF -e "$source/libspilo/" -e "$source/backends/" -e "$source/cli/" -e "$source/examples/" "$files"/usr/{bin,libexec} ||
   die "these programs contain the path of the source tree"
 # The package has no maintainer scripts, so an installation neither starts nor stops a server.

@@ -1,0 +1,26 @@
+# Runs during `cmake --install`. Installs README.md and each file that its links lead to, directly or through other pages. The files keep their
+# paths below DESTINATION, so their links and the alerts' runbook_url work there, too.
+function(spilo_install_documentation source destination)
+  cmake_path(ABSOLUTE_PATH destination BASE_DIRECTORY "${CMAKE_INSTALL_PREFIX}/")
+  set(waiting README.md)
+  set(installed "")
+  while(waiting)
+    list(POP_FRONT waiting path)
+    list(APPEND installed "${path}")
+    cmake_path(GET path PARENT_PATH directory)
+    file(INSTALL DESTINATION "${destination}/${directory}" TYPE FILE FILES "${source}/${path}")
+
+    if(path MATCHES "\\.md$")
+      file(READ "${source}/${path}" text)
+      string(REPLACE "](" "<link>" text "${text}")  # CMake does not split a list whose brackets are unbalanced
+      string(REGEX MATCHALL "<link>[-_./A-Za-z0-9]+\\.[a-z]+[#)]" links "${text}")
+      foreach(link IN LISTS links)
+        string(REGEX REPLACE "<link>(.*).$" "./${directory}/\\1" link "${link}")
+        cmake_path(NORMAL_PATH link)
+        list(APPEND waiting "${link}")
+      endforeach()
+    endif()
+    list(REMOVE_ITEM waiting ${installed})
+  endwhile()
+  set(CMAKE_INSTALL_MANIFEST_FILES "${CMAKE_INSTALL_MANIFEST_FILES}" PARENT_SCOPE)
+endfunction()
