@@ -139,6 +139,16 @@ TEXT
 
 title "the end"
 ctl list
+
+# libspilo/manual/connecting.md explains the timeouts.
+application="host=127.0.0.1,127.0.0.1,127.0.0.1 port=${PG_PORT[n1]},${PG_PORT[n2]},${PG_PORT[n3]}"
+application+=" user=postgres password=$SUPERUSER_PASSWORD dbname=postgres target_session_attrs=read-write"
+application+=" connect_timeout=2 tcp_user_timeout=$((TTL * 700)) keepalives_idle=1 keepalives_interval=1"
+wait_for 30 "$PG_BIN/psql" -Xq "$application" -c '' || die "the connection string leads to no primary"
+cat <<TEXT
+This connection string finds the primary, also after a leader's machine has gone silent:
+  psql "$application"
+TEXT
 if [ -n "$keep" ]; then
   trap - EXIT
   writer_stop
@@ -152,7 +162,6 @@ rm -rf $WORK
 END
   cat <<TEXT
 The cluster stays up, in $WORK. The primary is $LEADER:
-  psql "$(conninfo "$LEADER")"
   $BIN/spiloctl -c $WORK/n1.yml list
   curl http://127.0.0.1:${REST_PORT[$LEADER]}/cluster
 To end it and to remove all of it:
