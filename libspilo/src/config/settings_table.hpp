@@ -1,5 +1,5 @@
 // The settings of a node's configuration file. The checks, the bounds of numbers, the variables
-// PATRONI_*, the sample configuration and the page libspilo/settings.md are derived from this
+// PATRONI_*, the sample configuration and the page libspilo/manual/reference/settings.md are derived from this
 // table. The settings of the stores are in backends/*/settings.cpp, and those of the cluster in
 // model/cluster_settings.hpp.
 #pragma once

@@ -1,5 +1,5 @@
 // All settings of the cluster's configuration. New values are checked against this table, and a
-// test compares the page libspilo/settings.md with it. The settings of a node's own file are in
+// test compares the page libspilo/manual/reference/settings.md with it. The settings of a node's own file are in
 // config/settings_table.hpp.
 #pragma once
 

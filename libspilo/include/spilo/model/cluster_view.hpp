@@ -1,5 +1,5 @@
 // Internal.
-// Everything that a cluster keeps in its store, as values (libspilo/interfaces.md). A value that
+// Everything that a cluster keeps in its store, as values (libspilo/manual/reference/keys.md). A value that
 // can't be parsed counts as absent. "libspilo only" marks keys and fields that Patroni does not
 // have; its nodes ignore them.
 #pragma once

@@ -1,5 +1,5 @@
 // Internal.
-// Converts the values of the keys in the store (libspilo/interfaces.md) from and to text. The parse
+// Converts the values of the keys in the store (libspilo/manual/reference/keys.md) from and to text. The parse
 // functions accept any text: what can't be parsed counts as absent. The dump functions write the
 // form that Patroni expects.
 #pragma once
@@ -70,7 +70,7 @@ struct HostPort {
 std::optional<HostPort> parse_conn_url(std::string_view url);
 std::string to_text(const HostPort& at);  // "host:port", IPv6 in brackets
 
-// The name of a member's physical slot (libspilo/interfaces.md, "Slots").
+// The name of a member's physical slot (libspilo/manual/replication.md, "Slots").
 std::string slot_name(const NodeName& member);
 // Whether PostgreSQL accepts the text as the name of a slot.
 bool is_slot_name(std::string_view text) noexcept;

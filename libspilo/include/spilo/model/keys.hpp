@@ -1,5 +1,5 @@
 // Internal.
-// The names of the keys below a cluster's scope (libspilo/interfaces.md).
+// The names of the keys below a cluster's scope (libspilo/manual/reference/keys.md).
 #pragma once
 
 #include <string>

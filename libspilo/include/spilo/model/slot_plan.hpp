@@ -1,5 +1,5 @@
 // Internal.
-// The replication slots that a node should have (libspilo/interfaces.md, "Slots").
+// The replication slots that a node should have (libspilo/manual/replication.md, "Slots").
 #pragma once
 
 #include <string>

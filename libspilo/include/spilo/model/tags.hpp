@@ -1,5 +1,5 @@
 // Internal.
-// The `tags` of a member (libspilo/interfaces.md, "Tags").
+// The `tags` of a member (libspilo/manual/replication.md, "Tags").
 #pragma once
 
 #include "spilo/core/ids.hpp"

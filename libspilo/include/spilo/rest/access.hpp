@@ -1,6 +1,6 @@
 // Internal.
 // Decides which clients may send requests that change something, such as POST /switchover
-// (libspilo/rest.md).
+// (libspilo/manual/reference/rest.md).
 #pragma once
 
 #include <functional>

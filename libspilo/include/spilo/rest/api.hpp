@@ -1,5 +1,5 @@
 // Internal.
-// The node's REST interface. routes.hpp has its paths, and libspilo/rest.md describes them.
+// The node's REST interface. routes.hpp has its paths, and libspilo/manual/reference/rest.md describes them.
 //
 // Requests that only read get their answer from the StatusBoard, so that health checks work even if
 // the store or PostgreSQL hangs.

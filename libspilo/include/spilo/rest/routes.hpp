@@ -1,6 +1,6 @@
 // Internal.
 // The paths of the REST interface: one table for routing, for access control and for the page
-// libspilo/rest.md.
+// libspilo/manual/reference/rest.md.
 #pragma once
 
 #include <span>
@@ -47,7 +47,7 @@ struct Route {
   std::string_view segment;  // the first part of the path
   Action action;
   Caller caller;
-  std::string_view answer;    // for the table in libspilo/rest.md
+  std::string_view answer;    // for the table in libspilo/manual/reference/rest.md
   std::string_view statuses;  // for the same table
 };
 

@@ -100,7 +100,7 @@ struct Truth {
   bool promises_hold() const { return world.now() >= promises_broken_until; }
   // True if the server's host was suspended for longer than the server's lease, so that another
   // node might lead now. After the host wakes up, the server can still answer clients until the
-  // guard ends it, for at most 0.2 s (libspilo/limits.md).
+  // guard ends it, for at most 0.2 s (libspilo/manual/limits.md).
   bool overslept(const std::string& server) const;
   // The machine that holds the leader key. Empty: none. The key has only a node name, which two
   // machines might share, so the machine is found through the session.

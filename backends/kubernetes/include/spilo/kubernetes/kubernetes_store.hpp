@@ -33,7 +33,7 @@ struct EndpointPort {
   std::string protocol = "TCP";
 };
 
-// The members have the meaning of the settings with the same names (libspilo/settings.md).
+// The members have the meaning of the settings with the same names (libspilo/manual/reference/settings.md).
 struct Options {
   Access access;
   std::string name_space = "default";
