@@ -391,7 +391,7 @@ static void operate_cluster(const char* file) {
 #endif
 
 int main(int argc, char** argv) {
-  CHECK(spilo_version() >= 200);
+  CHECK(spilo_version() >= 300);
 #ifdef WITHOUT_AGENT
   (void)argc, (void)argv;
 #else
