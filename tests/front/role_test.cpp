@@ -53,3 +53,17 @@ TEST_CASE("role: the steps between two roles are no change") {
         ">standby_leader");
   CHECK(changes(primary, {{"down", "demoted", false, false, true}}) == ">none");
 }
+
+TEST_CASE("role: a node that stops or hands over does not get its role back") {
+  using enum Agent::Role;
+  const auto flickers = [](Step runs) {
+    auto down = runs;
+    down.server = "down";
+    return std::vector{runs, down, runs, down};
+  };
+  CHECK(changes(primary, flickers({"primary", "primary", true, false, true})) == ">none");
+  CHECK(changes(replica, flickers({"replica", "replica", false, false, true})) == ">none");
+  CHECK(changes(none, flickers({"primary", "primary", true, false, true})).empty());
+  CHECK(changes(primary, flickers({"primary", "primary", true, true})) == ">replica");
+  CHECK(changes(standby_leader, flickers({"replica", "standby_leader", true, true})) == ">replica");
+}

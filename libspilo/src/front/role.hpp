@@ -10,10 +10,13 @@ namespace spilo::front {
 inline Agent::Role role_after(Agent::Role before, const PublicStatus& status, TimePoint now) {
   using Role = Agent::Role;
   const bool runs = status.node && status.node->running();
+  // An observation during a stop can still find a running server. That does not bring a role back.
+  if (status.stopping) return runs ? before : Role::none;
+  if (status.hands_over && before == Role::replica) return before;
+
   // A primary without the lock is about to get the lock again, or to be stopped.
   if (runs && status.node->accepts_writes())
     return status.role == "primary" ? Role::primary : before;
-  if (status.stopping) return runs ? before : Role::none;
   if (runs && status.role == "standby_leader") return Role::standby_leader;
   // A leader's server is down or in recovery during a restart, and before its promotion.
   if (status.holds_lock && now < status.lock_valid_until && !status.hands_over) return before;
