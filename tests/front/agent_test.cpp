@@ -114,6 +114,8 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   must(n1.start(generous, roles_into(of_n1)));
   must(n1.wait_for(Agent::Role::primary, generous));
   CHECK(n1.may_write());
+  const auto first_token = n1.token();
+  CHECK(first_token > 0);
   auto n2 = must(Agent::open(file("n2")));
   must(n2.start(generous, roles_into(of_n2)));
   must(n2.wait_for(Agent::Role::replica, generous));
@@ -132,6 +134,8 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   REQUIRE(wait_until(switched, generous));
   must(n2.wait_for(Agent::Role::primary, generous));
   CHECK(n2.may_write());
+  CHECK(n2.token() > first_token);
+  CHECK(n1.token() == 0);
   CHECK_FALSE(n1.may_write());
   CHECK(wait_until([&] { return post("restart", "{}") == "restarted successfully"; }, generous));
   CHECK(wait_until([&] { return n2.may_write(); }, generous));
@@ -160,6 +164,7 @@ TEST_CASE_FIXTURE(Members, "agent: may_write() ends with the lease while the thr
   REQUIRE(::mkfifo(path.c_str(), 0600) == 0);
   CHECK(fails(n1.reload(1s), Code::timed_out));
   CHECK(wait_until([&] { return !n1.may_write(); }, generous));
+  CHECK(n1.token() == 0);
   CHECK(n1.role() == Agent::Role::primary);  // so the thread has not noticed it
   ::close(::open(path.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
 }

@@ -330,6 +330,7 @@ static void agent_refuses_mistakes(void) {
   REFUSED(spilo_agent_reload(agent, 0, &error), "`agent`");
   REFUSED(spilo_agent_stop(agent, 0, &error), "`agent`");
   CHECK(spilo_agent_role(agent) == SPILO_ROLE_NONE && !spilo_agent_may_write(agent));
+  CHECK(spilo_agent_token(agent) == 0);
   spilo_agent_close(agent);
 }
 
@@ -366,6 +367,7 @@ static void operate_cluster(const char* file) {
   WORKS(spilo_client_switchover(client, "n1", "n2", note_phase, "phase", patience, &text, &error));
   CHECK(text_was(text, "n2") && noted("phase;") && noted("promoted;"));
   CHECK(spilo_agent_role(agent) == SPILO_ROLE_PRIMARY && spilo_agent_may_write(agent));
+  CHECK(spilo_agent_token(agent) > 0);
   CHECK(noted("n1;streams;"));
 
   WORKS(spilo_client_pause(client, patience, &error));

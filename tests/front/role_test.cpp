@@ -1,5 +1,5 @@
 // Tests which of a node's statuses change the role of an Agent.
-#include "../../libspilo/src/front/role.hpp"
+#include "../../libspilo/src/front/standing.hpp"
 
 #include <doctest/doctest.h>
 
@@ -66,4 +66,26 @@ TEST_CASE("role: a node that stops or hands over does not get its role back") {
   CHECK(changes(none, flickers({"primary", "primary", true, false, true})).empty());
   CHECK(changes(primary, flickers({"primary", "primary", true, true})) == ">replica");
   CHECK(changes(standby_leader, flickers({"replica", "standby_leader", true, true})) == ">replica");
+}
+
+TEST_CASE("standing: a renewal asks for one read, and the token outlives the leader key") {
+  const auto at = [](int seconds) { return TimePoint(std::chrono::seconds(seconds)); };
+  PublicStatus status;
+  status.node.emplace().process = NodeView::Process::running;
+  status.node->role = NodeView::Role::primary;
+  status.role = "primary";
+  status.holds_lock = true;
+  status.token = 7;
+  status.exclusive_until = status.lock_valid_until = at(10);
+  const auto granted = front::Standing().after(status, at(0));
+  CHECK_FALSE(granted.needs_read());
+
+  status.lock_valid_until = at(13);
+  const auto renewed = granted.after(status, at(3));
+  CHECK(renewed.needs_read());
+  CHECK_FALSE(renewed.may_write(at(11)));
+  CHECK_FALSE(renewed.after(status, at(3)).needs_read());
+
+  status.token = 0;
+  CHECK(renewed.after(status, at(4)).token(at(4)) == 7);
 }

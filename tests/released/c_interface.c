@@ -47,6 +47,7 @@ int64_t spilo_election_time_left(spilo_election*);
 int spilo_election_leader(spilo_election*, int64_t, char**, char**);
 int spilo_election_resign(spilo_election*, int64_t, char**);
 int spilo_election_stop(spilo_election*, int64_t, char**);
+uint64_t spilo_agent_token(spilo_agent*);
 
 #define NUMBER(name, value) _Static_assert(name == value, #name)
 NUMBER(SPILO_OK, 0);

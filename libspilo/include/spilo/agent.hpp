@@ -3,6 +3,7 @@
 /// the node's file names, such as `spilo::etcd`.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -17,7 +18,7 @@ namespace spilo {
 ///
 /// **Threads.** Any thread can call any function at any time, also the callback. Only a move or
 /// the destruction must not overlap with the begin of a call on another thread of yours. After a
-/// move, the old object answers with Code::cancelled, Role::none and false.
+/// move, the old object answers with Code::cancelled, Role::none, false and 0.
 ///
 /// **Your process.** The agent sets no signal handler, its threads receive none of your signals,
 /// and it waits only for its own children. Do the same: do not call `wait()` or `waitpid(-1, …)`,
@@ -60,10 +61,19 @@ class Agent {
   /// The latest role. It does not wait.
   Role role() const;
 
-  /// True if the server is a running primary, and no other member can become one at this moment. It
+  /// True if the server is a running primary, and may_write() is false on all other members. It
   /// does not wait, and reads the clock: so it becomes false at the end of the lease even if the
   /// agent's thread hangs, or if the cluster is paused.
+  ///
+  /// In a synchronous mode, a standby can revoke the lock of a leader that seems gone. The new
+  /// primary then has its role at once, but may_write() is false for one more `ttl`, until the old
+  /// lease has certainly ended. No callback marks that moment, so ask again.
   bool may_write() const;
+
+  /// The fencing token while the server is a running primary within its lease, else 0. Each new
+  /// leader has a higher token, and has it at once, also after a revocation. So two members can have
+  /// a token: send it to the service that you change, and let that service refuse an older one.
+  std::uint64_t token() const;
 
   /// Waits until the node has this role. If the agent ends first, the result is the reason for its
   /// end, or Code::cancelled.

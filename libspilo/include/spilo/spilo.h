@@ -217,8 +217,11 @@ int spilo_agent_start(
     spilo_agent* agent, spilo_on_role on_role, void* context, int64_t limit_ms, char** error);
 /// The latest #spilo_role. It does not wait.
 int spilo_agent_role(spilo_agent* agent);
-/// 1 if the server is a running primary, and no other member can become one at this moment.
+/// 1 if the server is a running primary, and all other members get 0. After the lock of the old
+/// leader was revoked, the new primary gets 0 for one more `ttl`.
 int spilo_agent_may_write(spilo_agent* agent);
+/// The fencing token of a running primary, else 0. Each new leader has a higher one. Since 0.3.0.
+uint64_t spilo_agent_token(spilo_agent* agent);
 /// Waits until the node has this #spilo_role.
 int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** error);
 /// Waits until the agent has ended. Successful if spilo_agent_stop() has ended it.

@@ -39,6 +39,10 @@ int spilo_agent_may_write(spilo_agent* agent) {
   return agent != nullptr && agent->may_write();
 }
 
+uint64_t spilo_agent_token(spilo_agent* agent) {
+  return agent != nullptr ? agent->token() : 0;
+}
+
 int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** error) {
   return guarded(error, [&] {
     if (role < SPILO_ROLE_NONE || role > SPILO_ROLE_PRIMARY)

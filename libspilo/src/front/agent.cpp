@@ -9,11 +9,12 @@
 
 #include "callbacks.hpp"
 #include "environment.hpp"
-#include "role.hpp"
 #include "shown.hpp"
 #include "spilo/node/log_sink.hpp"
 #include "spilo/node/node.hpp"
 #include "spilo/open_store.hpp"
+#include "spilo/runtime/supervisor.hpp"
+#include "standing.hpp"
 #include "worker.hpp"
 
 namespace spilo {
@@ -42,8 +43,7 @@ struct Agent::Impl {
   enum class Phase { opened, starting, ready, ended };
   struct State {
     Phase phase = Phase::opened;
-    Role role = Role::none;
-    TimePoint writable_until{};
+    front::Standing standing{};
     Expected<void> end;
   };
 
@@ -53,7 +53,7 @@ struct Agent::Impl {
     const auto status = co_await node->run();
     node.reset();
     logger = Logger();  // this writes the last lines
-    show(Role::none, TimePoint{});
+    show(front::Standing());
     shown.change([&](State& state) {
       state.phase = Phase::ended;
       if (status.has_error() || *status != 0) state.end = reason;
@@ -84,18 +84,16 @@ struct Agent::Impl {
   }
 
   void observe(const PublicStatus& status) {
-    const auto role = front::role_after(shown.get().role, status, worker.clock().now());
-    const bool writable =
-        role == Role::primary && status.holds_lock && status.node && status.node->accepts_writes();
-    show(role, writable ? status.lock_valid_until : TimePoint{});
+    const auto next = shown.get().standing.after(status, worker.clock().now());
+    if (next.needs_read()) node->supervisor()->post(ha::StoreChanged{});
+    show(next);
   }
 
-  void show(Role role, TimePoint writable_until) {
+  void show(const front::Standing& next) {
     Role before{};
-    shown.change([&](State& state) {
-      before = std::exchange(state.role, role);
-      state.writable_until = writable_until;
-    });
+    shown.change([&](State& state) { before = std::exchange(state.standing, next).role(); });
+
+    const auto role = next.role();
     if (role != before && *on_role)
       callbacks.post([tell = on_role, before, role] { (*tell)(before, role); });
   }
@@ -217,25 +215,32 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
 }
 
 Agent::Role Agent::role() const {
-  return impl_ ? impl_->shown.get().role : Role::none;
+  return impl_ ? impl_->shown.get().standing.role() : Role::none;
 }
 
 bool Agent::may_write() const {
   if (!impl_) return false;
-  const auto until = impl_->shown.get().writable_until;
-  return impl_->worker.clock().now() < until;
+  const auto standing = impl_->shown.get().standing;
+  return standing.may_write(impl_->worker.clock().now());
+}
+
+std::uint64_t Agent::token() const {
+  if (!impl_) return 0;
+  const auto standing = impl_->shown.get().standing;
+  return standing.token(impl_->worker.clock().now());
 }
 
 Expected<void> Agent::wait_for(Role role, TimeLimit limit) const {
   const auto impl = impl_;
   if (!impl) return front::closed();
   const auto state = impl->shown.wait(front::span_of(limit), [role](const Impl::State& s) {
-    return s.role == role || s.phase == Impl::Phase::ended;
+    return s.standing.role() == role || s.phase == Impl::Phase::ended;
   });
-  if (state.role == role) return {};
+  if (state.standing.role() == role) return {};
   if (state.phase == Impl::Phase::ended) return Impl::ended(state);
-  return Failure{Code::timed_out,
-                 fmt::format("the node's role is {}, not {}", to_text(state.role), to_text(role))};
+  return Failure{
+      Code::timed_out,
+      fmt::format("the node's role is {}, not {}", to_text(state.standing.role()), to_text(role))};
 }
 
 Expected<void> Agent::wait(TimeLimit limit) const {

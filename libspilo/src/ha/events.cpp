@@ -267,6 +267,7 @@ void add_event(Update& u, Event& event) {
   if (u.mem.started_at == TimePoint{}) lease::start_anew(u);
   std::visit([&](auto& one) { add(u, one); }, event);
   server::note_server_url(u.id, u.facts);
+  writers::note_overlap(u);
   // The deadline of the agent's previous run counts only until this run has one.
   if (u.f.guard_deadline != TimePoint{} && guard_deadline(u.id, u.f, u.mem))
     u.facts.guard_deadline = TimePoint{};

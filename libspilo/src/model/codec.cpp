@@ -406,6 +406,9 @@ Term parse_term(std::string_view text) {
                     .status = version_of(election->get_string("status"))};
   out.beside = data.get_string("beside");
   out.ttl = parse_promise_ttl(data);
+  const std::chrono::milliseconds overlap(data.get_int("overlap_ms").value_or(0));
+  // No store grants a lease of more than a day.
+  if (overlap.count() > 0 && overlap < std::chrono::days(2)) out.overlap = overlap;
   return out;
 }
 
@@ -438,6 +441,7 @@ std::string dump_term(const Term& term) {
   }
   if (!term.beside.empty()) out.set("beside", term.beside);
   if (term.ttl > Duration{}) out.set("ttl", dump_promise_ttl(term.ttl));
+  if (term.overlap.count() > 0) out.set("overlap_ms", std::int64_t{term.overlap.count()});
   return json::dump(out);
 }
 

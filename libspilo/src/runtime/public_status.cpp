@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <chrono>
 
+#include "../ha/writers/overlap.hpp"
+
 namespace spilo {
 
 std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machine,
@@ -34,7 +36,11 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
                        facts.cluster->leader->holder == identity.node &&
                        facts.cluster->leader->version == facts.lock_granted;
   status->holds_lock = granted || ha::leads_on_promises(identity, facts, memory);
-  if (status->holds_lock) status->lock_valid_until = ha::safe_until(identity, facts, memory);
+  if (status->holds_lock) {
+    status->lock_valid_until = ha::safe_until(identity, facts, memory);
+    status->exclusive_from = ha::writers::exclusive_from(memory);
+    status->exclusive_until = ha::writers::exclusive_until(identity, facts, memory);
+  }
   if (granted) status->token = facts.cluster->leader->version.era;
   // Failsafe mode is active if this leader relies on the promises of other members, or if this node
   // has given such a promise. It also counts as active as soon as the leader's store does not

@@ -740,6 +740,7 @@ class Hidden {
   bool (*equal_)(const T&, const T&) = nullptr;
 };
 
+struct Overlap;
 struct Suspicion;
 
 struct Memory : LockMemory,
@@ -764,6 +765,7 @@ struct Memory : LockMemory,
   bool was_cut_off = false;
   TaskId last_task_id{};
   Hidden<Suspicion> suspicion{};
+  Hidden<Overlap> overlap{};
 
   bool operator==(const Memory&) const = default;
 };

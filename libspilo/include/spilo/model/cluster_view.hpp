@@ -236,6 +236,9 @@ struct Term {
   // True if the holder continues as a primary on `timeline`, although `reserved` is higher. This
   // happens if an earlier grant has reserved a number, and its promotion has failed.
   bool keeps_timeline = false;
+  // For this long after this value was written, a leader whose lock was revoked may still rely on
+  // its lease.
+  std::chrono::milliseconds overlap{};
 
   // False if the key is absent or damaged.
   bool has_grant() const noexcept { return number != 0; }

@@ -78,6 +78,10 @@ struct PublicStatus {
   Ballot ballot{};
   // `summary` describes a problem that only an operator can solve, or names a command for one.
   bool needs_operator = false;
+  // The part of the lease in which no other node takes itself for the leader, even if a lock is
+  // revoked. Zero without the lock.
+  TimePoint exclusive_from{};
+  TimePoint exclusive_until{};
 };
 
 // Use it from one strand only.

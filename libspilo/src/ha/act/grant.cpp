@@ -96,6 +96,7 @@ Term next_term(const Situation& s, bool adds_losses, bool beside) {
   // from an outage of the store.
   next.ttl = std::max(s.t.ttl, s.f.session_granted);
   if (s.now < s.mem.failsafe_until) next.ttl = std::max(next.ttl, s.mem.last_term.ttl);
+  next.overlap = writers::overlap_left(s);
   describe_log(s, next);
   describe_site(s, next, beside);
   return next;

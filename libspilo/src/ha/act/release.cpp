@@ -34,6 +34,7 @@ std::optional<Term> released_term(const Situation& s, bool with_end) {
   if (s.node == nullptr || (s.paused && !s.mem.handover)) return {};
   if (!s.node->down() && !s.node->has_shut_down() && !s.is_replica()) return {};
   auto term = s.cluster->term;
+  term.overlap = writers::overlap_left(s);
   if (with_end) term.end = s.node->checkpoint_end;
   if (with_end && data::log_is_complete(s)) term.end_timeline = s.node->timeline;
   return term;

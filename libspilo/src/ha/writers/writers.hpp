@@ -82,6 +82,11 @@ void note_leader(Update& u, const ClusterView& view);
 // This node is the last leader now. Its promises were given to earlier leaders.
 void note_grant(Update& u);
 
+// ---- overlap.cpp
+void note_overlap(Update& u);
+// Term::overlap for a grant or a release that this node writes now.
+std::chrono::milliseconds overlap_left(const Situation& s);
+
 // ---- promised.cpp
 // Whether an operator requested a failover to a node that is not listed in `failsafe`. By this
 // request the operator says that the last leader is gone for good.
