@@ -154,18 +154,32 @@ TEST_CASE_FIXTURE(Participants, "election: several threads call at once") {
   CHECK(starts == 1);
 }
 
-TEST_CASE_FIXTURE(Participants, "election: its threads block the program's signals") {
+TEST_CASE_FIXTURE(Participants, "election: only a callback has the program's signal mask") {
+  const auto block = [](int number) {
+    sigset_t one;
+    ::sigemptyset(&one);
+    ::sigaddset(&one, number);
+    ::pthread_sigmask(SIG_BLOCK, &one, nullptr);
+    return one;
+  };
   Journal journal;
   auto a = open("a");
+  const auto early = block(SIGUSR1);
   must(a.start([&](Event, std::uint64_t) {
-    sigset_t blocked;
-    ::pthread_sigmask(SIG_BLOCK, nullptr, &blocked);
-    journal.add(::sigismember(&blocked, SIGTERM) == 1 ? "blocked" : "open");
+    sigset_t mask;
+    ::pthread_sigmask(SIG_BLOCK, nullptr, &mask);
+    const bool usual = ::sigismember(&mask, SIGUSR1) == 1 && ::sigismember(&mask, SIGTERM) == 0;
+    journal.add(usual ? "usual" : "other");
   }));
-  CHECK(journal.await("blocked") == "blocked");
-  sigset_t own;
-  ::pthread_sigmask(SIG_BLOCK, nullptr, &own);
-  CHECK(::sigismember(&own, SIGTERM) == 0);
+  must(a.wait_for_lock(generous));
+  must(a.stop(generous));
+  CHECK(journal.text() == "usual usual");
+
+  // A thread of the election that accepted this signal would end the process.
+  const auto late = block(SIGUSR2);
+  ::kill(::getpid(), SIGUSR2);
+  CHECK(::sigwaitinfo(&late, nullptr) == SIGUSR2);
+  for (const auto& one : {early, late}) ::pthread_sigmask(SIG_UNBLOCK, &one, nullptr);
 }
 
 TEST_CASE_FIXTURE(Participants, "election: a file can name the store") {

@@ -24,6 +24,9 @@ namespace spilo {
 /// and it waits only for its own children. Do the same: do not call `wait()` or `waitpid(-1, …)`,
 /// and do not change the environment while an agent runs. start() refuses to run as root, with
 /// SIGCHLD ignored, or with `PGSERVICE`, `PGHOSTADDR`, `PGTARGETSESSIONATTRS` or `PGOPTIONS` set.
+///
+/// Only the callback runs with your signal mask: that of the thread that has called start(). A
+/// process that the callback starts inherits it. If you use `sigwait()`, block the signals first.
 class Agent {
  public:
   /// The place of this node in its cluster. A restart of PostgreSQL does not change it.

@@ -189,7 +189,7 @@ class Client {
   /// read, the callback gets one failure, and the state as soon as the store answers again.
   ///
   /// The calls come one at a time on a thread of the watch, perhaps before watch() has returned. An
-  /// exception from the callback ends the process.
+  /// exception from the callback ends the process. The callback runs with the caller's signal mask.
   Expected<Watch> watch(std::function<void(const Expected<State>&)> on_change) const;
 
   /// Asks the members what would be lost if `candidate` became the leader now.

@@ -23,6 +23,9 @@ namespace spilo {
 /// thread can call any function at any time, also the callback. Only a move or the destruction must
 /// not overlap with the begin of a call on another thread of yours. After a move, the old object
 /// answers with Code::cancelled and zero.
+///
+/// Only the callback runs with your signal mask: that of the thread that has called start(). A
+/// process that the callback starts inherits it. If you use `sigwait()`, block the signals first.
 class LeaderElection {
  public:
   /// Each grant of the lock has `acquired` once, `at_risk` any number of times, and `lost` once.

@@ -18,6 +18,8 @@
 /// callback that runs on another thread, and no callback begins afterwards. Then you can free the
 /// `context`. A child of `fork()` must not use the parent's handles.
 ///
+/// **Signals.** A callback runs with the signal mask of the thread that has passed it to the library.
+///
 /// **Time.** `limit_ms` is the longest wait in milliseconds; see spilo::TimeLimit.
 ///
 /// **Later releases** add functions, numbers and flags, and members at the end of a struct. So only

@@ -119,6 +119,7 @@ struct Agent::Impl {
       if (!first) return;
       state.phase = Phase::starting;
       on_role = std::make_shared<const OnRole>(std::move(callback));
+      callbacks.adopt_signal_mask();
       worker.start([this] { return run(); });
     });
     return first;

@@ -12,7 +12,10 @@ namespace spilo::front {
 struct Callbacks::State {
   void run() {
     of_this_caller = this;
-    while (const auto callback = next()) callback();
+    while (const auto callback = next()) {
+      const SignalMask usual(signal_mask);
+      callback();
+    }
   }
 
   std::function<void()> next() {
@@ -46,6 +49,7 @@ struct Callbacks::State {
   std::deque<std::function<void()>> queue;
   bool busy = false;
   bool closed = false;
+  sigset_t signal_mask{};  // constant from the first post() on
 
   static inline thread_local State* of_this_caller = nullptr;  // null outside of callbacks
   static inline std::mutex waits;                              // protects each `waits_for`
@@ -55,6 +59,10 @@ struct Callbacks::State {
 Callbacks::Callbacks()
     : state_(std::make_shared<State>()),
       thread_(quiet_thread([state = state_] { state->run(); })) {}
+
+void Callbacks::adopt_signal_mask() {
+  ::pthread_sigmask(SIG_BLOCK, nullptr, &state_->signal_mask);
+}
 
 void Callbacks::post(std::function<void()> callback) {
   const std::lock_guard lock(state_->mutex);

@@ -15,6 +15,9 @@ class Callbacks {
   Callbacks();
   ~Callbacks() { close(); }
 
+  // Lets the callbacks run with the caller's signal mask, because a process or thread that they
+  // start inherits it. Call it once, on the program's thread, before the first post().
+  void adopt_signal_mask();
   // Queues a callback and returns at once. Any thread can call it. After mute() it does nothing.
   // The callback must own all that it uses, because it can destroy the owner of this object. An
   // exception from it ends the process.

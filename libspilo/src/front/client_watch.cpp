@@ -105,6 +105,7 @@ Expected<Client::Watch> Client::watch(std::function<void(const Expected<State>&)
   if (!opened) return opened.error();
   watch.cluster = request.options.scope;
   watch.on_change = std::make_shared<const Watch::Impl::OnChange>(std::move(on_change));
+  watch.callbacks.adopt_signal_mask();
   watch.worker.start([&watch] { return watch.follow(); });
   return out;
 }

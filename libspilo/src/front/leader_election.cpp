@@ -229,6 +229,7 @@ Expected<void> LeaderElection::start(OnEvent on_event) {
     if (state.phase != Impl::Phase::opened) return;
     state.phase = Impl::Phase::started;
     self->on_event = std::make_shared<const OnEvent>(std::move(on_event));
+    self->callbacks.adopt_signal_mask();
     self->worker.start([self] { return self->run(); });
     self->worker.start([self] { return self->follow_lease(); });
     out = {};

@@ -7,20 +7,29 @@
 
 namespace spilo::front {
 
+// Gives the calling thread another signal mask while this object lives.
+class SignalMask {
+ public:
+  explicit SignalMask(const sigset_t& mask) noexcept {
+    ::pthread_sigmask(SIG_SETMASK, &mask, &before_);
+  }
+  ~SignalMask() { ::pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
+  SignalMask(const SignalMask&) = delete;
+  SignalMask& operator=(const SignalMask&) = delete;
+
+ private:
+  sigset_t before_{};
+};
+
 // A blocked SIGPIPE also makes a write to a closed socket or pipe a plain error. The signals of a
 // crash stay unblocked, so that the program's handlers for them run.
 template <class Function>
 std::thread quiet_thread(Function function) {
-  struct Blocked {
-    Blocked() {
-      sigset_t all;
-      ::sigfillset(&all);
-      for (const int crash : {SIGSEGV, SIGBUS, SIGFPE, SIGILL}) ::sigdelset(&all, crash);
-      ::pthread_sigmask(SIG_SETMASK, &all, &before);
-    }
-    ~Blocked() { ::pthread_sigmask(SIG_SETMASK, &before, nullptr); }
-    sigset_t before;
-  } blocked;
+  sigset_t all;
+  ::sigfillset(&all);
+  for (const int crash : {SIGSEGV, SIGBUS, SIGFPE, SIGILL}) ::sigdelset(&all, crash);
+
+  const SignalMask blocked(all);
   return std::thread(std::move(function));
 }
 
