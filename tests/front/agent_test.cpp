@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 
@@ -100,6 +101,42 @@ std::vector<void (*)(int)> signal_handlers() {
   return out;
 }
 
+// A worker of the program, without exec(). It lives as long as this object.
+struct ForkedWorker {
+  ForkedWorker() {
+    REQUIRE(::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0);
+    pid = ::fork();
+    REQUIRE(pid >= 0);
+    ::close(ends[pid == 0 ? 0 : 1]);
+    if (pid == 0) {
+      const char count = static_cast<char>(locks_and_connections());
+      ::send(ends[1], &count, 1, 0);
+      ::_exit(static_cast<int>(::recv(ends[1], &inherited, 1, 0)));
+    }
+    REQUIRE(::recv(ends[0], &inherited, 1, 0) == 1);  // so the program's own descriptors survive
+  }
+  ~ForkedWorker() {
+    ::close(ends[0]);
+    ::waitpid(pid, nullptr, 0);
+  }
+
+  // Counts the TCP sockets, and the open data directories, of the calling process.
+  static int locks_and_connections() {
+    int count = 0;
+    for (int fd = 0; fd < 1024; ++fd) {
+      int family = 0;
+      socklen_t size = sizeof family;
+      ::getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &family, &size);
+      if (family == AF_INET || ::faccessat(fd, "PG_VERSION", F_OK, 0) == 0) ++count;
+    }
+    return count;
+  }
+
+  int ends[2] = {};
+  pid_t pid = 0;
+  char inherited = 0;
+};
+
 }  // namespace
 
 TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
@@ -182,6 +219,22 @@ TEST_CASE_FIXTURE(Members, "agent: a callback can destroy its agent, which stops
   started.count_down();
   CHECK(journal.await("called destroyed") == "called destroyed");
   CHECK_FALSE(guard::server_processes_exist((dir / "n1/data").c_str()));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: a forked worker keeps no port, lock or connection") {
+  const int own = ForkedWorker::locks_and_connections();
+  const auto path = file("n1");
+  auto n1 = must(Agent::open(path));
+  must(n1.start(generous));
+  must(n1.wait_for(Agent::Role::primary, generous));
+  REQUIRE(ForkedWorker::locks_and_connections() > own);
+
+  // The agent can have a descriptor that it has only just opened.
+  std::optional<ForkedWorker> worker;
+  CHECK(wait_until([&] { return worker.emplace().inherited == own; }, generous));
+
+  n1 = must(Agent::open(path));
+  must(n1.start(generous));
 }
 
 TEST_CASE_FIXTURE(Members, "agent: it waits for a store that is away, and can be stopped") {

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "../../../libspilo/src/core/file_descriptor.hpp"
+#include "../../../libspilo/src/runtime/forks.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/with_deadline.hpp"
@@ -105,7 +106,7 @@ Async<PluginAnswer> run_plugin(Clock& clock, const CredentialPlugin& plugin, Tim
   if (::pipe2(ends.data(), O_CLOEXEC) != 0)
     co_return Error(errc::unavailable, fmt::format("{}: {}", what, std::strerror(errno)));
   FileDescriptor from_plugin(ends[0]);
-  const auto pid = start_plugin(plugin, ends[1]);
+  const auto pid = start_plugin(plugin, withhold(ends[1]));
   ::close(ends[1]);
   if (!pid) co_return pid.error().in(what);
   auto reading = read_to_end(std::move(from_plugin));

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <utility>
 
+#include "../../../libspilo/src/runtime/forks.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::zookeeper {
@@ -425,7 +426,7 @@ void Link::wait_for(int fd, int interest, timeval limit) {
       if (const auto self = weak.lock()) self->on_ready(round, events);
     };
   };
-  const int own = fd >= 0 ? ::fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+  const int own = fd >= 0 ? withhold(::fcntl(withhold(fd), F_DUPFD_CLOEXEC, 0)) : -1;
   if (own >= 0) {
     descriptor_.emplace(executor_, own);
     if (interest & ZOOKEEPER_READ)

@@ -27,6 +27,8 @@ namespace spilo {
 ///
 /// Only the callback runs with your signal mask: that of the thread that has called start(). A
 /// process that the callback starts inherits it. If you use `sigwait()`, block the signals first.
+///
+/// A child of `fork()` keeps no port, lock or connection of the agent, and must not use or destroy it.
 class Agent {
  public:
   /// The place of this node in its cluster. A restart of PostgreSQL does not change it.

@@ -1,4 +1,5 @@
 // Makes a spilo::Client from a file or a URL.
+#include "../runtime/forks.hpp"
 #include "client_impl.hpp"
 #include "environment.hpp"
 
@@ -69,6 +70,7 @@ Expected<control::Settings> client_settings(const control::Sources& sources,
 Expected<Client> Client::from_file(const std::string& path, const std::string& cluster) {
   auto settings = client_settings({.file = path}, front::environment(), cluster);
   if (!settings) return settings.error();
+  watch_forks();
   return Client(std::make_shared<Impl>(Impl{std::move(*settings)}));
 }
 
@@ -81,6 +83,7 @@ Expected<Client> Client::from_url(const std::string& url,
   settings->user = options.members.user;
   settings->password = options.members.password;
   set_files(settings->tls, options.members);
+  watch_forks();
   return Client(std::make_shared<Impl>(Impl{std::move(*settings)}));
 }
 

@@ -9,6 +9,7 @@
 #include <condition_variable>
 #include <mutex>
 
+#include "../runtime/forks.hpp"
 #include "quiet_thread.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/runtime/call_set.hpp"
@@ -75,6 +76,7 @@ struct Worker::State {
 };
 
 Worker::Worker() : state_(std::make_unique<State>()) {
+  watch_forks();
   state_->thread = quiet_thread([&io = state_->io] {
     const auto busy = boost::asio::make_work_guard(io);
     io.run();

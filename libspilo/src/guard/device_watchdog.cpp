@@ -10,6 +10,8 @@
 #include <cstring>
 #include <utility>
 
+#include "../runtime/forks.hpp"
+
 namespace spilo {
 namespace {
 
@@ -69,7 +71,7 @@ Result<void> DeviceWatchdog::open_with(int timeout_s) {
   if (fd_ < 0) {
     // Non-blocking, because `device` might be a FIFO. Opening a FIFO without a reader would block
     // the whole agent.
-    fd_ = ::open(options_.device.c_str(), O_WRONLY | O_CLOEXEC | O_NONBLOCK);
+    fd_ = withhold(::open(options_.device.c_str(), O_WRONLY | O_CLOEXEC | O_NONBLOCK));
     if (fd_ < 0)
       return Error(errc::unavailable,
                    fmt::format("watchdog {}: can't be opened: {}; load a driver (softdog) and give "

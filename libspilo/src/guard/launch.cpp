@@ -14,6 +14,8 @@
 #include <cerrno>
 #include <cstring>
 
+#include "../runtime/forks.hpp"
+
 namespace spilo::guard {
 namespace {
 
@@ -87,7 +89,7 @@ Result<FileDescriptor> lock_folder(const std::string& data_dir) {
   const auto slash =
       data_dir.find_last_of('/', data_dir.find_last_not_of('/'));  // "/pg/data/" is in /pg
   const std::string folder = slash == 0 ? "/" : data_dir.substr(0, slash);
-  FileDescriptor fd(::open(folder.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  FileDescriptor fd(open_withheld_directory(folder));
   if (!fd) return fd;
   for (int attempt = 0; ::flock(fd.get(), LOCK_EX | LOCK_NB) != 0; ++attempt) {
     if (errno != EWOULDBLOCK && errno != EINTR) return fd;

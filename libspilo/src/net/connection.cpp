@@ -18,6 +18,7 @@
 #include <system_error>
 #include <thread>
 
+#include "../runtime/forks.hpp"
 #include "spilo/net/certificate.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
@@ -310,10 +311,7 @@ Result<void> Connector::prepare(tcp::socket& socket, const tcp::endpoint& addres
   error_code ec;
   if (socket.open(address.protocol(), ec))
     return Error(errc::unavailable, fmt::format("can't open a socket: {}", ec.message()));
-  const int fd = socket.native_handle();
-  // Asio does not set the close-on-exec flag. Without this flag, a PostgreSQL that the agent starts
-  // would inherit the connection.
-  ::fcntl(fd, F_SETFD, FD_CLOEXEC);
+  const int fd = withhold(socket.native_handle());
   socket.set_option(tcp::no_delay(true), ec);
   socket.set_option(asio::socket_base::keep_alive(true), ec);
   const auto seconds = [](Duration time) {

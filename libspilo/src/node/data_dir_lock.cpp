@@ -10,6 +10,7 @@
 #include <cstring>
 
 #include "../pg/datadir/server_lock.hpp"
+#include "../runtime/forks.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::node {
@@ -43,9 +44,10 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
   make_parents(path);
   const auto file = path + ".lock";
-  int fd = ::open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+  int fd = open_withheld(
+      [&] { return ::open(file.c_str(), O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600); });
   const bool has_text = fd >= 0;
-  if (!has_text) fd = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  if (!has_text) fd = open_withheld_directory(path);
   if (fd < 0)
     return Error(
         errc::unavailable,
@@ -55,7 +57,7 @@ Result<DataDirLock> DataDirLock::take(const std::string& data_dir) {
   // Two containers can share the data directory without sharing its parent folder, which contains
   // the lock file. So lock the data directory, too.
   if (has_text && failed == 0) {
-    held.directory_ = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    held.directory_ = open_withheld_directory(path);
     if (held.directory_ >= 0 && lock(held.directory_) == EWOULDBLOCK)
       return Error(
           errc::conflict,

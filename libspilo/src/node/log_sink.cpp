@@ -230,6 +230,7 @@ class LineWriter {
   ~LineWriter() {
     if (lines_ < 0) return;
     wait(std::chrono::seconds(1));
+    ::shutdown(lines_, SHUT_RDWR);  // a forked child of the program may have a copy
     ::close(lines_);
   }
   LineWriter(const LineWriter&) = delete;

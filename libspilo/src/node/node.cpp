@@ -4,6 +4,7 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "../runtime/forks.hpp"
 #include "impl.hpp"
 #include "member_addresses.hpp"
 #include "parts.hpp"
@@ -129,6 +130,7 @@ Async<void> Node::Impl::stop_without_store() {
 
 // Runs the node until it ends. Returns the exit status of the agent.
 awaitable<int> Node::Impl::work() {
+  watch_forks();
   if (!make_parts()) co_return 1;
   const bool may_go_on = co_await lock_data_dir();
   if (!may_go_on) co_return 1;

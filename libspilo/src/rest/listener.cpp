@@ -1,4 +1,3 @@
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <netinet/tcp.h>
 #include <sys/resource.h>
@@ -15,6 +14,8 @@
 #include <utility>
 #include <vector>
 
+#include "../core/file_descriptor.hpp"
+#include "../runtime/forks.hpp"
 #include "session.hpp"
 #include "spilo/net/certificate.hpp"
 
@@ -52,14 +53,8 @@ Duration unanswered_for(tcp::socket& socket) noexcept {
   return std::chrono::milliseconds(info.tcpi_last_data_sent);
 }
 
-// Asio opens sockets that child processes inherit. A postmaster would then keep our port in use
-// after the end of the agent.
-void close_on_exec(int fd) noexcept {
-  ::fcntl(fd, F_SETFD, FD_CLOEXEC);
-}
-
 void tune(tcp::socket& socket) noexcept {
-  close_on_exec(socket.native_handle());
+  withhold(socket.native_handle());
   error_code ignored;
   socket.set_option(tcp::no_delay(true), ignored);
   socket.set_option(asio::socket_base::keep_alive(true), ignored);
@@ -131,10 +126,15 @@ Result<std::vector<asio::ip::address>> addresses_of(const asio::any_io_executor&
 }
 
 error_code open_one(tcp::acceptor& acceptor, const tcp::endpoint& at, bool both_families) {
+  FileDescriptor socket(open_withheld(
+      [&] { return ::socket(at.protocol().family(), SOCK_STREAM | SOCK_CLOEXEC, 0); }));
+  if (!socket) return {errno, boost::system::system_category()};
+
   error_code ec;
-  acceptor.open(at.protocol(), ec);
+  acceptor.assign(at.protocol(), socket.get(), ec);
   if (ec) return ec;
-  close_on_exec(acceptor.native_handle());
+  socket.release();
+
   acceptor.set_option(asio::socket_base::reuse_address(true), ec);
   if (at.address().is_v6()) acceptor.set_option(asio::ip::v6_only(!both_families), ec);
   acceptor.bind(at, ec);

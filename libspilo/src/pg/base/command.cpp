@@ -22,6 +22,7 @@
 #include <set>
 
 #include "../../core/file_descriptor.hpp"
+#include "../../runtime/forks.hpp"
 #include "../../runtime/host_programs.hpp"
 #include "base/files.hpp"
 #include "base/script_hint.hpp"
@@ -340,7 +341,7 @@ Async<Outcome> run_program(Clock& clock,
   std::array<int, 2> ends{};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0)
     co_return Error(errc::command_failed, fmt::format("pipe: {}", std::strerror(errno)));
-  Descriptor pipe(executor, ends[0]);
+  Descriptor pipe(executor, withhold(ends[0]));
   FileDescriptor write_end(ends[1]);
   pipe.non_blocking(true);
   const auto started = start_program(command, write_end.get());

@@ -20,6 +20,7 @@
 #include <cstdlib>
 #include <set>
 
+#include "../../runtime/forks.hpp"
 #include "server/probe.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
@@ -69,7 +70,7 @@ asio::awaitable<bool> wait_socket(Clock& clock,
                                   Descriptor::wait_type direction,
                                   TimePoint deadline) {
   auto executor = co_await asio::this_coro::executor;
-  const int copy = ::fcntl(socket, F_DUPFD_CLOEXEC, 0);
+  const int copy = withhold(::fcntl(withhold(socket), F_DUPFD_CLOEXEC, 0));
   if (copy < 0) co_return false;
   Descriptor descriptor(executor, copy);
   auto group = asio::experimental::make_parallel_group(

@@ -1,6 +1,6 @@
 #include "base/disk_work.hpp"
 
-#include <fcntl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <boost/asio/as_tuple.hpp>
@@ -14,11 +14,12 @@ namespace asio = boost::asio;
 
 DiskWork start_disk_work(const asio::any_io_executor& executor, std::function<void()> work) {
   int ends[2];
-  if (::pipe2(ends, O_CLOEXEC) != 0) return nullptr;
+  if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0) return nullptr;
   auto started = std::make_shared<asio::posix::stream_descriptor>(executor, ends[0]);
   try {
     std::thread([work = std::move(work), told = ends[1]] {
       work();
+      ::shutdown(told, SHUT_RDWR);  // a forked child of the program may have a copy
       ::close(told);
     }).detach();
   } catch (const std::system_error&) {

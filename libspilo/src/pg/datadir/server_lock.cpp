@@ -15,6 +15,7 @@
 #include <filesystem>
 
 #include "../../core/file_descriptor.hpp"
+#include "../../runtime/forks.hpp"
 #include "base/files.hpp"
 #include "server/postmaster.hpp"
 #include "spilo/guard/end_server.hpp"
@@ -79,7 +80,7 @@ bool has_our_server_lock(const std::string& data_dir) noexcept {
 }  // namespace
 
 int open_server_lock(const std::string& data_dir) noexcept {
-  const int fd = ::open(data_dir.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+  const int fd = open_withheld_directory(data_dir);
   auto byte = range(F_RDLCK, our_namespace(), 1);
   // A failure is ignored, so that the server also starts on a file system without locks.
   if (fd >= 0 && byte.l_start > 0) ::fcntl(fd, F_OFD_SETLK, &byte);

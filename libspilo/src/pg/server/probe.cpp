@@ -18,6 +18,7 @@
 #include <boost/asio/write.hpp>
 #include <memory>
 
+#include "../../runtime/forks.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {
@@ -27,11 +28,20 @@ namespace {
 constexpr auto as_tuple = asio::as_tuple(asio::use_awaitable);
 using Endpoint = asio::generic::stream_protocol::endpoint;
 
+// If the socket can't be opened, async_connect() tries again, and reports the error.
+auto probe_socket(const asio::any_io_executor& executor, const Endpoint& endpoint) {
+  asio::generic::stream_protocol::socket socket(executor);
+  boost::system::error_code ignored;
+  socket.open(endpoint.protocol(), ignored);
+  withhold(socket.native_handle());
+  return socket;
+}
+
 // False: the queue of a Unix socket is full. Linux does not let such a connection wait, as it does with
 // TCP. Depending on its version, Asio reports an error, or a success with a socket that is not connected.
 Async<bool> ask(Endpoint endpoint) {
   auto executor = co_await asio::this_coro::executor;
-  asio::generic::stream_protocol::socket socket(executor);
+  auto socket = probe_socket(executor, endpoint);
   const auto connected = co_await socket.async_connect(endpoint, as_tuple);
   const bool local = endpoint.protocol().family() == AF_UNIX;
   if (local && std::get<0>(connected) == asio::error::no_buffer_space) co_return false;
@@ -53,7 +63,7 @@ Async<bool> ask(Endpoint endpoint) {
 
 Async<bool> connect(Endpoint endpoint) {
   auto executor = co_await asio::this_coro::executor;
-  asio::generic::stream_protocol::socket socket(executor);
+  auto socket = probe_socket(executor, endpoint);
   const auto connected = co_await socket.async_connect(endpoint, as_tuple);
   const auto& ec = std::get<0>(connected);
   if (!ec) co_return true;

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "../../core/file_descriptor.hpp"
+#include "../../runtime/forks.hpp"
 #include "base/files.hpp"
 #include "copy/new_copy.hpp"
 #include "datadir/linked_places.hpp"
@@ -138,7 +139,7 @@ Result<void> Workspace::empty_data_directory() const {
 
 Result<void> Workspace::move(Move where) const {
   // The thread of a cancelled move may still run.
-  const FileDescriptor lock(::open(root_.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  const FileDescriptor lock(open_withheld_directory(root_));
   if (!lock || (::flock(lock.get(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK))
     return file_error("lock", root_);
   if (guard::server_processes_exist(data_.c_str()))
