@@ -13,3 +13,7 @@ spilo_test(guard_tests
 target_compile_definitions(guard_tests PRIVATE
   FAKE_POSTGRES="$<TARGET_FILE:fake_postgres>" GUARD_AGENT="$<TARGET_FILE:guard_agent>")
 add_dependencies(guard_tests fake_postgres guard_agent spilo_guard_program)
+
+# This program must not lie beside the guard.
+spilo_test(guard_place SOURCES find_program_test.cpp LIBS spilo_guard LABELS guard)
+set_target_properties(guard_place PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})

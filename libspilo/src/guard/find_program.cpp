@@ -7,6 +7,7 @@
 #include <climits>
 #include <cstdlib>
 #include <cstring>
+#include <filesystem>
 #include <vector>
 
 #include "spilo/guard/process_guard.hpp"
@@ -62,9 +63,17 @@ Result<std::string> find_guard_program() {
 #ifdef SPILO_GUARD_BUILT
   places.emplace_back(SPILO_GUARD_BUILT);
 #endif
-  if (const auto header = directory_of_header(); !header.empty())
-    places.push_back(header + "/" SPILO_GUARD_FROM_HEADER);
+  if (const auto header = directory_of_header(); !header.empty()) {
+    // The first path follows links. The second one also works on a machine without the headers.
+    const std::filesystem::path through_header = header + "/" SPILO_GUARD_FROM_HEADER;
+    places.push_back(through_header);
+    places.push_back(through_header.lexically_normal());
+  }
   places.emplace_back(SPILO_GUARD_INSTALLED);
+  // The packages install below /usr, whichever prefix their build had.
+  constexpr std::string_view packaged = "/usr/libexec/spilo/spilo-guard";
+  if (places.back() != packaged) places.emplace_back(packaged);
+
   std::string tried;
   for (const auto& place : places) {
     if (::access(place.c_str(), X_OK) == 0) return place;

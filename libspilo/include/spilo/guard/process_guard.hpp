@@ -48,7 +48,8 @@ struct GuardDuty {
 //   $SPILO_GUARD_PATH
 //   the directory of the running program, and ../libexec/spilo/ from there
 //   the same two places relative to this library, if it is a shared library
-//   the place where the build was configured to install spilo-guard
+//   the prefix of the headers that the program was compiled with; the headers need not exist
+//   the place where the build was configured to install spilo-guard, and that of the packages
 // If it is in none of them, the error errc::not_found lists all places.
 Result<std::string> find_guard_program();
 
