@@ -1,4 +1,4 @@
-// Names of the first release that names.txt does not list, because the second release lacked them.
+// Names of the first release that no names.txt lists, because the second release lacked them.
 #include <doctest/doctest.h>
 
 #include "spilo/testing/checkers.hpp"

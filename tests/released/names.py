@@ -1,5 +1,6 @@
 #!/usr/bin/python3 -B
 """names.py SOURCE_DIR LIST [OPTION…]: checks that the installed headers still have each released name of LIST.
+  If LIST is a directory, each of its files */names.txt is a list.
 names.py SOURCE_DIR --print [OPTION…]: prints the list for these headers. Each OPTION is passed to clang++.
 
 The list has the name of a header, and then two kinds of lines for the namespaces, classes and enums in it:
@@ -195,7 +196,8 @@ def main(source: str, list_file: str, *options: str) -> int:
     if list_file == "--print":
         print(as_list(headers, present), end="")
         return 0
-    found = list(faults(Path(list_file).read_text(encoding="utf-8"), headers, present))
+    lists = sorted(Path(list_file).glob("*/names.txt")) or [Path(list_file)]
+    found = [f"{one.parent.name}: {fault}" for one in lists for fault in faults(one.read_text(encoding="utf-8"), headers, present)]
     print("\n".join(found) or f"the {len(headers)} installed headers have all released names")
     return 1 if found else 0
 

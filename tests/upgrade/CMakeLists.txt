@@ -1,13 +1,20 @@
-# Upgrades a cluster of the last release to this build. The first test builds that release, and the second one finds it in the cache.
-foreach(store etcd sqlite)
-  add_test(NAME upgrade_${store} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/upgrade_test.sh $<TARGET_FILE_DIR:spilod> ${store} ${CMAKE_CURRENT_BINARY_DIR})
-  set_tests_properties(upgrade_${store} PROPERTIES LABELS long TIMEOUT 2400 COST 300 RESOURCE_LOCK computing SKIP_RETURN_CODE 77)
+# spilo_upgrade_test(NAME SCRIPT ARGUMENT COMMIT COST): the first test of a release builds it, and the others find it in the cache.
+function(spilo_upgrade_test name script argument commit cost)
+  add_test(NAME ${name} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/${script} $<TARGET_FILE_DIR:spilod> ${argument} ${CMAKE_CURRENT_BINARY_DIR} ${commit})
+  set_tests_properties(${name} PROPERTIES LABELS long TIMEOUT 2400 COST ${cost} SKIP_RETURN_CODE 77)
+  if(commit)
+    set_tests_properties(${name} PROPERTIES RESOURCE_LOCK computing)
+  endif()
+endfunction()
+
+# Upgrades a cluster of a release to this build.
+foreach(commit fb188440 b4a4e7db)
+  foreach(store etcd sqlite)
+    spilo_upgrade_test(upgrade_${store}_${commit} upgrade_test.sh ${store} ${commit} 300)
+  endforeach()
 endforeach()
 
-# Failovers of a cluster in which one node has an agent of the last release, or Patroni.
-foreach(neighbour release patroni)
-  add_test(NAME upgrade_mixed_${neighbour}
-    COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/mixed_test.sh $<TARGET_FILE_DIR:spilod> ${neighbour} ${CMAKE_CURRENT_BINARY_DIR})
-  set_tests_properties(upgrade_mixed_${neighbour} PROPERTIES LABELS long TIMEOUT 2400 COST 100 SKIP_RETURN_CODE 77)
-endforeach()
-set_tests_properties(upgrade_mixed_release PROPERTIES RESOURCE_LOCK computing)
+# Failovers of a cluster in which one node has an agent of a release, or Patroni.
+spilo_upgrade_test(upgrade_mixed_fb188440 mixed_test.sh unfenced fb188440 100)
+spilo_upgrade_test(upgrade_mixed_b4a4e7db mixed_test.sh fenced b4a4e7db 100)
+spilo_upgrade_test(upgrade_mixed_patroni mixed_test.sh patroni "" 100)

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# released_programs.sh CACHE_DIR: prints a directory with spilod, spilo-guard and spiloctl of the last release. Builds them from the git history,
+# released_programs.sh CACHE_DIR COMMIT: prints a directory with spilod, spilo-guard and spiloctl of that release. Builds them from the git history,
 # unless they are in CACHE_DIR, or SPILO_RELEASED_BIN names such a directory. Exit status 77 (skipped): there is no such history.
 set -euo pipefail
-commit=fb1884407fbff6a7e4deac70c48f95011f5aebd3
+commit=$2
 source=$(cd "$(dirname "$0")/../.." && pwd)
 bin=${SPILO_RELEASED_BIN:-$1/$commit}
 
