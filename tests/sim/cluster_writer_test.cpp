@@ -84,8 +84,10 @@ TEST_CASE_FIXTURE(EmbeddedCluster, "may_write: a successor waits for the revoked
   }
   SUBCASE("after a restart of its own agent") {
     crash_agent(next);
+    standings.at(next) = {};
     start_agent(next);
     next = successor_of(first);
+    CHECK(token(next) > token(first));  // the role does not come before the token
   }
   SUBCASE("after a switchover to an agent that has not seen the revocation") {
     const auto third = 3 - first - next;
