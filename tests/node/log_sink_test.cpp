@@ -116,19 +116,6 @@ TEST_CASE("a log without old files goes on in the same file") {
   CHECK(!std::filesystem::exists(dir / "patroni.log.1"));
 }
 
-TEST_CASE("repeated heartbeats are left out if configured") {
-  TempDir dir;
-  config::LogOptions options;
-  options.dir = dir.path();
-  options.deduplicate_heartbeat_logs = true;
-  const auto logger = make_logger(options);
-  for (int n = 0; n < 3; ++n) logger.info("no action. I am (n1), the leader with the lock");
-  logger.info("promoted");
-  for (int n = 0; n < 2; ++n) logger.info("promoted");
-  const auto text = read(dir / "patroni.log");
-  CHECK(std::count(text.begin(), text.end(), '\n') == 4);
-}
-
 TEST_CASE("the log file's disk does not hold the agent up") {
   TempDir dir;
   const auto path = dir / "patroni.log";

@@ -459,6 +459,8 @@ TEST_CASE("decide: the advice for a site without data names `standby_cluster`") 
   CHECK(!advises("spiloctl remove"));  // other members have data
   c.cluster().members.clear();
   c.cluster().term.holder = NodeName("n2");
+  CHECK(!advises("spiloctl remove"));  // they may only start later
+  c.memory.unlocked_since = t0 - 1min;
   CHECK(advises("Check whether n2, the last leader, runs"));
   CHECK(advises("stop all agents, run `spiloctl remove batman`"));
   c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));

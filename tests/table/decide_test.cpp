@@ -520,6 +520,27 @@ TEST_CASE("rules: a problem that only an operator can solve is marked in the dec
   CHECK(decision.needs_operator);
 }
 
+TEST_CASE("rules: a node that can't lead needs an operator only if the election is overdue") {
+  auto c = healthy();
+  c.nobody_leads();
+  SUBCASE("the advice names a command") {
+    c.cluster().status.optime = Lsn{900'000'000};
+  }
+  SUBCASE("the advice names no command") {
+    c.facts.guard_ready = false;
+  }
+
+  const auto early = ha::decide(c.id, c.facts, c.memory);
+  CAPTURE(early.summary);
+  CHECK((early.outcome == ha::Outcome::needs_leader));
+  CHECK_FALSE(early.needs_operator);
+
+  c.memory.unlocked_since = t0 - 1min;
+  const auto late = ha::decide(c.id, c.facts, c.memory);
+  CHECK(late.summary == early.summary);
+  CHECK(late.needs_operator);
+}
+
 TEST_CASE("decide: a replica that fails at each start tells how to copy damaged data again") {
   auto c = healthy();
   c.stopped();

@@ -54,6 +54,15 @@ inline ha::Decision look(ha::Machine& machine, const Case& c, TimePoint at) {
   return machine.step(at, {}, ha::PostgresObserved{std::move(node)});
 }
 
+// A sentence that offers a failover or declines the lock must have an outcome that says so.
+inline void check_outcome(const ha::Decision& decision) {
+  const bool offers = decision.summary.find("`spiloctl failover") != std::string::npos &&
+                      decision.rule != "switchover";
+  if (offers || decision.summary.starts_with("not taking the lock: "))
+    CHECK((decision.outcome != ha::Outcome::routine));
+  CHECK((decision.outcome == ha::Outcome::idle) == decision.summary.starts_with("no action. "));
+}
+
 inline void check_row(const Row& row) {
   auto c = healthy();
   row.delta(c);
@@ -66,6 +75,7 @@ inline void check_row(const Row& row) {
   CAPTURE(effects);
   CHECK(texts(decision) == row.effects);
   CHECK(decision.wake_at > c.facts.now);
+  check_outcome(decision);
   // decide() is pure: the same input gives the same decision.
   CHECK(ha::decide(c.id, c.facts, c.memory) == decision);
 }

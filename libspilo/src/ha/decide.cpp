@@ -28,8 +28,14 @@ const RuleEntry& apply_rules(Plan& plan) {
     for (const auto& rule : (*table)())
       if (rule.apply(plan)) return rule;
   static constexpr RuleEntry waiting{"waiting", "", nullptr};
-  plan.summary = "waiting for the next event";
+  plan.say("waiting for the next event");
   return waiting;
+}
+
+// The log shows such an outcome even if the same rule has made the previous decision.
+bool concerns_operator(Outcome outcome) {
+  return outcome == Outcome::lacks_candidate || outcome == Outcome::needs_leader ||
+         outcome == Outcome::needs_operator;
 }
 
 }  // namespace
@@ -55,17 +61,19 @@ Decision decide(const Identity& identity, const Facts& facts, const Memory& memo
   keep_books(plan);
   publish(plan);
   if (plan.deadline && *plan.deadline != TimePoint{}) plan.wake_at(*plan.deadline);
-  // The log must show advice for an operator, even if the same rule has made the previous decision.
-  const bool advises = plan.conclusion.find("`spiloctl ") != std::string_view::npos;
-  const bool varies = rule.outcome == Outcome::varies;
+
+  const bool overdue = plan.outcome == Outcome::needs_leader && election_is_overdue(plan);
+  const auto outcome = overdue ? Outcome::needs_operator : plan.outcome;
+  const bool logged = rule.logged == Logged::each || concerns_operator(outcome);
   return Decision{.effects = std::move(plan.effects),
                   .memory = std::move(plan.memory),
                   .wake_at = plan.wake,
                   .rule = rule.name,
                   .summary = std::move(plan.summary),
-                  .needs_operator = rule.outcome == Outcome::needs_operator,
-                  .conclusion = varies || advises ? plan.conclusion : std::string_view(),
-                  .interim = plan.interim};
+                  .needs_operator = outcome == Outcome::needs_operator,
+                  .conclusion = logged ? plan.conclusion : std::string_view(),
+                  .interim = plan.interim,
+                  .outcome = outcome};
 }
 
 std::span<const NamedRule> rules() noexcept {

@@ -6,6 +6,7 @@
 
 #include "spilo/ha/effect.hpp"
 #include "spilo/ha/event.hpp"
+#include "spilo/ha/outcome.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::ha {
@@ -135,6 +136,24 @@ std::string_view name_of(const Event& event) noexcept {
       "watchdog-set"};
   static_assert(!names.back().empty(), "an event has no name");
   return names[event.index()];
+}
+
+std::string_view to_text(Outcome outcome) noexcept {
+  switch (outcome) {
+    case Outcome::routine:
+      return "routine";
+    case Outcome::idle:
+      return "idle";
+    case Outcome::lacks_candidate:
+      return "lacks_candidate";
+    case Outcome::declines_lock:
+      return "declines_lock";
+    case Outcome::needs_leader:
+      return "needs_leader";
+    case Outcome::needs_operator:
+      return "needs_operator";
+  }
+  return {};
 }
 
 }  // namespace spilo::ha

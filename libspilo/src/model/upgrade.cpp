@@ -202,16 +202,32 @@ std::string obstacle_of_handover(const ClusterView& view) {
   return "the leader can't change during a major upgrade. Now: " + describe(record, view);
 }
 
+namespace {
+
+bool needs_abort(const Record& record, const ClusterView& view) {
+  return waits_for_operator(record, view) && record.members.size() > 1;
+}
+
+bool needs_resume(const Record& record, const ClusterView& view) {
+  return record.stops_writes() && view.config && view.config->pause;
+}
+
+}  // namespace
+
+bool needs_operator(const Record& record, const ClusterView& view) {
+  return record.runs() && (needs_abort(record, view) || needs_resume(record, view));
+}
+
 std::string describe(const Record& record, const ClusterView& view) {
   if (!record.runs()) return {};
-  if (waits_for_operator(record, view) && record.members.size() > 1)
+  if (needs_abort(record, view))
     return fmt::format(
         "the upgrade to PostgreSQL {0} waits for {1}, whose new primary may have accepted writes. "
         "Start {1}. To go back to PostgreSQL {2} without these writes: `spiloctl upgrade --abort`",
         record.to,
         record.leader.str(),
         record.from);
-  if (record.stops_writes() && view.config && view.config->pause)
+  if (needs_resume(record, view))
     return fmt::format(
         "the upgrade to PostgreSQL {} needs a cluster that is not paused: run `spiloctl resume`",
         record.to);

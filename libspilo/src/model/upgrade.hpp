@@ -119,5 +119,7 @@ std::string obstacle_of_handover(const ClusterView& view);
 // One sentence about the running upgrade. It names a command if only an operator can end the wait.
 // Empty: no upgrade runs.
 std::string describe(const Record& record, const ClusterView& view);
+// Whether describe() asks for such a command.
+bool needs_operator(const Record& record, const ClusterView& view);
 
 }  // namespace spilo::upgrade

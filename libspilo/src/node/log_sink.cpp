@@ -129,12 +129,6 @@ std::string plain_line(const Record& record) {
   }
 }
 
-// True for the messages that an idle node repeats at each heartbeat.
-bool is_heartbeat(std::string_view message) noexcept {
-  return message.starts_with("no action. ") || message.starts_with("PAUSE: no action. ") ||
-         message.starts_with("Lock owner: ");
-}
-
 // The log file; standard error if no directory is configured.
 class File {
  public:
@@ -275,10 +269,6 @@ struct Sink {
   Sink(const config::LogOptions& o, std::string l) : options(o), label(std::move(l)), writer(o) {}
 
   void write(LogLevel level, std::string_view message) {
-    if (options.deduplicate_heartbeat_logs && is_heartbeat(message)) {
-      if (message == last_heartbeat) return;
-      last_heartbeat = message;
-    }
     const auto now = milliseconds_now();
     const auto line =
         label.empty() ? format_log_line(options, level, message, now)
@@ -289,7 +279,6 @@ struct Sink {
   config::LogOptions options;
   std::string label;
   LineWriter writer;
-  std::string last_heartbeat;
 };
 
 }  // namespace

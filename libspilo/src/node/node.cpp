@@ -104,6 +104,7 @@ void Node::Impl::make_supervisor() {
   Guard* const used_guard = guard ? &*guard : static_cast<Guard*>(&no_guard);
   Ports ports{clock, *store, *postgres, *peers, *used_guard, *watchdog, board};
   know_cluster(config.identity);
+  config.identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
   supervisor = std::make_unique<Supervisor>(ports, config.identity, logger);
 }
 
@@ -266,6 +267,7 @@ void Node::Impl::apply(config::Config next) {
   if (api) api->reload(node::access_options(config.restapi));
   if (!supervisor) return;
   config.identity.certificate_problem = certificate_warning();
+  config.identity.logs_heartbeats = !config.log.deduplicate_heartbeat_logs;
   supervisor->post(ha::IdentityChanged{config.identity});
   background->start(reload_postgres());
 }

@@ -56,14 +56,24 @@ std::string obstacle_of_data(const ClusterView& view,
   return {};
 }
 
+// `own`: the section `spilo` of a member's status.
+bool declines_lock(const json::Value& own) {
+  const auto outcome = own.get_string("outcome");
+  // Agents before version 0.3.0 report no outcome.
+  if (outcome.empty())
+    return own.get_string("rule") == "race-excluded" ||
+           own.get_string("summary").starts_with("not taking the lock: ");
+
+  return outcome == ha::to_text(ha::Outcome::declines_lock) ||
+         outcome == ha::to_text(ha::Outcome::needs_leader);
+}
+
 // Without a leader, the member's own rules have already decided.
 std::string obstacle_of_rules(const json::Value& status) {
   const auto* own = status.find("spilo");
   if (own == nullptr) return {};
   if (own->get_bool("needs_operator")) return "waits for an operator";
-  const bool declines = own->get_string("rule") == "race-excluded" ||
-                        own->get_string("summary").starts_with("not taking the lock: ");
-  return declines ? "declines the free lock" : "";
+  return declines_lock(*own) ? "declines the free lock" : "";
 }
 
 }  // namespace

@@ -83,6 +83,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   out.set("version", SPILO_VERSION);
   out.set("rule", status.rule);
   out.set("summary", status.summary);
+  out.set("outcome", std::string(ha::to_text(status.outcome)));
   if (status.needs_operator) out.set("needs_operator", true);
   if (status.config_loaded) out.set("config_loaded", codec::dump_version(*status.config_loaded));
   if (status.hands_over) out.set("hands_over", true);

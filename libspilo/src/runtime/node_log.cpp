@@ -11,9 +11,16 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
   // The rule `observing` only makes a new observation, after which another rule decides. If it were
   // recorded, the log and the list of decisions would have two entries for each decision.
   if (decision.rule == "observing" || decision.interim) return;
+
   const bool concludes = !decision.conclusion.empty() && decision.conclusion != last_conclusion_;
-  const bool changed = decision.rule != last_rule_ || concludes;
-  if (changed) last_conclusion_ = decision.conclusion;
+  const bool escalates = decision.needs_operator && !alerted_;
+  const bool recovers = decision.outcome == ha::Outcome::idle && alerted_;
+  const bool changed = decision.rule != last_rule_ || concludes || escalates || recovers;
+  if (changed) {
+    last_conclusion_ = decision.conclusion;
+    alerted_ = decision.needs_operator;
+  }
+
   // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
   // the log for them.
   const auto tell = [&](LogLevel level) {
@@ -21,17 +28,17 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
     said_at_ = machine.facts().now;
   };
   // Repeat the message "no action" at each heartbeat, although nothing has changed. Otherwise a
-  // reader of the log might think that the agent is dead. The option log.deduplicate_heartbeat_logs
-  // suppresses the repetition.
+  // reader of the log might think that the agent is dead.
   const auto heartbeat = ha::timing(machine.identity(), machine.facts()).loop_wait * 9 / 10;
-  if (decision.summary != last_summary_) {
+  if (decision.summary != last_summary_ || escalates) {
     const auto level = decision.needs_operator ? LogLevel::error : LogLevel::info;
     if (changed || decision.rule != "keep-lock") tell(changed ? level : LogLevel::debug);
     last_summary_ = decision.summary;
-  } else if (decision.summary.starts_with("no action. ") &&
+  } else if (decision.outcome == ha::Outcome::idle && machine.identity().logs_heartbeats &&
              machine.facts().now >= said_at_ + heartbeat) {
     tell(LogLevel::info);
   }
+
   if (!changed) return ports.board.restate(decision.summary);
   last_rule_ = decision.rule;
   ports.board.record(make_record(machine, event, decision, ++sequence_));

@@ -25,6 +25,7 @@ class NodeLog : SupervisorContext {
   std::string last_summary_;
   std::string last_conclusion_;  // the last Decision::conclusion of `last_rule_`
   TimePoint said_at_{};          // time of the last status line in the log
+  bool alerted_ = false;         // the log has shown that conclusion as an error
   std::uint64_t sequence_ = 0;
   NodeName shares_rest_address_;
   NodeName shares_server_address_;

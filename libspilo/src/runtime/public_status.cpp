@@ -74,8 +74,8 @@ std::shared_ptr<const PublicStatus> make_public_status(const ha::Machine& machin
   status->config_loaded = loading ? dcs::Version{} : memory.config_applied;
   status->rule = decision.rule;
   status->summary = decision.summary;
-  status->needs_operator =
-      decision.needs_operator || decision.summary.find("`spiloctl ") != std::string::npos;
+  status->outcome = decision.outcome;
+  status->needs_operator = decision.needs_operator;
   status->stopping = facts.stop_requested;
   const auto& timing = ha::timing(identity, facts);
   const bool primary = facts.node && facts.node->accepts_writes();
@@ -96,6 +96,7 @@ DecisionRecord make_record(const ha::Machine& machine,
   record.node = machine.identity().node;
   record.rule = decision.rule;
   record.sentence = decision.summary;
+  record.outcome = decision.outcome;
   record.event = event;
   auto inputs = json::Value::object();
   inputs.set("store_answers", facts.store_answers);

@@ -93,7 +93,8 @@ struct Identity {
   // True if no agent has managed this data directory before. Then no store has a record of the
   // cluster to which the data belong.
   bool new_to_stores = false;
-  bool can_upgrade = false;  // as Member::can_upgrade
+  bool can_upgrade = false;     // as Member::can_upgrade
+  bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
   bool operator==(const Identity&) const = default;
 };
 

@@ -12,6 +12,7 @@
 #include "spilo/ha/effect.hpp"
 #include "spilo/ha/event.hpp"
 #include "spilo/ha/facts.hpp"
+#include "spilo/ha/outcome.hpp"
 
 namespace spilo::ha {
 
@@ -24,7 +25,7 @@ struct Decision {
   std::string_view rule;
   // What the node does and why: one sentence with the values that the decision is based on.
   std::string summary;
-  // True if the node has a problem that only an operator can solve.
+  // Whether `outcome` is Outcome::needs_operator.
   bool needs_operator = false;
   // Some rules apply for a long time, and come to several conclusions meanwhile. For these rules this
   // is `summary` without its values. It is empty while such a rule only repeats its questions.
@@ -32,6 +33,7 @@ struct Decision {
   // True while the node waits briefly for a member to repeat its last answer. The log omits such a
   // decision.
   bool interim = false;
+  Outcome outcome = Outcome::routine;
   bool operator==(const Decision&) const = default;
 };
 

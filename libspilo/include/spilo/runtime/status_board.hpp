@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "spilo/ha/facts.hpp"
+#include "spilo/ha/outcome.hpp"
 
 namespace spilo {
 
@@ -29,6 +30,7 @@ struct DecisionRecord {
   // The facts that the decision is based on: role, remaining time of the lease, leader, timeline,
   // WAL positions.
   json::Value inputs;
+  ha::Outcome outcome = ha::Outcome::routine;  // of `sentence`
 };
 
 struct PublicStatus {
@@ -76,12 +78,13 @@ struct PublicStatus {
   std::string sync_problem;
   std::string disk_problem;
   Ballot ballot{};
-  // `summary` describes a problem that only an operator can solve, or names a command for one.
+  // Whether `outcome` is ha::Outcome::needs_operator.
   bool needs_operator = false;
   // The part of the lease in which no other node takes itself for the leader, even if a lock is
   // revoked. Zero without the lock.
   TimePoint exclusive_from{};
   TimePoint exclusive_until{};
+  ha::Outcome outcome = ha::Outcome::routine;  // what `summary` means
 };
 
 // Use it from one strand only.

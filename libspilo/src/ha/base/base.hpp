@@ -76,6 +76,8 @@ bool failsafe_is_kept(const Situation& s);
 // that the leader's server is still stopped: a person or a service may have started it without its
 // agent.
 bool has_just_released(const Situation& s);
+// Whether the lock has been free for longer than an election usually takes.
+bool election_is_overdue(const Situation& s);
 bool has_data(const Member& member);
 // Another member that has reported data, or null.
 const Member* member_with_data(const Situation& s);

@@ -34,6 +34,7 @@ bool Inquiry::heeds(const Finding& finding) {
   }
   wake_at(finding.wake);
   if (!finding.blocks) return false;
+  outcome = finding.outcome;
   summary = finding.summary;
   conclusion = finding.conclusion;
   interim = finding.interim;

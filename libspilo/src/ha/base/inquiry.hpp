@@ -17,6 +17,7 @@ struct Finding {
   bool blocks = false;          // this node must wait, and `summary` tells why
   std::vector<Effect> effects;  // only questions; a finding that does not block can have them, too
   TimePoint wake = TimePoint::max();  // when to decide again
+  Outcome outcome = Outcome::routine;
   std::string summary;
   std::string_view conclusion;  // Decision::conclusion
   bool interim = false;         // Decision::interim
@@ -28,7 +29,7 @@ struct Verdict : Finding {
   std::optional<Proof> proof;
 };
 
-// A finding while it is being made. A function that takes an Inquiry& and calls say() or ask()
+// A finding while it is being made. A function that takes an Inquiry& and gives it a summary
 // returns true: this node waits.
 class Inquiry : public Situation, public Finding {
  public:
@@ -58,12 +59,30 @@ class Inquiry : public Situation, public Finding {
   void ask_agent(ProbePeer question);
   void ask_server(AskLastPrimary question);
 
+  // Sets the summary, and what it means.
   template <class... Args>
-  bool say(fmt::format_string<Args...> text, Args&&... args) {
+  bool say_as(Outcome meaning, fmt::format_string<Args...> text, Args&&... args) {
+    outcome = meaning;
     const fmt::string_view pattern = text;
     conclusion = {pattern.data(), pattern.size()};
     summary = fmt::format(text, std::forward<Args>(args)...);
     return true;
+  }
+  template <class... Args>
+  bool say(fmt::format_string<Args...> text, Args&&... args) {
+    return say_as(Outcome::routine, text, std::forward<Args>(args)...);
+  }
+  template <class... Args>
+  bool decline(fmt::format_string<Args...> text, Args&&... args) {
+    return say_as(Outcome::declines_lock, text, std::forward<Args>(args)...);
+  }
+  template <class... Args>
+  bool advise(fmt::format_string<Args...> text, Args&&... args) {
+    return say_as(Outcome::needs_leader, text, std::forward<Args>(args)...);
+  }
+  template <class... Args>
+  bool alert(fmt::format_string<Args...> text, Args&&... args) {
+    return say_as(Outcome::needs_operator, text, std::forward<Args>(args)...);
   }
   // Like say(), for a question that a rule repeats in each round of an election.
   template <class... Args>

@@ -121,6 +121,10 @@ bool has_just_released(const Situation& s) {
          s.now < s.mem.unlocked_since + times::candidate(s.t.loop_wait);
 }
 
+bool election_is_overdue(const Situation& s) {
+  return s.unlocked && s.now >= s.mem.unlocked_since + times::lasting_problem(s.t.loop_wait);
+}
+
 bool has_data(const Member& member) {
   return !member.role.empty() && member.role != "uninitialized";
 }

@@ -122,7 +122,7 @@ bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless) {
   if (knows_all || behind_us + makes(s.id, Mistake::one_vote_too_few) >= needed) return false;
   if (const auto* peer = await_fences(s, probes))
     return s.ask("no node leads; waiting until {} has stopped receiving WAL", peer->node.str());
-  return s.say(
+  return s.advise(
       "not taking the lock: this node may lack commits, because too few other synchronous standbys "
       "of {} vote for it: {} of {}.{} If the others are gone for good, let this node lead: "
       "`spiloctl failover --candidate {}`",

@@ -40,7 +40,7 @@ std::string advice_for_tagged_voter(const Situation& s) {
 
 bool has_doubtful_data(Inquiry& s) {
   if (on_other_branch(s) && !confirmed_every_commit(s))
-    return s.say(
+    return s.advise(
         "not taking the lock: timeline {} of this server began at {}, but the cluster's began at "
         "{}. A person may have promoted this server, or this server has followed the other site. "
         "Stop this agent until another member leads. To continue with the data of this node "
@@ -50,14 +50,14 @@ bool has_doubtful_data(Inquiry& s) {
         spilo::to_text(s.cluster->history->back().switch_lsn),
         s.id.node.str());
   if (joined_since(s))
-    return s.say(
+    return s.advise(
         "not taking the lock: the last leader did not list this node as a member, so it may lack "
         "commits that the members have. If none of them comes back, let this node lead: `spiloctl "
         "failover --candidate {}`",
         s.id.node.str());
   const auto old = s.mem.older_data.empty() ? older_than_led(s) : s.mem.older_data;
   if (!old.empty())
-    return s.say(
+    return s.advise(
         "not taking the lock: {}. If no member with newer data comes back, `spiloctl failover "
         "--candidate {}` continues with the data of this node",
         old,
@@ -67,7 +67,7 @@ bool has_doubtful_data(Inquiry& s) {
         "not taking the lock yet: this node's data may come from a backup, and PostgreSQL still "
         "replays its WAL");
   if (!has_outside_timeline(s)) return false;
-  return s.say(
+  return s.advise(
       "not taking the lock: this server has followed the other site since the promotion of this "
       "site, and lacks this site's later commits. If no other member comes back: `spiloctl "
       "failover --candidate {}`",
@@ -95,7 +95,7 @@ bool may_lack_commits_of_site(Inquiry& s, Lsn leader_end) {
   const auto& term = s.cluster->term;
   if (!term.own_history) return false;
   if (leader_end > s.node->last_lsn())
-    return s.say(
+    return s.advise(
         "not taking the lock: this node lacks {} bytes of WAL that perhaps only other members "
         "have. If none of them comes back, let this node lead: `spiloctl failover --candidate {}`",
         to_int(leader_end) - to_int(s.node->last_lsn()),
@@ -105,7 +105,7 @@ bool may_lack_commits_of_site(Inquiry& s, Lsn leader_end) {
   const bool compares = s.standby != nullptr && !s.standby->host.empty();
   if (!compares || s.node->timeline <= term.timeline || has_left_timeline_after(s, leader_end))
     return false;
-  return s.say(
+  return s.advise(
       "not taking the lock: this node is on the timeline of the other site, which may lack "
       "commits of other members. If none of them comes back, let this node lead: `spiloctl "
       "failover --candidate {}`",
@@ -123,7 +123,7 @@ bool exceeds_maximum_lag(Inquiry& s, Lsn leader_end) {
   // this node has every acknowledged commit.
   const bool votes_decide = s.synchronous && s.cluster->sync.quorum > 0;
   if (!too_far || votes_decide || confirmed_every_commit(s)) return false;
-  return s.say(
+  return s.advise(
       "not taking the lock: {} bytes behind the last leader, maximum_lag_on_failover is {}. If no "
       "member with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
       last - end,
@@ -138,8 +138,8 @@ bool may_lack_commits(Inquiry& s) {
   const auto& sync = s.cluster->sync;
   const bool had_all = sync.names(s.id.node) || sync.leader == s.id.node;
   if (had_all && s.node->replays_own_log && !s.node->replay_paused)
-    return s.say("not taking the lock: this server still replays its own WAL");
-  return s.say(
+    return s.decline("not taking the lock: this server still replays its own WAL");
+  return s.advise(
       "not taking the lock: this node may lack acknowledged commits, because {}.{} If no complete "
       "member comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "
       "failover --candidate {}`",
@@ -168,7 +168,7 @@ bool may_lead_with_backup(Inquiry& s) {
              (peer->no_data || (peer->answered && told_its_data(*peer)));
     });
     if (!heard)
-      return s.say(
+      return s.advise(
           "not taking the lock: the data of this node may be from a backup, and {} may have newer "
           "data, but has not reported its WAL position. If that member is gone for good, let this "
           "node lead: `spiloctl failover --candidate {}`",
@@ -192,7 +192,7 @@ bool misses_members(Inquiry& s) {
   const auto missing = members_to_hear(s, since);
   if (missing.empty()) return false;
   s.wake_at(round_began(s) + round_of(s));
-  return s.say(
+  return s.advise(
       "not taking the lock: {}. {} has not reported its WAL position, and may lead or have newer "
       "data. Check that each member runs, is reachable, and has the same `scope`, `namespace` and "
       "store. If a member is gone for good, let this node lead: `spiloctl failover --candidate {}`",
@@ -205,19 +205,19 @@ bool misses_members(Inquiry& s) {
 bool lags_behind(Inquiry& s) {
   if (!s.unlocked) return false;
   if (is_given_up(s, s.id.node, s.node->timeline, s.node->last_lsn()))
-    return s.say(
+    return s.advise(
         "not taking the lock: this cluster has given up the WAL of this node, and has followed the "
         "external server since. If no other member comes back, let this node lead: `spiloctl "
         "failover --candidate {}`",
         s.id.node.str());
   if (is_outdated_backup(s) || branched_early(s))
-    return s.say(
+    return s.advise(
         "not taking the lock: the data of this node are from a backup, and lack WAL of the last "
         "leader. If no member with newer data comes back, let this node lead: `spiloctl failover "
         "--candidate {}`",
         s.id.node.str());
   if (timeline_too_old(s))
-    return s.say(
+    return s.advise(
         "not taking the lock: our timeline {} is older than the cluster's {}. If no member with "
         "newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
         to_int(s.node->timeline),

@@ -15,7 +15,7 @@ bool adopt_paused(Plan& plan) {
   const auto probes = probe(plan, other_members(plan), since);
   for (const auto* peer : probes.answers)
     if (runs_as_primary(*peer))
-      return plan.say(
+      return plan.alert(
           "paused when last seen: PostgreSQL continues as a primary without the lock, because {} "
           "runs as a primary, too. Stop one of the two",
           peer->node.str());
@@ -24,7 +24,7 @@ bool adopt_paused(Plan& plan) {
     return plan.say("taking the lock for the primary that runs here, paused when last seen");
   }
   const auto missing = data::members_to_hear(plan, since);
-  return plan.say(
+  return plan.advise(
       "paused when last seen: PostgreSQL continues as a primary without the lock, until all other "
       "members have reported to this store that they have no newer data{}. If one of them is gone "
       "for good: `spiloctl failover --candidate {}`",
@@ -72,7 +72,7 @@ bool leaves_lock_to_paused(Plan& plan) {
   const bool unrivalled = (beside == TimePoint{} || beside < plan.mem.unlocked_since) &&
                           std::ranges::none_of(probes.answers, has_other_commits);
   if (unrivalled && data::continues_last_leader(plan)) return false;
-  return plan.say(
+  return plan.advise(
       "not taking the lock: this primary may lack commits of {}, the last leader, or of another "
       "primary. To keep them instead of this server's own commits, stop this PostgreSQL. To give "
       "them up, run `spiloctl failover --candidate {}`",
@@ -101,7 +101,7 @@ bool adopt_without_grant(Plan& plan) {
   if (!plan.waits_until(plan.f.guard_deadline - times::orderly_stop(plan.t.ttl))) return false;
   // A member whose server was still starting has not told its position.
   ask_again(plan, NodeName(), times::observe_changes);
-  return plan.say(
+  return plan.advise(
       "not taking the lock: the store does not know this cluster, and a member has not "
       "reported, or has newer data. Check `scope`, `namespace` and the store's address");
 }
@@ -140,7 +140,7 @@ bool adopt_primary(Plan& plan) {
     // While the cluster is paused, a primary on an old timeline keeps running. But it must not take
     // the lock, because the cluster has continued on a newer timeline.
     if (data::on_old_timeline(plan))
-      return plan.say(
+      return plan.alert(
           "paused: PostgreSQL continues as a primary without the lock, because its timeline {} is "
           "older than the cluster's {}. If another server runs as a primary, too, stop one of the "
           "two",

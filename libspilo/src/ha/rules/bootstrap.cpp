@@ -20,7 +20,7 @@ bool data_dir_unusable(Plan& plan) {
   if (plan.node->data_dir != NodeView::DataDir::unusable) return false;
   if (plan.lock_mine && plan.node->down() && !server::may_miss_server(plan))
     release(plan, Release::plain);
-  return plan.say("the data directory can't be used and is left alone: {}", plan.node->problem);
+  return plan.alert("the data directory can't be used and is left alone: {}", plan.node->problem);
 }
 
 bool release_without_data(Plan& plan) {
@@ -47,7 +47,9 @@ bool clone(Plan& plan) {
   if (leader->role != "primary" && leader->role != "standby_leader" &&
       !server::answers_as_primary(plan, *leader))
     return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
-  if (plan.backing_off()) return plan.say("waiting before copying again{}", last_failure(plan));
+  if (plan.backing_off())
+    return plan.say_as(
+        server::outcome_of_attempts(plan), "waiting before copying again{}", last_failure(plan));
   const auto [source, asked] = server::copy_source(plan);
   if (!asked.empty())
     return plan.say("asking {} whether it has everything, before copying it", asked.str());
@@ -115,7 +117,8 @@ bool bootstrap_standby(Plan& plan) {
   const bool repeats = unfinished && plan.unlocked && store::store_is_blank(plan) && !plan.paused;
   if (!repeats && !(empty(plan) && plan.mem.bootstrapped_here)) return false;
   if (repeats && plan.backing_off())
-    return plan.say("waiting before copying again{}", last_failure(plan));
+    return plan.say_as(
+        server::outcome_of_attempts(plan), "waiting before copying again{}", last_failure(plan));
   configure_as_planned(plan);
   const auto source = site::remote_of(*plan.standby);
   plan.start(Task{.kind = TaskKind::clone,
@@ -160,12 +163,14 @@ bool claim_cluster(Plan& plan) {
   if (plan.id.tags.nofailover)
     return plan.say("waiting for leader to bootstrap: this node is tagged nofailover");
   if (plan.backing_off())
-    return plan.say("waiting before creating the cluster again{}", last_failure(plan));
+    return plan.say_as(server::outcome_of_attempts(plan),
+                       "waiting before creating the cluster again{}",
+                       last_failure(plan));
   if (plan.f.session.empty()) return plan.say("waiting for a session with the store");
   // A store that was emptied looks like a new one. So a node that has seen another member with data
   // does not create a second cluster.
   if (const auto* member = member_with_data(plan))
-    return plan.say(
+    return plan.advise(
         "not creating a cluster: the store does not know one, but {0} has data of one (role "
         "{1}). A running primary writes the keys again by itself. If there is none, choose a "
         "leader: `spiloctl failover --candidate NAME`. If {0} is gone for good and you want a "
@@ -179,13 +184,13 @@ bool claim_cluster(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool configured = cluster.config_version != dcs::Version{};
   if (cluster.status.optime != Lsn{} || (configured && cluster.term.has_grant()))
-    return plan.say(
+    return plan.advise(
         "not creating a cluster: the key `initialize` is missing, but the store has other keys of "
         "an earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
         new_cluster_advice(plan));
   // The last configuration stays in force if the store loses it, and would replace `bootstrap.dcs`.
   if (!configured && cluster.config && cluster.config->document.is_object())
-    return plan.say(
+    return plan.advise(
         "not creating a cluster: the store was emptied, but this agent still has the configuration "
         "of the earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
         new_cluster_advice(plan));
@@ -212,7 +217,9 @@ bool copy_without_leader(Plan& plan) {
   // could follow that of a cancelled creation, and would then win the election against members that
   // have more commits.
   if (store::store_is_blank(plan) && member_with_data(plan) != nullptr) return false;
-  if (plan.backing_off()) return plan.say("waiting before copying again{}", last_failure(plan));
+  if (plan.backing_off())
+    return plan.say_as(
+        server::outcome_of_attempts(plan), "waiting before copying again{}", last_failure(plan));
   plan.start(Task{.kind = TaskKind::clone, .reason = "the data directory is empty"});
   return plan.say("trying to bootstrap (without leader)");
 }
@@ -222,17 +229,22 @@ bool wait_for_leader(Plan& plan) {
   const auto& cluster = *plan.cluster;
   const bool exists = cluster.initialize && !cluster.initialize->empty();
   std::string detail = exists ? ": the cluster exists, but no node leads it now" : "";
-  if (exists && std::ranges::none_of(cluster.members, [&](const Member& member) {
-        return member.name != plan.id.node && has_data(member);
-      })) {
+  const bool lacks_data = std::ranges::none_of(cluster.members, [&](const Member& member) {
+    return member.name != plan.id.node && has_data(member);
+  });
+  // The members with data may only start later than this node.
+  const bool stuck = exists && lacks_data && election_is_overdue(plan);
+  if (stuck) {
     if (const auto& last = cluster.term.holder; !last.empty() && last != plan.id.node)
       detail += fmt::format(". Check whether {}, the last leader, runs and reaches the store",
                             last.str());
     detail += ". If no node has the cluster's data, " + new_cluster_advice(plan);
   }
-  return plan.say("waiting for {} to bootstrap{}",
-                  plan.standby != nullptr ? "standby_leader" : "leader",
-                  detail);
+
+  return plan.say_as(stuck ? Outcome::needs_operator : Outcome::routine,
+                     "waiting for {} to bootstrap{}",
+                     plan.standby != nullptr ? "standby_leader" : "leader",
+                     detail);
 }
 
 bool claim_for_data(Plan& plan) {
@@ -255,8 +267,7 @@ bool claim_for_data(Plan& plan) {
 constexpr std::array bootstrap_table = {
     RuleEntry{"data-dir-unusable",
               "A data directory that can't be used is never touched.",
-              data_dir_unusable,
-              Outcome::needs_operator},
+              data_dir_unusable},
     RuleEntry{
         "release-without-data", "A node without data releases the lock.", release_without_data},
     RuleEntry{"empty-while-paused", "Nothing is created while paused.", empty_while_paused},
@@ -270,7 +281,7 @@ constexpr std::array bootstrap_table = {
               bootstrap_standby},
     RuleEntry{"bootstrap", "The winner of the race creates the cluster.", bootstrap},
     RuleEntry{
-        "claim-cluster", "Empty nodes race to create the cluster.", claim_cluster, Outcome::varies},
+        "claim-cluster", "Empty nodes race to create the cluster.", claim_cluster, Logged::each},
     RuleEntry{"copy-without-leader",
               "An empty node does not wait for a leader if its configured copy method needs none.",
               copy_without_leader},
@@ -280,7 +291,7 @@ constexpr std::array bootstrap_table = {
               "If the store does not know the cluster, a node with a primary's data claims it for "
               "these data.",
               claim_for_data,
-              Outcome::varies},
+              Logged::each},
 };
 
 }  // namespace

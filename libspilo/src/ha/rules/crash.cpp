@@ -132,7 +132,7 @@ bool wait_for_candidate(Plan& plan) {
 bool waits_with_backup(Plan& plan) {
   if (!plan.unlocked || !plan.node->from_backup || plan.named_in_failover()) return false;
   if (!store::store_is_blank(plan) || member_with_data(plan) != nullptr)
-    return plan.say(
+    return plan.advise(
         "waiting for a leader to follow: the data here are from a backup, and other members may "
         "have newer data. To continue with this backup: `spiloctl failover --candidate {}`",
         plan.id.node.str());
@@ -157,7 +157,7 @@ bool waits_with_own_wal(Plan& plan) {
   const bool outdated = data::on_old_timeline(plan) && !plan.synchronous;
   if (!plan.unlocked || plan.standby != nullptr || plan.named_in_failover()) return false;
   if (!has_own_wal(plan) || outdated) return false;
-  return plan.say(
+  return plan.advise(
       "waiting for a leader to follow: this replica has run without standby.signal, so its WAL "
       "position does not show which commits it has. If no other member has the data: `spiloctl "
       "failover --candidate {}`",
@@ -174,9 +174,10 @@ bool waits_after_failed_start(Plan& plan) {
                          plan.id.scope.str(),
                          plan.id.node.str());
   const auto& last = plan.f.last_task;
-  return plan.say("waiting before the next attempt: {}{}",
-                  last && last->failure ? last->failure->text() : "the last one failed",
-                  advice);
+  return plan.say_as(server::outcome_of_attempts(plan),
+                     "waiting before the next attempt: {}{}",
+                     last && last->failure ? last->failure->text() : "the last one failed",
+                     advice);
 }
 
 bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {
@@ -362,7 +363,7 @@ constexpr std::array crash_table = {
     RuleEntry{"handover-release",
               "In a handover the lock is released once the candidate has every commit.",
               handover_release,
-              Outcome::varies},
+              Logged::each},
     RuleEntry{
         "fail-over-after-crash",
         "If a primary is down for too long and another member can lead, the lock is released.",

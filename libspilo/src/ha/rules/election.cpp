@@ -99,7 +99,7 @@ bool may_have_written_since(Plan& plan, const PeerStatus& peer) {
   const bool untold = (peer.starting || peer.has_more) && !has_just_released(plan) && patient;
   if (!has_written && !untold) return false;
   ask_again(plan, peer.node, times::observe_changes);
-  return plan.say(
+  return plan.advise(
       "not taking the lock: {}, the last leader, {}. To go on without that member's last commits: "
       "`spiloctl failover --candidate {}`",
       peer.node.str(),
@@ -113,7 +113,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   for (const auto* peer : of_keyless.answers)
     if (runs_as_primary(*peer)) {
       plan.memory.compared_since = plan.now;
-      return plan.say(
+      return plan.advise(
           "not taking the lock: {} runs as a primary, but has no key in this store. Check that all "
           "agents use the same store, or stop that server",
           peer->node.str());
@@ -123,7 +123,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
   if (!had_pause(plan) || plan.id.plant.no_hand_check) return false;
   for (const auto& member : plan.cluster->members)
     if (member.name != plan.id.node && member.own_history == Member::by_hand)
-      return plan.say(
+      return plan.advise(
           "not taking the lock: a person has promoted {0}, so {0} may have later commits. To keep "
           "them: `spiloctl failover --candidate {0}`. To give them up, name another member",
           member.name.str());
@@ -134,7 +134,7 @@ bool waits_for_unelected(Plan& plan, const Probes& of_keyless) {
 bool waits_for_writer(Plan& plan, const PeerStatus& peer) {
   if (runs_as_primary(peer)) {
     plan.memory.compared_since = plan.now;
-    return plan.say("not taking the lock: Primary ({}) is still alive", peer.node.str());
+    return plan.decline("not taking the lock: Primary ({}) is still alive", peer.node.str());
   }
   return may_have_written_since(plan, peer);
 }
@@ -162,7 +162,7 @@ bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
   const bool all_data_count = store::must_hear_all(plan) && plan.standby == nullptr;
   if (!has_more_of_our_log(plan, peer) && (!data::has_newer_log(plan, peer) || !all_data_count))
     return false;
-  return plan.say(
+  return plan.advise(
       "not taking the lock: {} has newer data than this node, but must not lead. Remove its tag "
       "nofailover, or repair its watchdog. To choose another leader: `spiloctl failover "
       "--candidate NAME`",

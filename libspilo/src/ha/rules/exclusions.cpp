@@ -9,19 +9,19 @@ bool pause_forbids_election(Plan& plan) {
     // The store can have a request that no longer applies: see request_in_force().
     const auto& stored = plan.cluster->failover;
     if (stored.candidate == plan.id.node && !stored.led_by.empty())
-      return plan.say(
+      return plan.advise(
           "paused: the failover request applies only if {0} leads again, because it was made while "
           "{0} held the lock. If the PostgreSQL of {0} certainly does not run, repeat the request: "
           "`spiloctl failover --candidate {1}`",
           stored.led_by.str(),
           plan.id.node.str());
-    return plan.say(
+    return plan.advise(
         "paused: no node takes the lock automatically. If the last leader's PostgreSQL certainly "
         "does not run, choose a leader: `spiloctl failover --candidate NAME`");
   }
   if (!store::store_is_blank(plan) || plan.cluster->config || !store::paused_when_last_seen(plan))
     return false;
-  return plan.say(
+  return plan.advise(
       "the store has lost everything, and the cluster was paused when last seen, so no node "
       "takes the lock automatically. To choose a leader: `spiloctl failover --candidate NAME`");
 }
@@ -50,7 +50,7 @@ bool store_lacks_cluster(Plan& plan) {
   // If this node remembers the cluster, misses_members() asks every other member of it.
   if (known || (!initialize && store::store_is_blank(plan) && remembers_a_leader(plan)))
     return false;
-  return plan.say(
+  return plan.advise(
       "waiting: the store does not know this cluster (initialize is {}), and this server is a "
       "replica. A running primary writes the keys again by itself. If there is none, choose a "
       "leader: `spiloctl failover --candidate NAME`",
@@ -65,7 +65,7 @@ bool primary_may_lack_agent(Plan& plan) {
     return false;
   for (const auto& [name, peer] : plan.f.peers)
     if (peer.timeline != TimelineId{} && peer.timeline < plan.node->timeline)
-      return plan.say(
+      return plan.advise(
           "not taking the lock: the primary of timeline {} may run without an agent, and {} is on "
           "an older timeline. Start the agent of that primary. If that primary no longer exists, "
           "choose a leader: `spiloctl failover --candidate NAME`",
@@ -80,9 +80,9 @@ bool race_excluded(Plan& plan) {
   if (!plan.unlocked) return false;
   if (pause_forbids_election(plan)) return true;
   if (plan.id.tags.nofailover)
-    return plan.say("following a different leader because I am not allowed to promote");
+    return plan.decline("following a different leader because I am not allowed to promote");
   if (stands_back(plan))
-    return plan.say(
+    return plan.decline(
         "standing back after our promotion failed{}",
         plan.node->disk_low
             ? ". The disk is nearly full, and a promotion needs space for new WAL. Free some space"
@@ -91,7 +91,7 @@ bool race_excluded(Plan& plan) {
   const auto& own = plan.mem.own_history;
   // The rule race-behind excludes a recovered backup, and names that cause.
   if (own && !own->outside && !data::is_outdated_backup(plan))
-    return plan.say(
+    return plan.advise(
         "not taking the lock: {}. To continue with the data of this node: `spiloctl failover "
         "--candidate {}`",
         own->what,

@@ -105,7 +105,7 @@ bool system_id_mismatch(Plan& plan) {
     for (const auto& request : plan.f.requests)
       if (!plan.answered.contains(request.id))
         plan.reply(request.id, 503, "this node has the data of another cluster");
-    return plan.say(
+    return plan.alert(
         "system ID mismatch, but paused: {} != {}", theirs.str(), plan.node->system_id.str());
   }
   auto why = fmt::format(
@@ -118,7 +118,7 @@ bool system_id_mismatch(Plan& plan) {
       theirs.str(),
       plan.node->system_id.str());
   plan.emit(Exit{.status = 1, .why = why});
-  return plan.say("{}", why);
+  return plan.alert("{}", why);
 }
 
 bool rebind_lock(Plan& plan) {
@@ -257,7 +257,7 @@ bool name_taken(Plan& plan) {
   // A restored store can have our member key with an old address. The primary still needs its lock.
   if (!plan.namesake || lease::outlives_grant(plan)) return false;
   const auto* other = plan.cluster->member(plan.id.node);
-  return plan.say(
+  return plan.alert(
       "another node uses the name {}{}: this node does nothing until you rename one of the two",
       plan.id.node.str(),
       other != nullptr && other->api_url != plan.id.api_url ? " (" + other->api_url + ")" : "");
@@ -291,7 +291,7 @@ bool reclaim_lock(Plan& plan) {
   if (plan.now >= plan.deadline.value_or(TimePoint{}) && !plan.paused) return false;
   if (!nobody_led_since(plan)) {
     if (plan.paused)
-      return plan.say(
+      return plan.alert(
           "paused: PostgreSQL continues as a primary, although the lock was granted to {} after "
           "us. If that server runs as a primary, too, stop one of the two",
           plan.cluster->term.holder.str());
@@ -352,8 +352,7 @@ constexpr std::array lock_table = {
               waiting_for_store},
     RuleEntry{"name-taken",
               "If another node uses the same name, this node neither leads nor follows.",
-              name_taken,
-              Outcome::needs_operator},
+              name_taken},
     RuleEntry{
         "upgrade",
         "For a major upgrade the primary stops, and each agent leaves its data to the upgrade.",
@@ -386,8 +385,7 @@ constexpr std::array lock_table = {
         "lock-imported",
         "A lock that was imported without its session never expires. If its holder is gone, an "
         "operator must delete it.",
-        lock_imported,
-        Outcome::needs_operator},
+        lock_imported},
     RuleEntry{"leader-of-before",
               "A restored store may name an old leader. Replicas follow it only after a new grant "
               "of the lock.",
@@ -396,11 +394,11 @@ constexpr std::array lock_table = {
               "If the leader key vanishes, the running primary takes it again, unless another node "
               "has led since.",
               reclaim_lock,
-              Outcome::varies},
+              Logged::each},
     RuleEntry{"adopt-primary",
               "A primary found without a lock is adopted if it is the only history, else stopped.",
               adopt_primary,
-              Outcome::varies},
+              Logged::each},
 };
 
 }  // namespace

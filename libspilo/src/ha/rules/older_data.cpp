@@ -95,7 +95,7 @@ bool older_data(Plan& plan) {
     const auto& named = plan.request.candidate;
     if (node.replays_own_log && named == plan.id.node) return false;
     if (node.replays_own_log && named.empty())
-      return plan.say(
+      return plan.alert(
           "not promoting yet: this server still replays its own WAL, and {0} may have more. "
           "If the replay is held up: `spiloctl failover --candidate {0}`",
           member->name.str());

@@ -19,7 +19,7 @@ bool unguarded(Plan& plan) {
   const auto candidates = data::find_candidate(plan, {}, plan.node->flushed, since);
   if (candidates.best == nullptr && retries_demotion(plan)) return false;
   if (candidates.best == nullptr)
-    return plan.say(
+    return plan.alert(
         "leading without a guard, so nothing ends PostgreSQL in time if this agent hangs ({}); {}",
         plan.f.guard_problem,
         candidates.waiting_for.empty()
@@ -27,7 +27,7 @@ bool unguarded(Plan& plan) {
             : fmt::format("asking {} whether it can lead", candidates.waiting_for.str()));
   if (waits_for_store(plan, candidates.best->node)) return true;
   hand_over(plan, {});
-  return plan.say(
+  return plan.alert(
       "demoting myself, no guard can be started here ({}); {} or another member can lead",
       plan.f.guard_problem,
       candidates.best->node.str());
@@ -97,13 +97,13 @@ bool disk_full(Plan& plan) {
       plan.memory.disk_full_left_at = plan.now;
       hand_over(plan, member.name);
       plan.memory.handover->disk_full = true;
-      return plan.say("demoting myself, the disk is full; {} has room and can lead",
-                      member.name.str());
+      return plan.alert("demoting myself, the disk is full; {} has room and can lead",
+                        member.name.str());
     }
     if (!candidates.waiting_for.empty()) asked = candidates.waiting_for;
   }
   if (!asked.empty() || retries_demotion(plan)) return false;
-  return plan.say(
+  return plan.alert(
       "the disk is full, so writes fail, and no other member with free disk space can lead. Free "
       "some space here");
 }
@@ -112,9 +112,9 @@ bool disk_full(Plan& plan) {
 bool disk_hangs(Plan& plan) {
   if (!plan.lock_held || !plan.disk_hangs() || demotion_comes_first(plan)) return false;
   if (plan.paused)
-    return plan.say("{}. No other member takes over, because the cluster is paused",
-                    plan.disk_problem());
-  return plan.say(
+    return plan.alert("{}. No other member takes over, because the cluster is paused",
+                      plan.disk_problem());
+  return plan.alert(
       "{}. After primary_start_timeout ({:.0f}s) another member takes over if it can. "
       "`spiloctl failover --candidate NAME` hurries this",
       plan.disk_problem(),
@@ -125,8 +125,8 @@ bool unconfirmed(Plan& plan) {
   if (!plan.mem.unconfirmed || !plan.lock_mine || !plan.node->accepts_writes()) return false;
   // Without the store, a leader can neither replace a standby nor hand over.
   if (!plan.lock_held)
-    return plan.say("{}. This leader can't choose another standby without the store",
-                    plan.mem.sync_problem);
+    return plan.alert("{}. This leader can't choose another standby without the store",
+                      plan.mem.sync_problem);
   if (demotion_comes_first(plan)) return false;
   // Each attempt to hand over interrupts the service. If no other node takes the lock, this node
   // leads again, and waits ten minutes before the next attempt.
@@ -134,7 +134,8 @@ bool unconfirmed(Plan& plan) {
   const auto last = plan.mem.unconfirmed_left_at;
   const bool may_leave = last == TimePoint{} || plan.now >= last + pause_between;
   const auto* candidate = plan.paused || !may_leave ? nullptr : data::leads_without_us(plan);
-  if (candidate == nullptr) return !retries_demotion(plan) && plan.say("{}", plan.mem.sync_problem);
+  if (candidate == nullptr)
+    return !retries_demotion(plan) && plan.alert("{}", plan.mem.sync_problem);
   if (waits_for_store(plan, candidate->name)) return true;
   plan.memory.unconfirmed_left_at = plan.now;
   plan.memory.handover =
@@ -142,9 +143,9 @@ bool unconfirmed(Plan& plan) {
   plan.start(
       Task{.kind = TaskKind::stop,
            .reason = "no standby confirms commits here, but the other members reach each other"});
-  return plan.say("demoting myself: {}, and {} reaches other members, but not this node",
-                  plan.mem.sync_problem,
-                  candidate->name.str());
+  return plan.alert("demoting myself: {}, and {} reaches other members, but not this node",
+                    plan.mem.sync_problem,
+                    candidate->name.str());
 }
 
 bool keep_lock(Plan& plan) {
@@ -156,7 +157,8 @@ bool keep_lock(Plan& plan) {
   if ((!plan.config.synchronous_mode || plan.mem.sync_names_failed || commits_wait) &&
       !plan.mem.sync_problem.empty())
     return plan.say("{}", plan.mem.sync_problem);
-  return plan.say("no action. I am ({}), the leader with the lock", plan.id.node.str());
+  return plan.say_as(
+      Outcome::idle, "no action. I am ({}), the leader with the lock", plan.id.node.str());
 }
 
 // The leader key names this node, but the lock might not be valid any more, for example because the
@@ -180,7 +182,7 @@ bool keep_without_store(Plan& plan) {
 // Keeps the lock, because another member may not know the other site's restore_command.
 bool promotion_paused(Plan& plan) {
   if (!plan.promotes_after_pause() || !plan.is_replica()) return false;
-  return plan.say("paused: this standby leader is promoted after `spiloctl resume`");
+  return plan.alert("paused: this standby leader is promoted after `spiloctl resume`");
 }
 
 bool give_back(Plan& plan) {
@@ -289,28 +291,23 @@ constexpr std::array primary_table = {
               "A requested switchover begins once a suitable candidate has answered. Without one "
               "it is refused.",
               switchover,
-              Outcome::varies},
+              Logged::each},
     RuleEntry{"unguarded",
               "A primary without a working guard hands over if another member can lead.",
-              unguarded,
-              Outcome::needs_operator},
+              unguarded},
     RuleEntry{"note-timeline",
               "The leader records the cluster's timeline in the store if the key history does not "
               "show it, and its own address if that has changed.",
               note_timeline},
     RuleEntry{"disk-full",
               "A primary whose disk is full hands over to a member that has room.",
-              disk_full,
-              Outcome::needs_operator},
-    RuleEntry{"disk-hangs",
-              "A primary whose disk does not finish a write is reported.",
-              disk_hangs,
-              Outcome::needs_operator},
+              disk_full},
+    RuleEntry{
+        "disk-hangs", "A primary whose disk does not finish a write is reported.", disk_hangs},
     RuleEntry{"unconfirmed",
               "A leader whose commits wait for standbys that are silent hands over to one that "
               "reaches the others.",
-              unconfirmed,
-              Outcome::needs_operator},
+              unconfirmed},
     RuleEntry{"demotion-refused",
               "A primary goes on if the external server lacks its commits, or does not lead.",
               demotion_refused},
@@ -318,8 +315,8 @@ constexpr std::array primary_table = {
               "If the cluster is configured to follow an external server, its primary stops once "
               "that server can be followed.",
               demote_cluster,
-              Outcome::varies},
-    RuleEntry{"keep-lock", "The leader with the lock goes on.", keep_lock, Outcome::varies},
+              Logged::each},
+    RuleEntry{"keep-lock", "The leader with the lock goes on.", keep_lock, Logged::each},
     RuleEntry{
         "keep-without-store",
         "If the store does not answer, the leader goes on until another node could take the lock.",

@@ -59,7 +59,7 @@ bool race_evidence(Plan& plan) {
 bool race_unguarded(Plan& plan) {
   if (!plan.unlocked || plan.f.guard_ready || !plan.is_replica() || plan.standby != nullptr)
     return false;
-  return plan.say("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
+  return plan.advise("not taking the lock: the guard is not ready: {}", plan.f.guard_problem);
 }
 
 // A promotion can write the configuration files. That removes the restore_command of a recovery
@@ -67,14 +67,14 @@ bool race_unguarded(Plan& plan) {
 bool race_recovering(Plan& plan) {
   if (!plan.unlocked || plan.standby != nullptr || !plan.is_replica()) return false;
   if (!plan.node->alive() || !plan.node->recovers_backup || plan.node->replay_paused) return false;
-  return plan.say(
+  return plan.decline(
       "not taking the lock: PostgreSQL still recovers a backup, as recovery.signal asks");
 }
 
 // Only an operator knows whether the backup's configuration or this node's is the right one.
 bool race_unconfigured(Plan& plan) {
   const auto problem = store::old_config_problem(plan);
-  return plan.unlocked && !problem.empty() && plan.say("not taking the lock: {}", problem);
+  return plan.unlocked && !problem.empty() && plan.alert("not taking the lock: {}", problem);
 }
 
 template <Danger danger>
@@ -113,7 +113,7 @@ constexpr std::array race_table = {
         "race-evidence",
         "A node races for the lock only with a new observation of PostgreSQL and a valid session.",
         race_evidence,
-        Outcome::varies},
+        Logged::each},
     RuleEntry{"race-named",
               "A candidate that cannot take the lock deletes the request, so that the other nodes "
               "need not wait for it.",
@@ -124,8 +124,7 @@ constexpr std::array race_table = {
     RuleEntry{"race-unconfigured",
               "If a restored store would change the role of the site or weaken the synchronous "
               "mode, no node takes the lock until an operator has corrected the configuration.",
-              race_unconfigured,
-              Outcome::needs_operator},
+              race_unconfigured},
     RuleEntry{"race-promised",
               "A node that has promised a leader not to take the lock keeps this promise.",
               race_promised},
@@ -133,7 +132,7 @@ constexpr std::array race_table = {
               "A synchronous standby stops receiving WAL before it votes, so that the last leader "
               "can acknowledge no further commit.",
               fence_standby,
-              Outcome::varies},
+              Logged::each},
     RuleEntry{
         "race-unguarded", "A node without a working guard does not take the lock.", race_unguarded},
     RuleEntry{"race-synchronous",
@@ -148,8 +147,7 @@ constexpr std::array race_table = {
               "No replica is promoted while the last leader's PostgreSQL still runs as a primary "
               "without agent and guard. Without the fence, a server that seems frozen gets one ttl "
               "to answer.",
-              while_it_may_write<Danger::outlived>,
-              Outcome::needs_operator},
+              while_it_may_write<Danger::outlived>},
     RuleEntry{"race-unknown",
               "If the store has no record of a leader, wait one ttl: an old lease may still be "
               "valid, and other members may have more data.",
@@ -162,16 +160,14 @@ constexpr std::array race_table = {
         "race-paused",
         "If the last leader was paused and does not answer, only an operator can name the next "
         "one.",
-        while_it_may_write<Danger::paused_leader>,
-        Outcome::needs_operator},
+        while_it_may_write<Danger::paused_leader>},
     RuleEntry{"race-after-pause",
               "After a pause, a node first asks the PostgreSQL of each other member for its role.",
               waits_for_danger<Danger::unasked_after_pause>},
     RuleEntry{"race-promoted-by-hand",
               "After a pause, no replica is promoted while another member's PostgreSQL runs as a "
               "primary, or does not tell its role.",
-              while_it_may_write<Danger::promoted_by_hand>,
-              Outcome::needs_operator},
+              while_it_may_write<Danger::promoted_by_hand>},
     RuleEntry{"race-restored",
               "If the store was restored from a backup, wait one ttl: a leader that it has "
               "forgotten may still have a lease.",
@@ -191,8 +187,8 @@ constexpr std::array race_table = {
     RuleEntry{"race-behind",
               "A replica that lags by more than maximum_lag_on_failover does not take the lock.",
               waits_for_doubt<Doubt::behind>,
-              Outcome::varies},
-    RuleEntry{"acquire-lock", "The healthiest node takes the lock.", acquire_lock, Outcome::varies},
+              Logged::each},
+    RuleEntry{"acquire-lock", "The healthiest node takes the lock.", acquire_lock, Logged::each},
 };
 
 }  // namespace

@@ -29,7 +29,7 @@ bool newer_copy_left(Plan& plan) {
     // Two members with the same WAL files must not refer the operator to each other.
     if (peer->wal_timeline > plan.node->wal_timeline) newer = std::max(newer, peer->wal_timeline);
     if (newer <= plan.node->timeline) continue;
-    return plan.say(
+    return plan.advise(
         "named to lead on timeline {}, but {} has newer data (timeline {}). Use `spiloctl "
         "failover --candidate {}`{}",
         to_int(plan.node->timeline),
@@ -97,7 +97,7 @@ bool may_lag_behind_others(Plan& plan) {
   for (const auto* peer : probes.answers)
     if ((peer->has_more || peer->starting) && plan.synchronous &&
         plan.cluster->sync.names(peer->node))
-      return plan.say(
+      return plan.advise(
           "named to lead, but the synchronous standby {} has not replayed its WAL yet, and may "
           "have more commits. To accept their loss, repeat the command",
           peer->node.str());
@@ -134,9 +134,9 @@ bool race_as_candidate(Plan& plan) {
   if (plan.restored && plan.standby == nullptr && had_leader && !keeps_data) return false;
   if (!keeps_data && may_lag_behind_others(plan)) return true;
   if (data::timeline_too_old(plan))
-    return plan.say("named to lead, but our timeline {} is older than the cluster's {}",
-                    to_int(plan.node->timeline),
-                    to_int(data::cluster_timeline(plan)));
+    return plan.advise("named to lead, but our timeline {} is older than the cluster's {}",
+                       to_int(plan.node->timeline),
+                       to_int(data::cluster_timeline(plan)));
   if (newer_copy_left(plan)) return true;
   // With quorum commit, only the answers of the synchronous standbys show whether this node has
   // every commit. A later rule, acquire-lock, asks them. A manual failover does not wait for

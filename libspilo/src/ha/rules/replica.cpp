@@ -98,7 +98,7 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
 
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
-    return plan.say(
+    return plan.alert(
         "this replica follows no new leader until its agent can read its WAL position: {}",
         plan.node->problem);
   // Since the last observation the server may have received more WAL from the last primary.
@@ -126,7 +126,7 @@ bool match_history(Plan& plan) {
                     leader->name.str());
   }
   if (plan.paused)
-    return plan.say(
+    return plan.alert(
         "not following {}: this server may have WAL that the leader lacks, and is not rewound "
         "during a pause. Run `spiloctl resume`",
         leader->name.str());
@@ -154,6 +154,12 @@ bool leave_circle(Plan& plan) {
   return false;
 }
 
+// A demotion restarts this server, and the operator usually promotes the other site right after it.
+bool promotion_is_overdue(const Situation& s) {
+  const auto started = codec::parse_wall_time(s.node->start_time);
+  return started && s.f.wall >= *started + 1min;
+}
+
 // The last commits of this cluster's former primary may exist only on this server. So this server
 // follows the external server only when that server is a primary and has these commits.
 bool match_outside(Plan& plan, const Upstream& upstream) {
@@ -165,7 +171,7 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
       asked ? last->finished + (kept ? compare_pause : plan.t.loop_wait) : TimePoint{};
   if (plan.waits_until(again) || plan.paused) {
     if (kept)
-      return plan.say(
+      return plan.alert(
           "not following {0}: {1}. To go on with the data of this site, stop the other one and run "
           "`spiloctl promote-cluster` here. To give them up: `spiloctl reinit --force {2} {3} "
           "--from-leader`",
@@ -175,16 +181,17 @@ bool match_outside(Plan& plan, const Upstream& upstream) {
           plan.id.node.str());
     // The agent does not ask the external server during a pause, so it may be a primary by now.
     if (plan.paused)
-      return plan.say("not following {} during a pause. Run `spiloctl resume {}`",
-                      upstream.name.str(),
-                      plan.id.scope.str());
+      return plan.alert("not following {} during a pause. Run `spiloctl resume {}`",
+                        upstream.name.str(),
+                        plan.id.scope.str());
     if (asked && last->failure)
-      return plan.say(
+      return plan.alert(
           "not following {}: {}. If you are certain that the other site has no primary, run "
           "`spiloctl promote-cluster` here",
           upstream.name.str(),
           last->failure->text());
-    return plan.say(
+    return plan.say_as(
+        promotion_is_overdue(plan) ? Outcome::needs_operator : Outcome::routine,
         "waiting until {} is promoted. To promote it, run `spiloctl promote-cluster` at that site. "
         "To undo the change, check that the other site has no primary, and run the same command "
         "here",
@@ -347,8 +354,10 @@ bool rejoin_without_stream(Plan& plan) {
   if (!plan.node->problem.empty() || leader.conn_url.empty()) return false;
   const auto* last = plan.last_task(TaskKind::rejoin);
   if (last && plan.waits_until(last->finished + compare_pause))
-    return last->failure &&
-           plan.say("not following {}: {}", leader.name.str(), last->failure->text());
+    return last->failure && plan.say_as(server::outcome_of_attempts(plan),
+                                        "not following {}: {}",
+                                        leader.name.str(),
+                                        last->failure->text());
   plan.start(Task{.kind = TaskKind::rejoin,
                   .upstream = leader,
                   .follow = false,
@@ -388,12 +397,15 @@ bool rejoin(Plan& plan) {
                        plan.waits_until(last->finished + archive_patience);
   if (plan.backing_off() || checked) {
     if (const auto* other = user_of_our_slot(plan, upstream))
-      return plan.say(
+      return plan.alert(
           "not streaming from {}: {} has the same slot name as this node. Rename one of the two",
           name,
           other->name.str());
     return last && last->failure &&
-           plan.say("not streaming from {}: {}", name, last->failure->text());
+           plan.say_as(server::outcome_of_attempts(plan),
+                       "not streaming from {}: {}",
+                       name,
+                       last->failure->text());
   }
   plan.start(Task{.kind = TaskKind::rejoin,
                   .upstream = std::move(upstream),
@@ -418,7 +430,8 @@ bool restore_again(Plan& plan) {
   const bool new_leader = plan.leads_standby && plan.last_task(TaskKind::follow);
   const bool waits = last && !new_leader && plan.waits_until(last->finished + pause);
   if (waits || plan.paused || plan.may_lead_next())
-    return plan.say(
+    return plan.say_as(
+        plan.paused ? Outcome::needs_operator : Outcome::routine,
         "this server gets no new WAL: its restore_command is off, or hides newer timelines. The "
         "agent restarts PostgreSQL {}",
         plan.paused ? "after `spiloctl resume`" : "within five minutes");
@@ -431,11 +444,12 @@ bool restore_again(Plan& plan) {
 bool standby_leader(Plan& plan) {
   if (!plan.leads_standby) return false;
   if (const auto* member = site::member_as_outside(plan))
-    return plan.say(
+    return plan.alert(
         "this site gets no WAL by streaming: standby_cluster names {}, a member of this cluster. "
         "Name the other site with `spiloctl edit-config`",
         member->name.str());
-  return plan.say("no action. I am ({}), the standby leader with the lock", plan.id.node.str());
+  return plan.say_as(
+      Outcome::idle, "no action. I am ({}), the standby leader with the lock", plan.id.node.str());
 }
 
 bool secondary(Plan& plan) {
@@ -450,7 +464,7 @@ bool secondary(Plan& plan) {
                     plan.cluster->leader->holder.str());
   // Without synchronous_mode the agent keeps a person's settings: see streams_as_stranger().
   if (plan.node->streaming && plan.node->lacks_name_or_slot && plan.config.use_slots)
-    return plan.say(
+    return plan.alert(
         "this server does not stream with the name {0} and its slot. That slot may keep all WAL on "
         "the leader. Check that the leader's synchronous_standby_names does not need another name "
         "for this server. Then run {1}`pg_ctl stop` here: the agent starts the server again as {0}",
@@ -459,16 +473,17 @@ bool secondary(Plan& plan) {
   const auto since = plan.mem.not_streaming_since;
   const bool stands = !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{};
   if (stands && plan.node->disk_low && !plan.paused)
-    return plan.say("this replica does not stream, and its disk is almost full. Free some space");
+    return plan.alert("this replica does not stream, and its disk is almost full. Free some space");
   // The rule rejoin does not run during a pause.
   if (plan.paused && stands && plan.now >= since + streaming_patience)
-    return plan.say(
+    return plan.alert(
         "this replica does not stream, and the agent does not repair it during a pause. Run "
         "`spiloctl resume`");
-  return plan.say("no action. I am ({}), a secondary, and following a {} ({})",
-                  plan.id.node.str(),
-                  plan.standby != nullptr ? "standby leader" : "leader",
-                  plan.cluster->leader->holder.str());
+  return plan.say_as(Outcome::idle,
+                     "no action. I am ({}), a secondary, and following a {} ({})",
+                     plan.id.node.str(),
+                     plan.standby != nullptr ? "standby leader" : "leader",
+                     plan.cluster->leader->holder.str());
 }
 
 // This server has commits that the leader lacks, so an operator must choose between the two. A new
@@ -489,7 +504,7 @@ bool own_history(Plan& plan) {
     return plan.say("comparing histories with {} again", leader.name.str());
   }
   if (!plan.paused) plan.wake_at(again);
-  return plan.say(
+  return plan.alert(
       "not following {}, which lacks data of this server: {}. To go on with this server's data: "
       "`spiloctl failover --candidate {}`. To give them up: `spiloctl reinit --force {} {} "
       "--from-leader`",
@@ -512,8 +527,7 @@ constexpr std::array replica_table = {
     RuleEntry{"own-history",
               "After a loss of the store, data that the leader lacks are kept until an operator "
               "decides.",
-              own_history,
-              Outcome::needs_operator},
+              own_history},
     RuleEntry{
         "follow", "A replica follows the leader, or the member in its tag replicatefrom.", follow},
     RuleEntry{

@@ -42,7 +42,7 @@ bool lock_renamed(Plan& plan) {
 bool lock_imported(Plan& plan) {
   if (!plan.leader_other || !plan.restored || plan.writable) return false;
   return plan.cluster->leader->session.empty() && plan.now >= writers::lost_leases_end(plan) &&
-         plan.say(
+         plan.alert(
              "the lock of {0} was imported from a backup, and never expires. Start {0}. If it is "
              "gone for good, delete the key `leader` in the store",
              plan.cluster->leader->holder.str());

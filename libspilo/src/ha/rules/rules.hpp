@@ -10,17 +10,15 @@ using data::Doubt;
 using writers::Danger;
 using RequestKind = OperatorRequest::Kind;
 
-// Whether the node goes on by itself after a decision. If an operator must act, the log shows the
-// decision as an error. `varies`: the log shows each new conclusion of the rule, not only its
-// first.
-enum class Outcome { routine, varies, needs_operator };
+// Which routine conclusions of a rule the log shows while this rule applies.
+enum class Logged { first, each };
 // A rule. `apply` returns true if the rule decides, and then has set plan.summary. If it returns
 // false, the next rule is tried.
 struct RuleEntry {
   std::string_view name;
   std::string_view sentence;
   bool (*apply)(Plan&);
-  Outcome outcome = Outcome::routine;
+  Logged logged = Logged::first;
 };
 
 // The answer to an operator's request that is refused.

@@ -55,8 +55,8 @@ bool demotion_refused(Plan& plan) {
   const bool is_member = site::member_as_outside(plan) != nullptr;
   if (!is_member) ask_whether_outside_leads(plan);
   note_going_on(plan, is_member || (outside_was_asked(plan) && plan.f.outside_leads));
-  return plan.say("going on as the primary, though standby_cluster is set: {}",
-                  plan.mem.demotion_refused);
+  return plan.alert("going on as the primary, though standby_cluster is set: {}",
+                    plan.mem.demotion_refused);
 }
 
 // The configuration tells this cluster to follow an external server. That might be a mistake, so
@@ -74,8 +74,8 @@ bool demote_cluster(Plan& plan) {
       plan.waits_until(failed->finished + std::max<Duration>(plan.t.loop_wait, 2s))) {
     ask_whether_outside_leads(plan);
     note_going_on(plan, false);
-    return plan.say("going on as the primary, though standby_cluster is set: {}",
-                    failed->failure->text());
+    return plan.alert("going on as the primary, though standby_cluster is set: {}",
+                      failed->failure->text());
   }
   auto upstream = site::remote_of(*plan.outside);
   upstream.may_take_over = site::begin_demotion(plan, plan.memory);

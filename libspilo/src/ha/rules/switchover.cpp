@@ -5,9 +5,9 @@
 namespace spilo::ha {
 namespace {
 
-bool refuse(Plan& plan, std::string why) {
+bool refuse(Plan& plan, std::string why, Outcome outcome = Outcome::routine) {
   write(plan, InFlight::failover, keys::failover, "{}", plan.cluster->failover.version);
-  return plan.say("switchover refused: {}", why);
+  return plan.say_as(outcome, "switchover refused: {}", why);
 }
 
 // The time until the scheduled switchover. Negative: its time has passed. Zero: it has no schedule.
@@ -49,7 +49,7 @@ bool hand_standby_over(Plan& plan) {
   }
   const auto patience = begun + times::lasting_problem(plan.t.loop_wait);
   if (candidates.waiting_for.empty() && plan.now >= patience)
-    return refuse(plan, candidates.problems);
+    return refuse(plan, candidates.problems, Outcome::lacks_candidate);
   // Observe PostgreSQL again after a while. After each observation, the members are asked again.
   if (!plan.waits_until(plan.node->observed_at + times::observe_changes) &&
       candidates.waiting_for.empty())
@@ -149,7 +149,7 @@ bool switchover(Plan& plan) {
   const auto candidates = data::find_candidate(
       plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), round);
   const auto& name = candidates.best != nullptr ? candidates.best->node : candidates.waiting_for;
-  if (name.empty()) return refuse(plan, candidates.problems);
+  if (name.empty()) return refuse(plan, candidates.problems, Outcome::lacks_candidate);
   // While the store fails or hangs, do not log the steps of each round.
   const bool store_in_doubt = plan.f.read_failed_at != TimePoint{} ||
                               plan.mem.published_session.empty() || plan.busy(InFlight::publish);
@@ -169,7 +169,7 @@ bool switchover(Plan& plan) {
   if (plan.leads_standby) return hand_standby_over(plan);
   if (auto why = cannot_receive(plan, *candidates.best); !why.empty()) {
     if (plan.now >= since + times::lasting_problem(plan.t.loop_wait))
-      return refuse(plan, std::move(why));
+      return refuse(plan, std::move(why), Outcome::lacks_candidate);
     ask_again(plan, candidates.best->node, times::observe_changes);
     return plan.say("switchover: waiting for the candidate: {}", why);
   }

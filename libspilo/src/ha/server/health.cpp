@@ -131,6 +131,11 @@ bool may_be_writable(const ServerFacts& facts) noexcept {
          !facts.node->has_shut_down();
 }
 
+Outcome outcome_of_attempts(const Situation& s) {
+  const bool keeps_failing = s.mem.attempt_failures > 3 && !s.node->replays;
+  return keeps_failing ? Outcome::needs_operator : Outcome::routine;
+}
+
 bool may_miss_server(const Situation& s) {
   return s.node->data_dir == NodeView::DataDir::unusable && s.lock_is_old() &&
          s.cluster->leader->session != s.f.session;

@@ -59,6 +59,9 @@ bool follows(const Situation& s, const Upstream& upstream);
 // Whether this server accepts no connections before it gets WAL, and can't get any. Either no node
 // leads, and this server can be promoted, or it does not follow the leader, or can't follow it.
 bool waits_in_vain(Inquiry& s);
+// The outcome of a wait between attempts to start or repair the server. It asks for an operator if
+// several attempts have failed, unless they only wait for the replay.
+Outcome outcome_of_attempts(const Situation& s);
 // Whether this server has replayed WAL of its timeline that the leader's history lacks. False in a
 // standby cluster.
 bool has_passed_timeline_end(const Situation& s);

@@ -73,14 +73,14 @@ bool member_was_promoted(Inquiry& s) {
   for (const auto& [member, server] : s.mem.servers_of_pause) {
     if (!is_checked(s, member)) continue;
     if (server.leads())
-      return s.say(
+      return s.advise(
           "not taking the lock: the PostgreSQL of {0} runs as a primary after the pause. To keep "
           "its commits, start the agent of {0}. If {0} does not take the lock then, run `spiloctl "
           "failover --candidate {0}`. To give up these commits, stop that server",
           member.str());
     if (s.named_in_failover()) continue;
     if (!server.refusal.empty() && needs_answer(s, member))
-      return s.say(
+      return s.advise(
           "not taking the lock: the PostgreSQL of {0} may have been promoted during the pause, and "
           "does not tell its role ({1}). Start the agent of {0}. If that server is certainly no "
           "primary, you can run `spiloctl failover --candidate {2}`",
@@ -88,7 +88,7 @@ bool member_was_promoted(Inquiry& s) {
           server.refusal,
           s.id.node.str());
     if (!may_be_restarting(s, member, server)) continue;
-    return s.say(
+    return s.advise(
         "not taking the lock: the PostgreSQL of {} may have accepted writes after the pause, and "
         "may be restarting. This node waits for up to a minute. If that server is certainly "
         "stopped, you can give up its commits now: `spiloctl failover --candidate {}`",

@@ -156,7 +156,7 @@ bool server_has_outlived(Inquiry& s) {
   if (!last_primary_asked(s)) s.ask_server(*question);
   if (may_become_primary(s)) {
     s.wake_at(answer_expires(s));
-    return s.say(
+    return s.advise(
         "not taking the lock: the PostgreSQL of {}, the last leader, was being promoted, and may "
         "become a primary at any time. If its agent does not come back, start the agent, or stop "
         "that server",
@@ -170,14 +170,14 @@ bool server_has_outlived(Inquiry& s) {
     const bool denied = !question->followed && agents_denial(s) != nullptr;
     if (s.id.plant.no_refusal_check || denied) return false;
     if (seems_frozen(s))
-      return s.say(
+      return s.advise(
           "not taking the lock yet: the PostgreSQL of {}, the last leader, seems frozen: {}. This "
           "node waits for another {:.1f}s. To skip the wait: `spiloctl failover --candidate {}`",
           last_leader(s).str(),
           refusal,
           in_seconds(frozen_wait_ends(s) - s.now),
           s.id.node.str());
-    return s.say(
+    return s.advise(
         "not taking the lock: a server answers at the address of {}, the last leader, and may "
         "still be a primary ({}). If its agent does not come back, start the agent, or stop that "
         "server",
@@ -185,13 +185,13 @@ bool server_has_outlived(Inquiry& s) {
         refusal);
   }
   if (question->followed && site::last_followed_outside(s))
-    return s.say(
+    return s.advise(
         "not taking the lock: {0} or the PostgreSQL of {1} answers that it is a primary. {0} may "
         "belong to the other site. Start the agents of this site's other members",
         s.node->upstream,
         last_leader(s).str());
   const bool silent = s.f.last_primary_affirmed_at < s.f.last_primary_undenied_at;
-  return s.say(
+  return s.advise(
       "not taking the lock: the PostgreSQL of {}, the last leader, {}. If its agent does not come "
       "back, start the agent, or stop that server",
       s.mem.last_leader.empty() && !s.node->upstream.empty() ? s.node->upstream
@@ -213,7 +213,7 @@ bool leader_was_paused(Inquiry& s) {
     // A person can start a stopped server as a primary again. Its agent ends that server only if it
     // has read that the pause is over, and its member key shows this.
     if (denial->reachable || has_resumed(*s.cluster, last)) return false;
-    return s.say(
+    return s.advise(
         "not taking the lock: the PostgreSQL of {} is down, but its agent does not know that the "
         "pause is over, and would not end it after a start. If that server stays stopped, let this "
         "node lead: `spiloctl failover --candidate {}`",
@@ -222,7 +222,7 @@ bool leader_was_paused(Inquiry& s) {
   }
   const auto& instead = s.f.last_primary_instead;
   s.interim = awaits_next_denial(s);
-  return s.say(
+  return s.advise(
       "not taking the lock: {} does not answer{}{}. It was paused when it was lost, so its "
       "PostgreSQL may still be a primary. If that server is certainly stopped, let this node lead: "
       "`spiloctl failover --candidate {}`",
@@ -256,7 +256,7 @@ bool creator_may_write(Inquiry& s) {
     s.ask_server(
         AskLastPrimary{.conn_url = creator->conn_url, .patience = 200ms, .member = creator->name});
   if (last_primary_counts(s))
-    return s.say(
+    return s.advise(
         "not creating a cluster: {0} has begun to create one, and a server still accepts "
         "connections at its address. Start the agent of {0}, or stop that server",
         creator->name.str());

@@ -68,7 +68,7 @@ bool key_was_deleted(Inquiry& s) {
   if (free_at != TimePoint::max() || is_suspicious(s))
     return s.ask("no node leads; checking whether {} is gone", last_leader(s).str());
   s.interim = awaits_next_denial(s);
-  return s.say(
+  return s.decline(
       "not taking the lock: the lock of {} was deleted before its lease expired, by its agent or "
       "by a person. {} does not run as a standby and may still lead for {:.1f}s. Deleting keys "
       "does not speed up a failover. Use `spiloctl failover --candidate {}`: it takes effect as "

@@ -53,7 +53,8 @@ bool may_lead_elsewhere(Inquiry& s) {
   const auto* silent = silent_one(others, probe_now(s, others));
   if (silent == nullptr) return false;
   if (listed) s.wake_at(remembers);
-  return s.say(
+  return s.say_as(
+      listed ? Outcome::declines_lock : Outcome::needs_leader,
       "not taking the lock: {} has not confirmed that it no longer leads. {}",
       silent->name.str(),
       listed
@@ -78,7 +79,7 @@ bool named_beside_leader(Inquiry& s, Memory& memory) {
   const auto probes = unlisted ? probe_now(s, others) : probe(s, other_members(s), round_began(s));
   for (const auto* peer : probes.answers)
     if (runs_as_primary(*peer))
-      return s.say(
+      return s.advise(
           "named to lead, but {} answers that it runs as the primary: it leads without the "
           "lock. Stop it first",
           peer->node.str());
@@ -91,7 +92,7 @@ bool named_beside_leader(Inquiry& s, Memory& memory) {
   if (silent == nullptr) return false;
   // The operator may be wrong: perhaps only this node does not reach the leader.
   if (promised != probes.answers.end())
-    return s.say(
+    return s.advise(
         "named to lead, but a leader that does not reach the store relies on the failsafe "
         "promise of {}. This leader is probably {}, which does not answer here. Stop it first",
         (*promised)->node.str(),
@@ -157,7 +158,7 @@ bool keeps_promise(Inquiry& s) {
   if (leader == nullptr) return false;
   const auto until = s.mem.promises.at(*leader).until;
   s.wake_at(until);
-  return s.say(
+  return s.decline(
       "not taking the lock: {} leads without the store, and this node has promised not to take the "
       "lock for another {:.1f}s",
       leader->str(),

@@ -97,7 +97,8 @@ void Interlude::show() {
   status->rule = "upgrade";
   status->summary = said_.empty() ? describe(record, view_) : said_;
   if (status->summary.empty()) status->summary = meaning_of(record.phase());
-  status->needs_operator = status->summary.find("`spiloctl ") != std::string::npos;
+  status->needs_operator = said_.empty() && needs_operator(record, view_);
+  if (status->needs_operator) status->outcome = ha::Outcome::needs_operator;
   status->alive_until = now + 2 * timing().ttl;
   status->version = context_.board.get()->version + 1;
   if (std::exchange(shown_, status->summary) != status->summary) {
