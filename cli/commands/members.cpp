@@ -214,8 +214,7 @@ Exit reinit(App& app, const VerbOptions& options) {
     body.set("force", options.force);
     body.set("from_leader", options.from_leader);
     auto answer = ask_member(cluster, member, "POST", "/reinitialize", body, 15s);
-    if (answer.has_value() && !answer->ok() && !options.force &&
-        brief(*answer).ends_with(" already in progress") &&
+    if (answer.has_value() && answer->code == ReplyCode::busy && !options.force &&
         app.confirm(fmt::format("{}. Do you want to cancel it and reinitialize anyway{}?",
                                 brief(*answer),
                                 outside ? ", even if the external server lacks commits" : ""))) {

@@ -133,6 +133,21 @@ TEST_CASE(
   }
 }
 
+TEST_CASE("the code of an answer decides the exit status, whatever its sentence says") {
+  const std::pair<std::string, int> codes[] = {{"refused", 3},
+                                               {"failed", 4},
+                                               {"in_doubt", 5},
+                                               {"in_progress", 5},
+                                               {"of_a_later_version", 4}};
+  for (const auto& one : codes) {
+    CAPTURE(one.first);
+    CliWorld world;
+    StubApi api(answers(503, "Switchover failed"), "X-Spilo-Code: " + one.first);
+    world.put_cluster(api.url());
+    CHECK(world.ctl({"switchover", "--candidate", "n2", "--force"}).code == one.second);
+  }
+}
+
 TEST_CASE("a node's reason tells whether a write that failed may have been done") {
   const std::pair<const char*, int> reasons[] = {
       {"X-Spilo-Reason: etcd: txn [no answer, it may or may not have been done]", 5},

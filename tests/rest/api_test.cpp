@@ -320,6 +320,7 @@ TEST_CASE("rest api: allowlist, members and certificates") {
   f.api.reload(access);
   f.tls = true;
   CHECK(f.call("POST", "/restart").body() == "client certificate required");
+  CHECK(f.call("POST", "/restart").header("X-Spilo-Code") == "needs_certificate");
   f.certified = true;
   CHECK(f.call("POST", "/restart").status() == 200);
   f.tls = f.certified = false;  // without TLS there are no certificates
@@ -350,6 +351,7 @@ TEST_CASE("rest api: the body has only Patroni's fixed text, the reason is a hea
   const auto refused = f.call("POST", "/switchover", R"({"leader":"n1"})");
   CHECK(refused.status() == 412);
   CHECK(refused.body() == "switchover is not possible: no good candidates have been found");
+  CHECK(refused.header("X-Spilo-Code") == "no_candidate");
   const std::string reason(refused.header("X-Spilo-Reason"));
   CHECK(reason.starts_with("n2: not reachable, cut off  X-Evil: xxx"));
   CHECK(reason.size() == 499);  // a cut at 500 would split a character

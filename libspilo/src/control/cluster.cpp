@@ -7,6 +7,7 @@
 #include <cctype>
 
 #include "control/cluster_document.hpp"
+#include "control/uncoded_answer.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/open_store.hpp"
@@ -227,6 +228,8 @@ Async<Answer> Cluster::call(std::string api_url,
   answer.status = response->status();
   answer.body = response->body();
   answer.reason = response->header("X-Spilo-Reason");
+  const auto code = parse_reply_code(response->header(reply_code_header));
+  answer.code = code ? *code : code_of_uncoded(answer);
   co_return std::move(answer);
 }
 
@@ -324,23 +327,11 @@ Result<Answer> answer_of_member(Result<Answer> answer) {
 }
 
 bool may_be_done(const Answer& answer) {
-  if (answer.in_doubt) return true;
-  if (answer.status < 500) return false;
-  const auto says = [&](std::string_view text) {
-    return answer.body.find(text) != std::string::npos ||
-           answer.reason.find(text) != std::string::npos;
-  };
-  // A node quotes the error of its store, or why it stopped waiting for its own server.
-  if (says("status unknown") || says(make_error_code(errc::ambiguous).message()) ||
-      says(make_error_code(errc::cancelled).message()))
-    return true;
-  // Patroni gives no reason. Its write may have been done, too.
-  if (answer.body == "failed to write failover key into DCS" && answer.reason.empty()) return true;
-  // A proxy has lost the node's answer.
-  return answer.status == 502 || answer.status == 504;
+  return answer.code == ReplyCode::in_doubt || answer.code == ReplyCode::in_progress;
 }
 
 Exit exit_of_refusal(const Caller& caller, const Answer& answer) {
+  if (answer.code == ReplyCode::failed) return caller.refused(Exit::failed);
   return caller.refused(may_be_done(answer) ? Exit::unknown : Exit::refused);
 }
 
@@ -349,7 +340,7 @@ Report refusal_of(Exit code, std::string text, const Answer& answer) {
   if (answer.status == 401 || answer.status == 403) out.cause = errc::denied;
   if (answer.status == 400 || answer.status == 422) out.cause = errc::invalid_argument;
   if (answer.status == 421) out.cause = errc::unavailable;
-  if (answer.body == "client certificate required")
+  if (answer.code == ReplyCode::needs_certificate)
     out.advice =
         "The node requires a client certificate. Give spiloctl one in the section `ctl`: certfile "
         "and keyfile.";

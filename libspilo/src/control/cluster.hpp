@@ -10,6 +10,7 @@
 #include "control/caller.hpp"
 #include "control/settings.hpp"
 #include "spilo/model/cluster_view.hpp"
+#include "spilo/model/reply_code.hpp"
 #include "spilo/net/http.hpp"
 #include "spilo/runtime/cluster_store.hpp"
 
@@ -25,8 +26,7 @@ struct Answer {
   int status = 0;
   std::string body;
   std::string reason;  // details of a refusal or failure; `body` may lack them
-  // An earlier attempt got no clear answer, so the change may have been made.
-  bool in_doubt = false;
+  ReplyCode code = ReplyCode::refused;
   bool ok() const noexcept { return status == 200 || status == 202; }
 };
 

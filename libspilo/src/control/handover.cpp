@@ -58,35 +58,23 @@ HandoverReport from_answer(Caller& caller, const HandoverRequest& request, const
   if (answer.ok()) {
     out.text = body;
     out.table = true;
-    if (body.find(" instead of ") != body.npos) out.code = Exit::failed;
+    if (answer.code == ReplyCode::other_leader) out.code = Exit::failed;
     return out;
   }
   const bool unknown = may_be_done(answer);
   // With --compat only this answer is called unknown, as with patronictl.
-  const bool told = body.find("status unknown") != body.npos;
+  const bool told = answer.code == ReplyCode::in_progress;
   out.text = fmt::format("{} {}, details: {}, {}",
                          request.Action(),
                          told || (unknown && !caller.compat()) ? "result unknown" : "failed",
                          answer.status,
                          body);
-  const bool began = body == "Switchover failed" || body == "Failover failed";
+  // With 503, the request was in the store before the leader found no candidate.
+  const bool began = answer.code == ReplyCode::failed ||
+                     (answer.code == ReplyCode::no_candidate && answer.status == 503);
   out.code = unknown ? Exit::unknown : began ? Exit::failed : Exit::refused;
   if (!caller.compat() && !answer.reason.empty()) out.text += "\nReason: " + answer.reason;
   return {refusal_of(out.code, out.text, answer)};
-}
-
-// Whether the request was refused only because no candidate can lead yet. Right after a switchover,
-// the members still start or begin to follow the new leader.
-bool may_succeed_soon(const Answer& answer) {
-  const auto says = [&](std::string_view text) { return answer.body.ends_with(text); };
-  // "PostgreSQL did not stop" and "PostgreSQL is running again" mean that the request has
-  // interrupted the leader's server. Do not interrupt it once more.
-  if (answer.status == 503)
-    return answer.reason.starts_with("switchover refused: ") &&
-           !answer.reason.starts_with("switchover refused: PostgreSQL ");
-  return answer.status == 412 &&
-         (says("no good candidates have been found") || says("can not find sync_standby") ||
-          says("candidate name does not match with sync_standby"));
 }
 
 class Handover {
@@ -118,6 +106,7 @@ class Handover {
     if (target && !target->api_url.empty()) {
       answer = post_until_ready(*target);
       if (accepted_) return accepted();
+      // An old Patroni has no /switchover.
       const bool old_daemon =
           answer.has_value() && answer->status == 501 &&
           answer->body.find("Server does not support this operation") != std::string::npos;
@@ -184,14 +173,15 @@ class Handover {
     return member.state == "running" && (role == "primary" || role == "master" || promoted);
   }
 
-  // Sends the request. If no candidate can lead yet, repeats it for some seconds.
+  // Sends the request. If no candidate can lead yet, repeats it for some seconds. Right after a
+  // switchover, the members still start or begin to follow the new leader.
   Result<Answer> post_until_ready(const Member& target) {
     const auto path = "/" + request_.action();
     auto answer = post(target, path);
     if (!shows_phases_ || request_.no_wait) return answer;
     const TimePoint patience = std::min(until_, caller_.in(10s));
     bool told = false;
-    while (!accepted_ && answer.has_value() && may_succeed_soon(*answer) &&
+    while (!accepted_ && answer.has_value() && answer->code == ReplyCode::no_candidate &&
            caller_.clock().now() < patience) {
       if (!std::exchange(told, true))
         caller_.say(

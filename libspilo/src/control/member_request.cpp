@@ -27,12 +27,7 @@ Report declined(const Caller& caller,
                           member.name.str(),
                           answer.status,
                           brief(answer));
-  Exit code = exit_of_refusal(caller, answer);
-  // Both of these answers mean that the restart has begun, and that the server may be down or still
-  // starting. So don't return Exit::refused, which means that nothing has changed.
-  if (answer.body.starts_with("restart failed: ")) code = caller.refused(Exit::failed);
-  if (answer.body == "postgres is still starting") code = caller.refused(Exit::unknown);
-  return refusal_of(code, std::move(text), answer);
+  return refusal_of(exit_of_refusal(caller, answer), std::move(text), answer);
 }
 
 Result<Answer> ask_member(Cluster& cluster,

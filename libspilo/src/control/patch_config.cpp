@@ -142,7 +142,8 @@ std::optional<Answer> patch_config(Cluster& cluster,
   auto answer = ask_members(cluster, picture.view, patch, in_doubt);
   if (!answer) write_ourselves(cluster, picture, patch, in_doubt);
   if (!answer || answer->ok() || (in_doubt && is_in_place(cluster, patch))) return std::nullopt;
-  answer->in_doubt = in_doubt && (answer->status == 409 || answer->status >= 500);
+  if (in_doubt && (answer->status == 409 || answer->status >= 500))
+    answer->code = ReplyCode::in_doubt;
   return answer;
 }
 

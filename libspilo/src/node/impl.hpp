@@ -77,7 +77,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   // ---- the REST interface and the service catalogue (interfaces.cpp) ----------------------------
   std::string certificate_warning() const;
   boost::asio::awaitable<void> watch_certificates();
-  Async<std::pair<int, std::string>> ask(ha::OperatorRequest request);
+  Async<ha::Reply> ask(ha::OperatorRequest request);
   Async<std::pair<int, std::string>> hear_failsafe(FailsafeQuestion question);
   boost::asio::awaitable<void> refresh(Duration age, TimePoint deadline);
   bool open_rest();

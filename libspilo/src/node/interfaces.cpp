@@ -27,10 +27,12 @@ awaitable<void> Node::Impl::watch_certificates() {
   }
 }
 
-Async<std::pair<int, std::string>> Node::Impl::ask(ha::OperatorRequest request) {
-  if (supervisor) co_return co_await supervisor->ask(std::move(request));
-  if (announced) co_return std::pair<int, std::string>(503, board.get()->summary);
-  co_return std::pair<int, std::string>(503, "the store has not answered this agent yet");
+Async<ha::Reply> Node::Impl::ask(ha::OperatorRequest request) {
+  if (supervisor) co_return co_await supervisor->serve(std::move(request));
+
+  ha::Reply refusal{.status = 503, .text = "the store has not answered this agent yet"};
+  if (announced) refusal.text = board.get()->summary;
+  co_return refusal;
 }
 
 Async<std::pair<int, std::string>> Node::Impl::hear_failsafe(FailsafeQuestion question) {
@@ -51,7 +53,7 @@ awaitable<void> Node::Impl::refresh(Duration age, TimePoint deadline) {
 bool Node::Impl::open_rest() {
   if (server) return true;
   rest::NodeControl control;
-  control.ask = [this](ha::OperatorRequest request) { return ask(std::move(request)); };
+  control.serve = [this](ha::OperatorRequest request) { return ask(std::move(request)); };
   control.hear_failsafe = [this](FailsafeQuestion question) {
     return hear_failsafe(std::move(question));
   };

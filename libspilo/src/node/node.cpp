@@ -280,8 +280,8 @@ awaitable<void> Node::Impl::reload_postgres() {
   const auto answer = co_await ask(std::move(request));
   if (answer.has_error())
     logger.warning("reload: {}", answer.error().text());
-  else if (answer->first >= 300)
-    logger.warning("reload: {}", answer->second);
+  else if (answer->status >= 300)
+    logger.warning("reload: {}", answer->text);
 }
 
 Node::Node(boost::asio::any_io_executor executor,

@@ -12,6 +12,7 @@
 #include <boost/asio/this_coro.hpp>
 #include <boost/asio/use_awaitable.hpp>
 
+#include "spilo/model/reply_code.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::rest {
@@ -65,9 +66,10 @@ bool same_secret(const std::string& a, const std::string& b) noexcept {
   return a.size() == b.size() && CRYPTO_memcmp(a.data(), b.data(), a.size()) == 0;
 }
 
-net::HttpResponse refused(int status, std::string sentence) {
+net::HttpResponse refused(int status, std::string sentence, ReplyCode code = ReplyCode::refused) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "text/html");
+  headers.emplace_back(reply_code_header, to_text(code));
   if (status == 401) headers.emplace_back("WWW-Authenticate", "Basic realm=\"Patroni\"");
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }
@@ -172,7 +174,7 @@ asio::awaitable<net::HttpResponse> AccessControl::check(const Request& request,
     if (!allowed) co_return refused(403, "Access is denied");
   }
   if (by_certificate && !request.client_certificate())
-    co_return refused(403, "client certificate required");
+    co_return refused(403, "client certificate required", ReplyCode::needs_certificate);
   if (by_password) {
     const auto given = request.header("Authorization");
     if (given.empty()) co_return refused(401, "no auth header received");

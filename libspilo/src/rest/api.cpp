@@ -58,14 +58,6 @@ net::HttpResponse not_supported(const Request& request) {
       501, fmt::format("Server does not support this operation ({} {})", request.method(), path));
 }
 
-net::HttpResponse outcome_reply(const Outcome& outcome) {
-  auto reply = text_reply(outcome.status, outcome.text);
-  if (outcome.reason.empty()) return reply;
-  auto headers = reply.headers();
-  headers.emplace_back("X-Spilo-Reason", header_text(outcome.reason));
-  return net::HttpResponse(reply.status(), std::move(headers), reply.body());
-}
-
 std::uint64_t number_or_zero(std::optional<std::string_view> text) noexcept {
   std::uint64_t value = 0;
   if (text) std::from_chars(text->data(), text->data() + text->size(), value);
@@ -350,6 +342,12 @@ RestApi::Reply RestApi::change_config(Request request, bool replace) {
 }
 
 RestApi::Reply RestApi::ask(ha::OperatorRequest request) {
+  if (node_.serve) {
+    const auto reply = co_await node_.serve(std::move(request));
+    if (reply) co_return outcome_reply(Outcome(reply->status, reply->text, reply->code));
+    co_return outcome_reply(Outcome(503, reply.error().text(), code_of_error(reply.error())));
+  }
+
   if (!node_.ask) co_return text_reply(503, "this node takes no requests");
   auto answer = co_await node_.ask(std::move(request));
   if (answer) co_return text_reply(answer->first, answer->second);
@@ -373,10 +371,11 @@ RestApi::Reply RestApi::restart(Request request) {
   const auto status = board_.get();
   const auto& node = status->node;
   if (!node || node->observed_at < restarted || !node->started_as_before) co_return reply;
-  co_return text_reply(503,
-                       fmt::format("restart failed: PostgreSQL runs, but not with its changed "
-                                   "settings: {}",
-                                   node->configuration_problem));
+  co_return outcome_reply(
+      Outcome(503,
+              "restart failed: PostgreSQL runs, but not with its changed settings: " +
+                  node->configuration_problem,
+              ReplyCode::failed));
 }
 
 RestApi::Reply RestApi::reinitialize(Request request) {
@@ -396,7 +395,6 @@ RestApi::Reply RestApi::reinitialize(Request request) {
   order.kind = ha::OperatorRequest::Kind::reinitialize;
   order.force = is_on("force");
   order.from_leader = is_on("from_leader");
-  if (!node_.ask) co_return text_reply(503, "this node takes no requests");
 
   // The copy can take hours, so answer as soon as it has begun. GET /tasks shows its progress. If
   // the request is refused, answer immediately.
@@ -406,7 +404,7 @@ RestApi::Reply RestApi::reinitialize(Request request) {
     return &status != before.get() && status.rule == "reinitialize";
   };
   auto begins = shown(begun);
-  auto answered = node_.ask(std::move(order));
+  auto answered = ask(std::move(order));
   auto group = asio::experimental::make_parallel_group(
       // Begin to watch the status before the request is sent. Otherwise this code could miss the
       // start of the copy.
@@ -415,9 +413,7 @@ RestApi::Reply RestApi::reinitialize(Request request) {
   auto outcome = co_await group.async_wait(asio::experimental::wait_for_one(), asio::use_awaitable);
   if (std::get<0>(outcome)[0] == 0) co_return text_reply(200, "reinitialize started");
   if (std::get<3>(outcome)) std::rethrow_exception(std::get<3>(outcome));
-  const auto& answer = std::get<4>(outcome);
-  if (!answer) co_return text_reply(503, answer.error().text());
-  co_return text_reply(answer->first, answer->second);
+  co_return std::move(std::get<4>(outcome));
 }
 
 // Returns when the published status meets the condition, or when this coroutine is cancelled.

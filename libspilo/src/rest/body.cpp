@@ -82,6 +82,14 @@ net::HttpResponse text_reply(int status, std::string sentence) {
   return net::HttpResponse(status, std::move(headers), std::move(sentence));
 }
 
+net::HttpResponse outcome_reply(const Outcome& outcome) {
+  net::HttpHeaders headers;
+  headers.emplace_back("Content-Type", "text/html");
+  headers.emplace_back(reply_code_header, to_text(outcome.code));
+  if (!outcome.reason.empty()) headers.emplace_back("X-Spilo-Reason", header_text(outcome.reason));
+  return net::HttpResponse(outcome.status, std::move(headers), outcome.text);
+}
+
 net::HttpResponse json_reply(int status, const json::Value& value) {
   net::HttpHeaders headers;
   headers.emplace_back("Content-Type", "application/json");

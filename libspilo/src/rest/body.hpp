@@ -13,6 +13,8 @@
 namespace spilo::rest {
 
 net::HttpResponse text_reply(int status, std::string sentence);
+// The answer to an operator's request, with its code and its reason in headers.
+net::HttpResponse outcome_reply(const Outcome& outcome);
 net::HttpResponse json_reply(int status, const json::Value& value);
 // A small HTML page like the one that Patroni sends for errors.
 net::HttpResponse error_page(int status, std::string sentence);

@@ -26,11 +26,9 @@ net::HttpResponse record_reply(int status, const Result<upgrade::Record>& record
   const auto error = record.error();
   if (error.is(errc::not_found)) return text_reply(404, error.detail());
   if (error.is(errc::conflict)) return text_reply(409, error.detail());
-  return text_reply(503,
-                    fmt::format("{}: {}",
-                                is_certain(error) ? "nothing was changed"
-                                                  : "status unknown, check with GET /upgrade",
-                                error.text()));
+  if (is_certain(error)) return outcome_reply(Outcome(503, "nothing was changed: " + error.text()));
+  return outcome_reply(Outcome(
+      503, "status unknown, check with GET /upgrade: " + error.text(), ReplyCode::in_doubt));
 }
 
 }  // namespace

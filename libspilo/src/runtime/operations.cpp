@@ -45,13 +45,15 @@ Outcome store_failed(std::string_view what, const Error& error) {
   if (invalid || error.is(errc::denied))
     return Outcome(invalid ? 422 : 503,
                    fmt::format("{}: the store refuses the request: {}", what, error.text()));
-  return Outcome(503, fmt::format("{}: the store does not answer: {}", what, error.text()));
+  return Outcome(503,
+                 fmt::format("{}: the store does not answer: {}", what, error.text()),
+                 code_of_error(error));
 }
 
 // `text` must be exactly Patroni's, because programs compare it. So the reason is in a separate
 // field.
-Outcome with_reason(int status, std::string text, std::string reason) {
-  Outcome out(status, std::move(text));
+Outcome with_reason(int status, std::string text, std::string reason, ReplyCode code) {
+  Outcome out(status, std::move(text), code);
   out.reason = std::move(reason);
   return out;
 }
@@ -111,7 +113,8 @@ struct Operations::Request {
         503,
         fmt::format("{} status unknown after {} seconds; operation may still be in progress",
                     title(),
-                    std::chrono::duration_cast<seconds>(patience_of(view)).count()));
+                    std::chrono::duration_cast<seconds>(patience_of(view)).count()),
+        ReplyCode::in_progress);
   }
 
   Kind kind = Kind::switchover;
@@ -165,15 +168,18 @@ std::uint64_t Operations::last_record() const noexcept {
   return board_ == nullptr || board_->records().empty() ? 0 : board_->records().back().sequence;
 }
 
-// Returns the reason why this node refused the request, from the records of its decisions. Empty if
-// it did not refuse.
-std::string Operations::explanation(std::uint64_t since) const {
-  if (board_ == nullptr) return {};
+// If this node has refused the request, adds the reason from the records of its decisions.
+void Operations::explain(Outcome& failure, std::uint64_t since) const {
+  if (board_ == nullptr) return;
+
   const auto& records = board_->records();
-  for (auto at = records.rbegin(); at != records.rend() && at->sequence > since; ++at)
-    if (at->rule == "switchover" || at->rule == "handover-failed" || at->rule == "handover-release")
-      return at->last_sentence.empty() ? at->sentence : at->last_sentence;
-  return {};
+  for (auto at = records.rbegin(); at != records.rend() && at->sequence > since; ++at) {
+    if (at->rule != "switchover" && at->rule != "handover-failed" && at->rule != "handover-release")
+      continue;
+    failure.reason = at->last_sentence.empty() ? at->sentence : at->last_sentence;
+    if (at->outcome == ha::Outcome::lacks_candidate) failure.code = ReplyCode::no_candidate;
+    return;
+  }
 }
 
 // Whether this node has begun to hand the lock over. It completes this without the request.
@@ -217,7 +223,10 @@ asio::awaitable<Outcome> Operations::change_leader(
   request.started = store_.clock().now();
   request.record = last_record();
   Outcome out = co_await carry_out(request);
-  if (!out.reason.empty()) logger_.warning("{}: {}", out.text, out.reason);
+
+  // Right after a switchover no candidate is ready yet, and spiloctl repeats its request.
+  const auto level = out.code == ReplyCode::no_candidate ? LogLevel::info : LogLevel::warning;
+  if (!out.reason.empty()) logger_.log(level, "{}: {}", out.text, out.reason);
   co_return out;
 }
 
@@ -280,7 +289,8 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
   std::vector<Member> candidates;
   if (!request.candidate.empty()) {
     if (request.kind == Kind::switchover && priority_sync && !view.sync.names(request.candidate))
-      co_return Outcome(412, "candidate name does not match with sync_standby");
+      co_return Outcome(
+          412, "candidate name does not match with sync_standby", ReplyCode::no_candidate);
     const auto* member = view.member(request.candidate);
     if (member == nullptr) co_return Outcome(412, "candidate does not exists");
     if (request.candidate == request.old_leader)
@@ -296,14 +306,16 @@ asio::awaitable<std::optional<Outcome>> Operations::objection(Request& request) 
                         fmt::format("{} is not possible: {}",
                                     request.action(),
                                     sync ? "can not find sync_standby"
-                                         : "cluster does not have members except leader"));
+                                         : "cluster does not have members except leader"),
+                        sync ? ReplyCode::no_candidate : ReplyCode::refused);
   }
   std::string problems = co_await no_good_candidate(std::move(candidates));
   if (!problems.empty())
     out = with_reason(
         412,
         fmt::format("{} is not possible: no good candidates have been found", request.action()),
-        std::move(problems));
+        std::move(problems),
+        ReplyCode::no_candidate);
   co_return out;
 }
 
@@ -352,7 +364,8 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
   }
   const Error error = written.error();
   const char* const not_written = "failed to write failover key into DCS";
-  if (!error.is(errc::ambiguous)) co_return with_reason(503, not_written, error.text());
+  if (!error.is(errc::ambiguous))
+    co_return with_reason(503, not_written, error.text(), code_of_error(error));
   // The store might have accepted the write although its answer was lost. Read the key as soon as
   // the store answers again.
   const TimePoint deadline = request.started + patience_of(request.view);
@@ -362,7 +375,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
       request.written = view->failover.version;
       co_return out;
     }
-    if (view) co_return with_reason(503, not_written, error.text());
+    if (view) co_return with_reason(503, not_written, error.text(), code_of_error(error));
     const TimePoint next = store_.clock().now() + look_again;
     go_on = next < deadline && co_await sleep_until(store_.clock(), next);
   }
@@ -408,15 +421,16 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
       const NodeName& winner = view->leader->holder;
       request.saw("new leader " + winner.str(), store_.clock().now());
       const bool switched = request.kind == Kind::switchover;
+      const bool as_asked = request.candidate.empty() || request.candidate == winner;
       Outcome out(200,
-                  request.candidate.empty() || request.candidate == winner
-                      ? fmt::format("Successfully {} over to \"{}\"",
-                                    switched ? "switched" : "failed",
-                                    winner.str())
-                      : fmt::format("{} over to \"{}\" instead of \"{}\"",
-                                    switched ? "Switched" : "Failed",
-                                    winner.str(),
-                                    request.candidate.str()));
+                  as_asked ? fmt::format("Successfully {} over to \"{}\"",
+                                         switched ? "switched" : "failed",
+                                         winner.str())
+                           : fmt::format("{} over to \"{}\" instead of \"{}\"",
+                                         switched ? "Switched" : "Failed",
+                                         winner.str(),
+                                         request.candidate.str()));
+      if (!as_asked) out.code = ReplyCode::other_leader;
       out.leader = winner;
       out.phases = std::move(request.phases);
       co_return out;
@@ -425,9 +439,11 @@ asio::awaitable<Outcome> Operations::watch_request(Request& request) {
     // has the lock, so a deleted request is not always a failure.
     if (!view->leader || view->failover.version == request.written || begun || hands_over())
       continue;
-    Outcome out(503, fmt::format("{} failed", request.title()));
-    out.reason = view->failover.requested() ? "another request has replaced it"
-                                            : explanation(request.record);
+    Outcome out(503, fmt::format("{} failed", request.title()), ReplyCode::failed);
+    if (view->failover.requested())
+      out.reason = "another request has replaced it";
+    else
+      explain(out, request.record);
     out.leader = view->leader->holder;
     out.phases = std::move(request.phases);
     co_return out;

@@ -132,7 +132,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   void perform(const ha::Reply& e) {
     const auto pending = questions.find(e.request);
     if (pending == questions.end()) return;
-    pending->second->answer = {e.status, e.text};
+    pending->second->answer = e;
     pending->second->signal.notify();
     questions.erase(pending);
   }
@@ -185,10 +185,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
     finished = true;
     outcome = exit_status;
     must_end_session = end_session;
-    for (auto& [id, question] : questions) {
-      question->answer = {503, "the agent is stopping"};
-      question->signal.notify();
-    }
+    for (auto& [id, question] : questions) question->signal.notify();
     questions.clear();
     timer_cancel.emit(boost::asio::cancellation_type::terminal);
     calls->cancel_all();
@@ -238,7 +235,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
   struct Question {
     explicit Question(const boost::asio::any_io_executor& ex) : signal(ex) {}
     Signal signal;
-    std::pair<int, std::string> answer{503, "the agent is stopping"};
+    ha::Reply answer{.status = 503, .text = "the agent is stopping"};
   };
   std::map<std::uint64_t, std::shared_ptr<Question>> questions;
   std::uint64_t next_question = 0;
@@ -298,6 +295,12 @@ Async<int> Supervisor::run() {
 }
 
 Async<std::pair<int, std::string>> Supervisor::ask(ha::OperatorRequest request) {
+  const auto reply = co_await serve(std::move(request));
+  if (reply.has_error()) co_return reply.error();
+  co_return std::pair(reply->status, reply->text);
+}
+
+Async<ha::Reply> Supervisor::serve(ha::OperatorRequest request) {
   const auto impl = impl_;
   if (impl->finished || !impl->executor)
     co_return Error(errc::unavailable, "the supervisor does not run");
@@ -318,7 +321,7 @@ Async<std::pair<int, std::string>> Supervisor::hear_failsafe(FailsafeQuestion he
   impl->post(ha::FailsafeHeard{std::move(heard)});
   const bool answered = co_await question->signal.wait();
   if (!answered) co_return Error(errc::cancelled, "waiting for the answer to a leader");
-  co_return question->answer;
+  co_return std::pair(question->answer.status, question->answer.text);
 }
 
 namespace {

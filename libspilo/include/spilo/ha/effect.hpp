@@ -28,6 +28,7 @@
 
 #include "spilo/core/ids.hpp"
 #include "spilo/ha/facts.hpp"
+#include "spilo/model/reply_code.hpp"
 
 namespace spilo::ha {
 
@@ -171,6 +172,7 @@ struct Reply {
   std::uint64_t request = 0;
   int status = 200;  // an HTTP status
   std::string text;
+  ReplyCode code = code_of_status(status);
   bool operator==(const Reply&) const = default;
 };
 struct Exit {

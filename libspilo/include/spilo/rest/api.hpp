@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "spilo/ha/effect.hpp"
 #include "spilo/ha/facts.hpp"
 #include "spilo/rest/access.hpp"
 #include "spilo/rest/http_server.hpp"
@@ -30,6 +31,8 @@ struct NodeControl {
   // Called for POST /reload: reads the node's configuration file again, as SIGHUP does. If there is
   // no such function, only PostgreSQL reloads its configuration.
   std::function<void()> reload;
+  // Like `ask`, but the reply has a code. If this function is set, `ask` is not used.
+  std::function<Async<ha::Reply>(ha::OperatorRequest)> serve = {};
 };
 
 // Makes a NodeControl that calls the supervisor. This is a template, so that this header need not

@@ -12,6 +12,7 @@
 
 #include "spilo/core/json.hpp"
 #include "spilo/core/log.hpp"
+#include "spilo/model/reply_code.hpp"
 #include "spilo/ports/peers.hpp"
 #include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/status_board.hpp"
@@ -29,7 +30,10 @@ struct OutcomePhase {
 class Outcome {
  public:
   Outcome() = default;
-  Outcome(int code, std::string sentence) : status(code), text(std::move(sentence)) {}
+  Outcome(int http, std::string sentence)
+      : Outcome(http, std::move(sentence), code_of_status(http)) {}
+  Outcome(int http, std::string sentence, ReplyCode meaning)
+      : status(http), text(std::move(sentence)), code(meaning) {}
   bool ok() const noexcept { return status >= 200 && status < 300; }
 
   int status = 0;
@@ -41,6 +45,7 @@ class Outcome {
   // For changes of the configuration. With status 422: the errors in it. With status 200: the
   // settings in the change whose values the nodes replace by others.
   std::vector<Violation> violations;
+  ReplyCode code = ReplyCode::refused;
 };
 
 // Reads the time of a scheduled switchover or restart into `at`. `action` is "switchover" or
@@ -128,7 +133,7 @@ class Operations {
   boost::asio::awaitable<Outcome> set_pause(bool paused, bool wait);
   boost::asio::awaitable<Outcome> await_pause(bool paused, TimePoint deadline);
   boost::asio::awaitable<Outcome> write_config(json::Value document, dcs::Version at);
-  std::string explanation(std::uint64_t since) const;
+  void explain(Outcome& failure, std::uint64_t since) const;
   std::uint64_t last_record() const noexcept;
   bool hands_over() const noexcept;
   TimePoint soon() const;

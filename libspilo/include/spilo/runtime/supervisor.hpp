@@ -48,8 +48,10 @@ class Supervisor {
   // Queues an event for the machine, which gets it later on the executor. Signal handlers and REST
   // handlers use this function.
   void post(ha::Event event);
-  // Queues a request for the machine and waits for the reply: an HTTP status and a sentence. Each
-  // request gets exactly one reply. The wait can be cancelled.
+  // Queues a request for the machine and waits for the reply. Each request gets exactly one reply.
+  // The wait can be cancelled.
+  Async<ha::Reply> serve(ha::OperatorRequest request);
+  // Like serve(), but returns only the HTTP status and the sentence.
   Async<std::pair<int, std::string>> ask(ha::OperatorRequest request);
 
   // Handles POST /failsafe, with which a leader asks this node for the promise not to take the

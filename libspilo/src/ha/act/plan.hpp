@@ -27,8 +27,11 @@ class Plan : public Draft, public Inquiry {
   void emit(Effect effect) { effects.push_back(std::move(effect)); }
   using Inquiry::emit_once;
   void reply(std::uint64_t to, int status, std::string text) {
+    reply(to, status, std::move(text), code_of_status(status));
+  }
+  void reply(std::uint64_t to, int status, std::string text, ReplyCode code) {
     answered.insert(to);
-    emit(Reply{.request = to, .status = status, .text = std::move(text)});
+    emit(Reply{.request = to, .status = status, .text = std::move(text), .code = code});
   }
   // The operator's request with this version is not served again, and the leader deletes it.
   void settle_request(dcs::Version version) { memory.served_request = version; }

@@ -99,6 +99,24 @@ bool schedule_restart(Plan& plan, const OperatorRequest& request) {
   return true;
 }
 
+void reply_with_result(Plan& plan,
+                       const OperatorRequest& request,
+                       const std::optional<Error>& failure) {
+  const bool restarts = request.kind == RequestKind::restart;
+  if (!failure)
+    return plan.reply(
+        request.id, 200, restarts ? "restarted successfully" : "reinitialized successfully");
+
+  const bool unfinished = failure->is(errc::timed_out) || failure->is(errc::cancelled);
+  if (unfinished && restarts && plan.node && plan.node->process == NodeView::Process::starting)
+    return plan.reply(request.id, 503, "postgres is still starting", ReplyCode::in_progress);
+
+  plan.reply(request.id,
+             503,
+             fmt::format("{} failed: {}", verb(request.kind), failure->text()),
+             ReplyCode::failed);
+}
+
 void cancel_restart(Plan& plan, const OperatorRequest& request) {
   const bool scheduled = plan.mem.scheduled_restart.has_value();
   plan.memory.scheduled_restart.reset();
@@ -143,7 +161,8 @@ std::optional<Refusal> refusal(const Situation& s, const OperatorRequest& reques
     return Refusal{503,
                    fmt::format("{} already in progress",
                                s.mem.serving ? std::string_view(verb(s.mem.serving->kind))
-                                             : to_text(s.f.task->task.kind))};
+                                             : to_text(s.f.task->task.kind)),
+                   ReplyCode::busy};
   if (s.may_lead_next())
     return Refusal{503,
                    fmt::format("switchover already in progress. To withdraw it: `spiloctl flush {} "
@@ -162,19 +181,7 @@ std::optional<Refusal> refusal(const Situation& s, const OperatorRequest& reques
 void serve_requests(Plan& plan) {
   // A task serves each accepted request (see decide()), and its result is the answer.
   if (plan.mem.serving && !plan.f.task && plan.f.last_task) {
-    const auto& request = *plan.mem.serving;
-    const auto& failure = plan.f.last_task->failure;
-    const auto done = request.kind == RequestKind::restart ? "restarted successfully"
-                                                           : "reinitialized successfully";
-    const bool unfinished =
-        failure && (failure->is(errc::timed_out) || failure->is(errc::cancelled));
-    const bool slow = unfinished && request.kind == RequestKind::restart && plan.node &&
-                      plan.node->process == NodeView::Process::starting;
-    plan.reply(request.id,
-               failure ? 503 : 200,
-               slow      ? "postgres is still starting"
-               : failure ? fmt::format("{} failed: {}", verb(request.kind), failure->text())
-                         : done);
+    reply_with_result(plan, *plan.mem.serving, plan.f.last_task->failure);
     plan.memory.serving.reset();
   }
   for (const auto& request : plan.f.requests) {
@@ -188,12 +195,14 @@ void serve_requests(Plan& plan) {
       continue;
     } else if (auto why = refusal(plan, request)) {
       if (request.kind == RequestKind::reinitialize) note_refused_copy(plan, why->text);
-      plan.reply(request.id, why->status, std::move(why->text));
+      plan.reply(request.id, why->status, std::move(why->text), why->code);
     } else if (plan.mem.serving && plan.f.task && forces_copy(request)) {
       continue;  // it replaces the request that is served now
     } else if (plan.mem.serving) {
-      plan.reply(
-          request.id, 503, fmt::format("{} already in progress", verb(plan.mem.serving->kind)));
+      plan.reply(request.id,
+                 503,
+                 fmt::format("{} already in progress", verb(plan.mem.serving->kind)),
+                 ReplyCode::busy);
     }
   }
 }

@@ -25,6 +25,7 @@ struct RuleEntry {
 struct Refusal {
   int status;
   std::string text;
+  ReplyCode code = ReplyCode::refused;
 };
 
 // ---- adopt.cpp
