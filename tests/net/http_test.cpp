@@ -174,6 +174,7 @@ TEST_CASE("a refused connection means that the request was certainly not sent") 
   const auto result = run(w.io, w.client.request(nobody, request, w.clock.now() + 30s));
   CHECK(result.error().is(errc::unavailable));
   CHECK(result.error().detail().find("Connection refused") != std::string::npos);
+  CHECK((result.error().in("a caller").symptom() == Symptom::connection_refused));
 }
 
 TEST_CASE("the error without an answer depends on the effect of the request") {

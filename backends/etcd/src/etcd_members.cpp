@@ -47,15 +47,12 @@ net::Effect effect_of(Kind kind) noexcept {
 // If a server's address has the wrong scheme (http or https), the server stays silent or closes the
 // connection. This function adds a hint to errors that can have this cause.
 Error with_advice(const net::Url& url, const Error& error) {
-  const auto says = [&](std::string_view text) {
-    return error.detail().find(text) != std::string::npos;
-  };
   // These errors are typical of a wrong scheme. A server without TLS waits for more data, or ends
-  // the connection during the handshake ("stream truncated" or "reset by peer").
-  const bool ended = says(": TLS handshake with ") &&
-                     (says(": stream truncated") || says(": Connection reset by peer"));
+  // the connection during the handshake.
+  const auto symptom = error.symptom();
   const bool doubtful =
-      url.tls() ? says(": no connection before") || ended : says(": connection lost before");
+      url.tls() ? symptom == Symptom::no_connection || symptom == Symptom::handshake_ended
+                : symptom == Symptom::connection_lost;
   if (!error.is(errc::unavailable) || !doubtful) return error;
   return Error(error.code(),
                fmt::format("{} (if the server {}, its address begins with {}://)",

@@ -24,7 +24,7 @@ class Category final : public boost::system::error_category {
       case errc::unavailable:
         return "unavailable, nothing was done";
       case errc::ambiguous:
-        // Other versions of spiloctl look for this text in a node's answer.
+        // Versions of spiloctl before 0.3.0 look for this text in a node's answer.
         return "no answer, it may or may not have been done";
       case errc::timed_out:
         return "the deadline passed";
@@ -59,13 +59,18 @@ boost::system::error_code make_error_code(errc code) noexcept {
 
 Error::Error(errc code, std::string detail)
     : code_(make_error_code(code)), detail_(std::move(detail)) {}
+Error::Error(errc code, std::string detail, Symptom symptom)
+    : code_(make_error_code(code)), detail_(std::move(detail)), symptom_(symptom) {}
 Error::Error(boost::system::error_code code, std::string detail)
     : code_(code), detail_(std::move(detail)) {}
 
 Error Error::in(std::string_view what) const {
   std::string text(what);
   if (!detail_.empty()) text.append(": ").append(detail_);
-  return Error(code_, std::move(text));
+
+  Error out(code_, std::move(text));
+  out.symptom_ = symptom_;
+  return out;
 }
 
 std::string Error::text() const {

@@ -160,6 +160,12 @@ bool is_verify_failure(error_code ec) noexcept {
          ERR_GET_REASON(static_cast<unsigned long>(ec.value())) == SSL_R_CERTIFICATE_VERIFY_FAILED;
 }
 
+Symptom symptom_of_connect(error_code ec) noexcept {
+  if (ec == asio::error::connection_refused) return Symptom::connection_refused;
+  const bool ended = is_end(ec) || ec == asio::error::connection_reset;
+  return ended ? Symptom::handshake_ended : Symptom::unknown;
+}
+
 // True if the peer's answer is not TLS, for example because its port expects plain HTTP.
 bool is_no_tls(error_code ec) noexcept {
   if (ec.category() != asio::error::get_ssl_category()) return false;
@@ -366,7 +372,8 @@ Async<std::unique_ptr<Connection>> Connector::connect_to(Url endpoint, tcp::endp
                              endpoint.origin(),
                              address.address().to_string(),
                              what,
-                             ec.message()));
+                             ec.message()),
+                 symptom_of_connect(ec));
   };
   if (const auto ec = std::get<0>(connected)) co_return failed(errc::unavailable, "connect", ec);
   if (!endpoint.tls())
@@ -396,11 +403,6 @@ Async<std::unique_ptr<Connection>> Connector::connect_to(Url endpoint, tcp::endp
                      fmt::format("TLS handshake with {}{}", name, more),
                      error);
   co_return std::unique_ptr<Connection>(std::move(secured));
-}
-
-bool is_refusal(const Error& error) {
-  const error_code refused = asio::error::connection_refused;
-  return error.is(errc::unavailable) && error.detail().ends_with(": connect: " + refused.message());
 }
 
 void Connector::leave(const Url& endpoint) {

@@ -93,7 +93,4 @@ class Connector : public std::enable_shared_from_this<Connector> {
   std::map<std::string, Choice> choices_;  // by host and port
 };
 
-// Whether Connector::connect() has failed because no program listens at the address.
-bool is_refusal(const Error& error);
-
 }  // namespace spilo::net

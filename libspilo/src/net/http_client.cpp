@@ -122,7 +122,8 @@ Error transport_error(const std::string& what, error_code ec) {
     return Error(errc::protocol, fmt::format("{}: the answer is not HTTP: {}", what, ec.message()));
   return Error(
       errc::unavailable,
-      fmt::format("{}: connection lost before the answer was complete: {}", what, ec.message()));
+      fmt::format("{}: connection lost before the answer was complete: {}", what, ec.message()),
+      Symptom::connection_lost);
 }
 
 HttpResponse to_response(Parser& parser) {
@@ -241,7 +242,9 @@ namespace {
 Error outcome(const Error& failure, bool sent, Effect effect) {
   if (failure.is(errc::timed_out)) {
     if (!sent)
-      return Error(errc::unavailable, failure.detail() + ": no connection before the deadline");
+      return Error(errc::unavailable,
+                   failure.detail() + ": no connection before the deadline",
+                   Symptom::no_connection);
     return Error(effect == Effect::read ? errc::timed_out : errc::ambiguous,
                  failure.detail() + ": no answer before the deadline");
   }

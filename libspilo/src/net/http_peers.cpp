@@ -4,7 +4,6 @@
 
 #include <charconv>
 
-#include "connection.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::net {
@@ -60,7 +59,7 @@ Async<PeerStatus> HttpPeers::probe(NodeName node, std::string api_url, TimePoint
   auto response = co_await client_.request(*url, std::move(request), deadline);
   if (!response) {
     out.problem = fmt::format("GET {}: {}", api_url, response.error().text());
-    out.refused = is_refusal(response.error());
+    out.refused = response.error().symptom() == Symptom::connection_refused;
     co_return out;
   }
   const TimePoint asked_at = out.asked_at;

@@ -32,6 +32,15 @@ enum class errc {
 const boost::system::error_category& spilo_category() noexcept;
 boost::system::error_code make_error_code(errc code) noexcept;
 
+// How a connection has failed, for callers to which the kind of the error says too little.
+enum class Symptom {
+  unknown,
+  connection_refused,  // no program listens at the address
+  no_connection,       // the deadline passed before the connection was open
+  handshake_ended,     // the peer closed the connection during the TLS handshake
+  connection_lost,     // the connection ended before the answer was complete
+};
+
 // An error code for programs, and a text for people. The text says what was tried, on which object,
 // and what the answer was. This class has constructors for a reason: g++ 12 destroys an aggregate
 // twice if it is a temporary next to co_await.
@@ -39,18 +48,21 @@ class Error {
  public:
   Error() = default;
   Error(errc code, std::string detail = {});
+  Error(errc code, std::string detail, Symptom symptom);
   Error(boost::system::error_code code, std::string detail = {});
 
   boost::system::error_code code() const noexcept { return code_; }
   const std::string& detail() const noexcept { return detail_; }
+  Symptom symptom() const noexcept { return symptom_; }
   bool is(errc code) const noexcept { return code_ == make_error_code(code); }
-  Error in(std::string_view what) const;  // "what: detail"; the code is kept
+  Error in(std::string_view what) const;  // "what: detail"; code and symptom are kept
   std::string text() const;               // "detail [meaning of the code]"
   bool operator==(const Error&) const = default;
 
  private:
   boost::system::error_code code_;
   std::string detail_;
+  Symptom symptom_ = Symptom::unknown;
 };
 
 // Result::value() calls this if the result is an error. This is a bug in the caller, which must
