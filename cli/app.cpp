@@ -79,11 +79,10 @@ std::string trimmed(std::string text) {
   return text.substr(skip);
 }
 
-Stop aborted(Terminal& terminal) {
+Aborted aborted(Terminal& terminal) {
   const bool person = terminal.stdin_is_terminal();
-  return Stop(Exit::error,
-              "Aborted!",
-              person ? ""
+  return Aborted(person
+                     ? ""
                      : "\nThe question needs an answer, and standard input has none. Most commands "
                        "ask nothing with --force.");
 }

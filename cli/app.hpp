@@ -60,7 +60,7 @@ class App final : public Caller {
 
   // Asks until the user answers, and returns the answer. `otherwise` is the default: it is shown in
   // brackets, and an empty answer selects it. Without a default an empty answer is not accepted.
-  // Throws Stop "Aborted!" at the end of the input.
+  // Throws Aborted at the end of the input.
   std::string ask(std::string_view question, std::optional<std::string> otherwise = std::nullopt);
   bool confirm(std::string_view question);
   std::string ask_secret(std::string_view question);  // the answer may be empty

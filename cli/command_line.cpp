@@ -525,7 +525,7 @@ int run(const std::vector<std::string>& arguments, Terminal& terminal) {
   try {
     parser->parse(reversed);
   } catch (const CLI::Success& wanted) {  // --help and --version
-    const bool version = std::string_view(wanted.what()).starts_with(line.global.program);
+    const bool version = dynamic_cast<const CLI::CallForVersion*>(&wanted) != nullptr;
     terminal.out(version ? std::string(wanted.what()) + "\n" : parser->help());
     return static_cast<int>(Exit::done);
   } catch (const CLI::ParseError& wrong) {
@@ -544,7 +544,7 @@ int run(const std::vector<std::string>& arguments, Terminal& terminal) {
   try {
     code = run_verb(line, terminal);
   } catch (const Stop& stop) {
-    const bool aborted = stop.message().starts_with("Aborted!");
+    const bool aborted = dynamic_cast<const Aborted*>(&stop) != nullptr;
     const auto advice = line.global.compat ? std::string() : stop.advice();
     terminal.err((aborted ? "" : "Error: ") + stop.message() + advice + "\n");
     code = stop.code();

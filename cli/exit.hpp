@@ -18,4 +18,10 @@ class WrongArguments : public Stop {
   explicit WrongArguments(std::string message) : Stop(Exit::usage, std::move(message)) {}
 };
 
+// The input has ended before the answer to a question.
+class Aborted : public Stop {
+ public:
+  explicit Aborted(std::string advice) : Stop(Exit::error, "Aborted!", std::move(advice)) {}
+};
+
 }  // namespace spilo::cli

@@ -146,7 +146,7 @@ json::Value first_config(const json::Value& document, Reporter& report) {
     const bool port_in_host = violation.path == "standby_cluster.host" && parsed &&
                               parsed->standby_cluster &&
                               parsed->standby_cluster->host.find(':') != std::string::npos;
-    if (port_in_host || violation.message.starts_with("has no effect"))
+    if (port_in_host || violation.only_ignored)
       report.warning(path, std::move(violation.message));
     else if (violation.path.find("slots.") != std::string::npos && !codec::is_slot_name(name))
       report.warning(path, fmt::format("{}; no such slot is made", violation.message));

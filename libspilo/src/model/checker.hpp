@@ -37,6 +37,10 @@ class Checker {
   void say(std::string path, std::string message) {
     found_.push_back(Violation{std::move(path), std::move(message)});
   }
+  // Like say(), for a message that says that the setting has no effect.
+  void ignore(std::string path, std::string message) {
+    found_.push_back(Violation{std::move(path), std::move(message), true});
+  }
   // Reports a value that is accepted, but not used as it is. The message names the value that the
   // nodes use instead.
   void adjust(std::string path, std::string message) {
@@ -107,22 +111,25 @@ class Checker {
     for (const auto& [key, value] : *members) {
       const bool is_known = std::ranges::find(known, key) != known.end();
       if (is_known || is_replica_method(section, key)) continue;
-      auto problem = invisible_in_key(key);
-      if (problem.empty()) problem = right_place(key, Document::cluster);
-      const std::string section_name = key.substr(0, key.find('.'));
-      if (problem.empty() && section_name != key &&
-          std::ranges::find(known, section_name) != known.end())
-        problem = fmt::format(
-            "a key with dots does not name a setting inside a section: write {{\"{}\": {{…}}}}, or "
-            "use "
-            "`spiloctl edit-config -s {}{}=VALUE`",
-            section_name,
-            prefix,
-            key);
-      if (!problem.empty()) {
-        say(fmt::format("{}{}", prefix, key), std::move(problem));
+
+      auto unused = invisible_in_key(key);
+      if (unused.empty()) unused = right_place(key, Document::cluster);
+      if (!unused.empty()) {
+        ignore(fmt::format("{}{}", prefix, key), std::move(unused));
         continue;
       }
+
+      const std::string section_name = key.substr(0, key.find('.'));
+      if (section_name != key && std::ranges::find(known, section_name) != known.end()) {
+        say(fmt::format("{}{}", prefix, key),
+            fmt::format("a key with dots does not name a setting inside a section: write "
+                        "{{\"{}\": {{…}}}}, or use `spiloctl edit-config -s {}{}=VALUE`",
+                        section_name,
+                        prefix,
+                        key));
+        continue;
+      }
+
       const auto meant = closest_name(key, known);
       if (meant.empty()) continue;
       say(fmt::format("{}{}", prefix, key),

@@ -50,7 +50,7 @@ std::vector<RecoveryMistake> recovery_mistakes(const DirectoryMethod& method) {
       out.push_back({path, "is unknown; did you mean recovery_conf?"});
     // Without `no_params` the program gets this key as an argument, and may set the target itself.
     if (method.no_params && is_recovery_parameter(name))
-      out.push_back({path, "has no effect here; move it into the method's recovery_conf"});
+      out.push_back({path, "has no effect here; move it into the method's recovery_conf", true});
   }
   const auto* recovery = method.recovery_conf.as_object();
   if (recovery == nullptr && !method.recovery_conf.is_null())

@@ -206,8 +206,8 @@ void check_parameters(Checker& check, const json::Value& parameters) {
   }
   for (const auto& [name, value] : *parameters.as_object())
     if (is_dynamic_config_key(name) || std::ranges::count(postgresql_keys, name) > 0)
-      check.say(fmt::format("postgresql.parameters.{}", name),
-                right_place(name, Document::cluster));
+      check.ignore(fmt::format("postgresql.parameters.{}", name),
+                   right_place(name, Document::cluster));
     else if (value.is_object() || value.is_array())
       check.say(fmt::format("postgresql.parameters.{}", name),
                 fmt::format("must be one value, but {}", described(value)));
@@ -229,7 +229,7 @@ void check_postgresql(Checker& check) {
                           "pgpass",
                           "authentication"})
     if (const auto* value = section->find(key); value != nullptr && !value->is_null())
-      check.say(fmt::format("postgresql.{}", key), right_place(key, Document::cluster));
+      check.ignore(fmt::format("postgresql.{}", key), right_place(key, Document::cluster));
   for (const char* key : {"use_slots",
                           "use_pg_rewind",
                           "remove_data_directory_on_rewind_failure",
@@ -336,7 +336,7 @@ std::vector<Violation> adjusted_settings(const json::Value& document) {
   if (const auto* tags = document.find("tags"); tags != nullptr && tags->is_object())
     for (const auto& [name, value] : *tags->as_object())
       if (auto place = right_place(name, Document::cluster); !place.empty() && !value.is_null())
-        out.push_back({"tags." + name, std::move(place)});
+        out.push_back({"tags." + name, std::move(place), true});
   for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
     add_unused(document, fmt::format("postgresql.parameters{}", role), out);
   const auto level = weak_commit_level(document);

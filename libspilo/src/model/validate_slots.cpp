@@ -31,8 +31,8 @@ void check_slot(Checker& check, const std::string& path, const json::Value& writ
   // Without `type`, a slot is logical only if it has both keys. So removing one would drop the logical slot.
   const bool has_plugin = !slot.get_string("plugin").empty();
   if (slot.get_string("type").empty() && has_plugin == slot.get_string("database").empty())
-    check.say(path + (has_plugin ? ".plugin" : ".database"),
-              "has no effect: a logical slot needs both database and plugin");
+    check.ignore(path + (has_plugin ? ".plugin" : ".database"),
+                 "has no effect: a logical slot needs both database and plugin");
   if (slot.get_string("type") != "logical") return;
   for (const char* key : {"database", "plugin"})
     if (slot.get_string(key).empty())
@@ -73,10 +73,11 @@ void check_slots(Checker& check) {
       continue;
     }
     if (used != nullptr) {
-      check.say(key,
-                fmt::format("has no effect beside {}, so its slots would be dropped: use only one "
-                            "of these sections",
-                            used));
+      check.ignore(
+          key,
+          fmt::format("has no effect beside {}, so its slots would be dropped: use only one "
+                      "of these sections",
+                      used));
       continue;
     }
     used = key;

@@ -105,9 +105,7 @@ Result<void> may_abort(const Record& record, const ClusterView& view) {
 }  // namespace
 
 std::string problem_of_target(int to) {
-  const auto problem = postgres_version_problem(to);
-  // The second sentence of that text is advice for the file of a node.
-  return problem.substr(0, problem.find(". "));
+  return unsupported_version(to);
 }
 
 void enter(Record& record, Phase phase) {

@@ -93,6 +93,7 @@ struct DynamicConfig {
 struct Violation {
   std::string path;
   std::string message;
+  bool only_ignored = false;  // the setting has no effect, and `message` says so
   bool operator==(const Violation&) const = default;
 };
 
