@@ -10,12 +10,16 @@ endfunction()
 # In these scenarios, another node must take over without waiting until the lease has expired. The lease is long, so such a wait would show in the
 # outage of the client.
 scenarios(handover etcd switchover postmaster_killed postmaster_restarts agent_stopped failover_by_hand scheduled_switchover)
-scenarios(handover sqlite switchover postmaster_killed agent_stopped)
+scenarios(handover sqlite quiet_log deduplicated_heartbeats switchover postmaster_killed agent_stopped)
 scenarios(handover consul switchover)
 scenarios(handover zookeeper switchover)
 foreach(store etcd sqlite consul zookeeper)
   set_tests_properties(integration_handover_${store} PROPERTIES ENVIRONMENT "TTL=30")
 endforeach()
+
+# With the timing that is usual for Patroni, an observation of PostgreSQL can be 10 s old.
+scenarios(patroni_timing sqlite quiet_log)
+set_tests_properties(integration_patroni_timing_sqlite PROPERTIES ENVIRONMENT "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10")
 
 scenarios(lost etcd agent_killed agent_frozen agent_restarted agent_and_guard_killed node_killed diverged)
 scenarios(lost sqlite agent_killed agent_frozen agent_restarted node_killed)

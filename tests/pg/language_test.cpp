@@ -105,6 +105,7 @@ TEST_CASE("advice and repairs do not depend on the language of the messages") {
   check_login_advice(bench, a);
   REQUIRE_OK(b.perform(ha::TaskKind::clone, a));
   REQUIRE(b.observe_until(Node::streams));
+  REQUIRE_OK(b.perform(ha::TaskKind::rejoin, a));  // a standby that streams needs no repair
   // The standby can't stream without its slot, but lacks no WAL.
   const auto server = b.last.postmaster_pid;
   REQUIRE_OK(a.sql("CREATE TABLE t (i int)"));
@@ -113,6 +114,7 @@ TEST_CASE("advice and repairs do not depend on the language of the messages") {
   CHECK(b.observe_until([&](const NodeView& view) {
     if (view.streaming) return false;
     const auto done = b.perform(ha::TaskKind::rejoin, a);
+    if (done.has_error()) CHECK_FALSE(has_words(done.error().text(), "reinit"));
     return done.has_error() && has_words(done.error().text(), "no_such_slot");
   }));
   CHECK(b.observe().postmaster_pid == server);

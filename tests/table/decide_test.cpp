@@ -541,18 +541,30 @@ TEST_CASE("rules: a node that can't lead needs an operator only if the election 
   CHECK(late.needs_operator);
 }
 
-TEST_CASE("decide: a replica that fails at each start tells how to copy damaged data again") {
+TEST_CASE("decide: a replica that fails at each start needs an operator, but no new copy") {
   auto c = healthy();
   c.stopped();
   c.memory.attempt_not_before = t0 + 3s;
-  const auto advises = [&] {
-    return ha::decide(c.id, c.facts, c.memory).summary.find("`spiloctl reinit ") !=
-           std::string::npos;
-  };
   c.memory.attempt_failures = 1;
-  CHECK_FALSE(advises());
+  CHECK_FALSE(ha::decide(c.id, c.facts, c.memory).needs_operator);
+
   c.memory.attempt_failures = 4;
-  CHECK(advises());
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.needs_operator);
+  CHECK(decision.summary.find("reinit") == std::string::npos);
+}
+
+TEST_CASE("decide: an old observation without a stream leads to a new one, not to a rejoin") {
+  auto c = healthy();
+  c.node().streaming = false;
+  c.memory.not_streaming_since = t0 - 6s;
+  c.node().observed_at = t0 - 100ms;
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  CHECK(decision.rule == "secondary");
+  CHECK(effect_of<ha::ObservePostgres>(decision) != nullptr);
+
+  c.node().observed_at = t0;
+  CHECK(ha::decide(c.id, c.facts, c.memory).rule == "rejoin");
 }
 
 TEST_CASE("decide: a replica tells which member has the same slot name") {

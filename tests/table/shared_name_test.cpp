@@ -131,7 +131,7 @@ TEST_CASE("decide: another server may use the name of a member") {
        },
        "keep-lock",
        {"warn n2 is no synchronous standby, because it has WAL that this primary has not written. "
-        "`spiloctl reinit` copies it anew",
+        "Check which server streams under its name",
         no_voters}},
       {"`sync` is emptied if a voter had WAL that the primary has overtaken since",
        [&](Case& c) {

@@ -258,3 +258,40 @@ scenario_logical_slots() {
   no_slot() { ! has_slot "$1"; }
   for node in "${NODES[@]}"; do check "$node has no such slot any more" soon no_slot "$node"; done
 }
+
+heartbeats() { grep -c 'no action' "$WORK/$1.log"; }
+has_heartbeats() { [ "$(heartbeats "$1")" -ge "$2" ]; }
+await_heartbeats() { need "$1 is idle for $2 heartbeats" soon has_heartbeats "$1" $(($(heartbeats "$1") + $2)); }
+
+# Routine operations alarm no operator. A replica that seems to lack its stream is checked 6 s later, so the test waits for two heartbeats after that.
+scenario_quiet_log() {
+  shared_cluster
+  local node
+  local -A mark
+  for node in "${NODES[@]}"; do mark[$node]=$(log_mark "$node"); done
+  check "a reload" ctl_says 0 reload --force
+  check "a restart of all members" ctl_says 0 restart --force
+  settle
+  check "a pause" ctl_says 0 pause --wait
+  check "its end" ctl_says 0 resume --wait
+  check "a switchover" ctl_says 0 switchover --force
+  settle
+
+  await_heartbeats "$OLD" $((6 / LOOP_WAIT + 2))
+  is_quiet() { ! tail -n +$((${mark[$1]} + 1)) "$WORK/$1.log" | grep -E 'WARNING|ERROR|CRITICAL|spiloctl (reinit|failover|remove)'; }
+  for node in "${NODES[@]}"; do check "$node has logged no warning, no error and no destructive advice" is_quiet "$node"; done
+}
+
+scenario_deduplicated_heartbeats() {
+  shared_cluster
+  replicas
+  local before
+  echo 'log: {deduplicate_heartbeat_logs: true}' >>"$WORK/$REPLICA.yml"
+  check "a reload" ctl_says 0 reload --force
+  await_heartbeats "$OTHER" 4
+
+  before=$(heartbeats "$REPLICA")
+  await_heartbeats "$OTHER" 4
+  # A late end of the reload adds one line.
+  check "the node repeats no heartbeat" test "$(heartbeats "$REPLICA")" -le $((before + 1))
+}

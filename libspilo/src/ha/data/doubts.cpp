@@ -139,6 +139,11 @@ bool may_lack_commits(Inquiry& s) {
   const bool had_all = sync.names(s.id.node) || sync.leader == s.id.node;
   if (had_all && s.node->replays_own_log && !s.node->replay_paused)
     return s.decline("not taking the lock: this server still replays its own WAL");
+  // After a handover a complete member takes the lock, so do not offer a loss of commits.
+  if (!had_all && has_just_released(s))
+    return s.decline("not taking the lock: this node was no synchronous standby of {}",
+                     sync.leader.str());
+
   return s.advise(
       "not taking the lock: this node may lack acknowledged commits, because {}.{} If no complete "
       "member comes back, and the last leader is certainly stopped, let this node lead: `spiloctl "

@@ -166,18 +166,10 @@ bool waits_with_own_wal(Plan& plan) {
 
 bool waits_after_failed_start(Plan& plan) {
   if (!plan.backing_off()) return false;
-  // The data can be damaged, for example by a copy that was interrupted. The agent does not
-  // replace them by itself, because most other causes have a better cure.
-  std::string advice;
-  if (plan.mem.attempt_failures > 3 && plan.leader_other && plan.is_replica())
-    advice = fmt::format(". If the data here are damaged, copy them again: `spiloctl reinit {} {}`",
-                         plan.id.scope.str(),
-                         plan.id.node.str());
   const auto& last = plan.f.last_task;
   return plan.say_as(server::outcome_of_attempts(plan),
-                     "waiting before the next attempt: {}{}",
-                     last && last->failure ? last->failure->text() : "the last one failed",
-                     advice);
+                     "waiting before the next attempt: {}",
+                     last && last->failure ? last->failure->text() : "the last one failed");
 }
 
 bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {

@@ -375,6 +375,17 @@ bool has_all_of_cut_off_leader(const Situation& s, const Member& leader) {
          leader.timeline == s.node->timeline && leader.replay_lsn <= s.node->last_lsn();
 }
 
+// Whether an observation shows that this replica still has no stream after `patience`. No event
+// reports the start of a stream, and the last observation can be as old as loop_wait.
+bool still_lacks_stream(Inquiry& s, Duration patience) {
+  const auto end = s.mem.not_streaming_since + patience;
+  if (s.waits_until(end)) return false;
+  if (s.node->observed_at >= end) return true;
+
+  s.observe();
+  return false;
+}
+
 bool rejoin(Plan& plan) {
   if (!has_upstream(plan) || plan.paused) return false;
   if (plan.id.tags.nostream && server::upstream_of(plan).conn_url.empty())
@@ -389,7 +400,7 @@ bool rejoin(Plan& plan) {
   const bool restores =
       !plan.node->restore_command.empty() && !left_behind && !plan.mem.ahead_of_primary;
   const auto patience = restores ? archive_patience : streaming_patience;
-  if (plan.waits_until(plan.mem.not_streaming_since + patience)) return false;
+  if (!still_lacks_stream(plan, patience)) return false;
   auto upstream = next_upstream(plan);
   auto name = plan.leads_standby ? upstream.name.str() : plan.cluster->leader->holder.str();
   const auto& last = plan.f.last_task;
@@ -473,9 +484,11 @@ bool secondary(Plan& plan) {
   const auto since = plan.mem.not_streaming_since;
   const bool stands = !plan.node->streaming && !plan.id.tags.nostream && since != TimePoint{};
   if (stands && plan.node->disk_low && !plan.paused)
-    return plan.alert("this replica does not stream, and its disk is almost full. Free some space");
+    return plan.say_as(
+        server::outcome_of_attempts(plan),
+        "this replica does not stream, and its disk is almost full. Free some space");
   // The rule rejoin does not run during a pause.
-  if (plan.paused && stands && plan.now >= since + streaming_patience)
+  if (plan.paused && stands && still_lacks_stream(plan, streaming_patience))
     return plan.alert(
         "this replica does not stream, and the agent does not repair it during a pause. Run "
         "`spiloctl resume`");

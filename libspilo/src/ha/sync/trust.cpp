@@ -69,8 +69,10 @@ std::string why_untrusted(const Situation& s, const NodeName& name) {
   const auto* member = s.cluster->member(name);
   if (member != nullptr && confirms_other_wal(s, *member))
     return name.str() +
-           " is no synchronous standby, because it has WAL that this primary has not written. "
-           "`spiloctl reinit` copies it anew";
+           " is no synchronous standby, because it has WAL that this primary has not written. " +
+           // Without the member's own report, that WAL may be another server's.
+           (s.mem.other_wal.contains(name) ? "`spiloctl reinit` copies it anew"
+                                           : "Check which server streams under its name");
   if (member != nullptr && has_namesake(s, *member))
     return name.str() +
            " is no synchronous standby, because the name of another member differs only in case or "

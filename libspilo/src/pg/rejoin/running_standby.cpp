@@ -19,6 +19,11 @@ bool is_idle(const NodeView& view) {
   return view.problem.empty() && !view.streaming && !view.replays && !view.replay_paused;
 }
 
+// A standby that is ahead of its upstream stays connected, but replays nothing.
+bool gets_new_wal(const NodeView& view) {
+  return view.streaming && (view.upstream_end == Lsn{} || view.upstream_end >= view.replayed);
+}
+
 // PostgreSQL has no time limit for its connection to the upstream. Keepalives do not help if a proxy
 // answers them. A slow name service or Kerberos server can delay a connection by a minute.
 bool end_old_receiver(pid_t postmaster, TimePoint now) {
@@ -30,6 +35,23 @@ bool end_old_receiver(pid_t postmaster, TimePoint now) {
 // True if the standby follows an external server, and may have more WAL than a comparison shows now.
 bool compares_too_early(const ha::Task& task, const NodeView* live) {
   return task.upstream.remote && live != nullptr && live->replays;
+}
+
+// Says why a standby does not stream. A new copy deletes its data, so that is the advice only if
+// neither the upstream nor the archive has the next WAL. `words`: the last error of its WAL receiver.
+std::string cause_and_cure(StreamProblem problem, std::string words, const PgOptions& options) {
+  if (problem.wal_gone)
+    return fmt::format(
+        "that server has removed the WAL that this one needs next. `spiloctl reinit {} {}` "
+        "replaces the data here with a new base backup",
+        options.scope.str(),
+        options.name.str());
+  if (problem.needs_archive)
+    return "that server has removed the WAL that this one needs next. Check that restore_command "
+           "finds this WAL in the archive";
+  if (!words.empty()) return words;
+  return "it still restores from its archive or waits for recovery_min_apply_delay, or "
+         "PostgreSQL's log here says why";
 }
 
 Error still_replays() {
@@ -311,6 +333,9 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
       (task.upstream.remote || dynamic.standby_cluster) && live != nullptr &&
       facts->upstream_problem.empty() &&
       (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
+  // The stream may have begun since the observation that has led to this rejoin.
+  if (live != nullptr && gets_new_wal(*live) && !lags && !unusable) co_return false;
+
   // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
   bool keeps_slot =
       !task.upstream.remote || !now || now->slot.empty() || unusable || lags || paused;
@@ -338,6 +363,10 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
                       "the replay is paused on this server, so PostgreSQL does not connect. If a "
                       "person has paused the replay, run `SELECT pg_wal_replay_resume()` here. If "
                       "the replay has reached a recovery target, run `spiloctl restart` instead");
+    // It may also have begun during this rejoin.
+    if (live != nullptr && !live->streaming && has_streaming_receiver(postmaster.pid()))
+      co_return false;
+
     auto why = server_log.last_words_of_receiver();
     // On a full disk, PostgreSQL may be unable to log the cause.
     if (why.empty() && live != nullptr && live->disk_low)
@@ -345,17 +374,10 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
                       fmt::format("this server does not stream from {}, and its disk is almost "
                                   "full. Free some space there",
                                   task.upstream.name.str()));
-    if (why.empty())
-      why =
-          "it still restores from its archive or waits for recovery_min_apply_delay, or "
-          "PostgreSQL's log here says why";
     co_return Error(errc::unavailable,
-                    fmt::format("{} can be followed, but this server does not stream from it: {}. "
-                                "If its WAL is lost, `spiloctl reinit {} {}` copies it anew",
+                    fmt::format("{} can be followed, but this server does not stream from it: {}",
                                 task.upstream.name.str(),
-                                why,
-                                options.scope.str(),
-                                options.name.str()));
+                                cause_and_cure(problem, std::move(why), options)));
   }
   log.warning(
       "{} can be followed, but sends nothing: streaming without the slot {}, which may be invalid "
