@@ -34,6 +34,7 @@
 #include "rejoin/standby_report.hpp"
 #include "server/checkpoints.hpp"
 #include "server/local_session.hpp"
+#include "server/login_check.hpp"
 #include "server/postmaster.hpp"
 #include "server/probe.hpp"
 #include "server/server_log.hpp"
@@ -425,6 +426,7 @@ struct PgController::Impl {
   Programs programs{options, clock};
   Postmaster postmaster{places, background, log, [this] { session.forget_server(); }};
   LocalSession session{options, postmaster, clock, background, log};
+  LoginCheck logins{session, server_log, clock, background, log};
   Checkpoints checkpoints{postmaster, session, clock, background, log};
   SilentReaders silent_readers{places, postmaster, session, clock, log};
   Configuration configuration{

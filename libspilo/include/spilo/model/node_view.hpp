@@ -44,7 +44,7 @@ struct NodeView {
   // server was not shut down. Some of its processes may still wait for a disk that does not answer.
   // They were killed and run no more code, but no server can be started before they have ended.
   // starting: the postmaster does not accept connections yet. hung: the postmaster does not answer
-  // at all.
+  // at all, or can serve no new session.
   enum class Process { stopped, crashed, starting, running, stopping, hung };
   enum class Role { unknown, primary, replica };
 

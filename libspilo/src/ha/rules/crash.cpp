@@ -279,9 +279,14 @@ bool replica_hung(Plan& plan) {
 
 bool server_hung(Plan& plan) {
   if (plan.node->process != NodeView::Process::hung || plan.paused) return false;
-  return plan.say("PostgreSQL has not answered for {:.0f}s: {}",
-                  in_seconds(plan.now - plan.mem.hung_since),
-                  plan.node->problem);
+
+  // By then the rules have ended the server if that helps the cluster.
+  const auto limit = plan.config.primary_start_timeout + 2 * plan.t.retry_timeout;
+  const bool lasts = plan.now >= plan.mem.hung_since + limit;
+  return plan.say_as(lasts ? Outcome::needs_operator : Outcome::routine,
+                     "PostgreSQL has not answered for {:.0f}s: {}",
+                     in_seconds(plan.now - plan.mem.hung_since),
+                     plan.node->problem);
 }
 
 // Kills a server whose stop does not end. This applies only if no task waits for that stop any

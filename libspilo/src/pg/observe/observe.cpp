@@ -309,6 +309,10 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
     report_down(view);
     co_return view;
   }
+  if (view.running()) {
+    if (!task_running) logins.start_if_due(view, *file);
+    logins.report(view);
+  }
   look_at_address(view, *file);
   look_at_wal_timeline(view, file->pid, answer.has_value());
   if (!task_running) end_own_wal_first(view);

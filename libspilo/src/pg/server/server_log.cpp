@@ -168,6 +168,14 @@ std::string ServerLog::last_words_of_receiver() const {
   return words.empty() ? quoted : words;
 }
 
+std::optional<std::uintmax_t> ServerLog::size() const {
+  const auto collected = collected_file();
+  std::error_code unknown;
+  const auto bytes = std::filesystem::file_size(collected.empty() ? path() : collected, unknown);
+  if (unknown) return std::nullopt;
+  return bytes;
+}
+
 // The server only appends to the file, so the agent can empty it while the server runs. The last 64
 // MB are kept in a second file if there is enough space.
 void ServerLog::keep_small() {

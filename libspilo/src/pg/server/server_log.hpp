@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "base/background.hpp"
@@ -23,6 +24,8 @@ class ServerLog {
   // The last error of the WAL receiver. Empty if the agent can't read the log, or if the WAL
   // receiver has connected again since. The text depends on lc_messages, so it is only for people.
   std::string last_words_of_receiver() const;
+  // The size of the file to which the server logs now. Empty: that is no regular file.
+  std::optional<std::uintmax_t> size() const;
   // Limits the size of the log. It is on the same disk as the database, and no other program limits
   // it.
   void keep_small();
