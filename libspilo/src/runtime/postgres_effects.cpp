@@ -167,8 +167,14 @@ void PostgresEffects::perform(const ha::SyncSlots& e) {
   start(sync_slots(e.plan, within(patience())));
 }
 awaitable<void> PostgresEffects::sync_slots(SlotPlan plan, TimePoint deadline) {
+  const auto began = ports.clock.now();
   auto result = co_await ports.postgres.sync_slots(std::move(plan), deadline);
-  if (result.has_error()) logger.warning("replication slots: {}", result.error().text());
+
+  // A task may have stopped the server meanwhile. The next attempt shows whether a problem remains.
+  const auto& facts = machine.facts();
+  const bool interrupted = facts.task || (facts.last_task && facts.last_task->finished > began);
+  const auto level = interrupted ? LogLevel::info : LogLevel::warning;
+  if (result.has_error()) logger.log(level, "replication slots: {}", result.error().text());
   post(ha::SlotsSynced{});
 }
 
