@@ -250,4 +250,13 @@ TEST_CASE_FIXTURE(OfferedCluster, "offer: random parts with the right secret cau
   CHECK(tree_of(replica.data) == before);
 }
 
+TEST_CASE_FIXTURE(OfferedCluster, "offer: a replica does not adopt another server's tablespace") {
+  put_file(replica.tablespace + UpgradeFiles::folder(18) + "/1/2", "another server's rows");
+  const auto before = tree_of(replica.tablespace);
+
+  CHECK(take(offer()).has_error());
+  REQUIRE(failure_in(replica.space().discard()) == "");
+  CHECK(tree_of(replica.tablespace) == before);
+}
+
 }  // namespace spilo::test

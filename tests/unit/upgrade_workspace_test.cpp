@@ -209,6 +209,8 @@ TEST_CASE_FIXTURE(ConvertedFiles, "workspace: the way back discards the new vers
   SUBCASE("before any move") {}
   SUBCASE("before the new cluster has its link to the tablespace") {
     fs::remove(space().fresh() + "/pg_tblspc/16400");
+    fs::remove_all(tablespace + folder(18) + "/5");
+    REQUIRE(failure_in(space().mark("vacant")) == "");
   }
   SUBCASE("after both moves") {
     REQUIRE(failure_in(space().move(ClusterMove::to_new)) == "");
@@ -290,6 +292,27 @@ TEST_CASE_FIXTURE(ConvertedFiles, "workspace: a new run removes what an earlier 
   CHECK(space().belongs_to("run 2"));
   CHECK_FALSE(space().belongs_to("run 1"));
   check_data(15);
+}
+
+TEST_CASE_FIXTURE(ConvertedFiles, "workspace: another server's tablespace is refused and kept") {
+  add_tablespace(data, 15);
+  convert();
+  CHECK(failure_in(space().check_tablespaces()) == "");
+  SUBCASE("without tables") {
+    fs::create_directory(tablespace + folder(18));
+  }
+  SUBCASE("with tables") {
+    put_file(tablespace + folder(18) + "/5/700", "rows");
+  }
+  SUBCASE("created after pg_upgrade was interrupted") {
+    REQUIRE(failure_in(space().mark("vacant")) == "");
+    put_file(tablespace + folder(18) + "/5/700", "rows");
+  }
+  const auto before = tree_of(tablespace);
+
+  CHECK(failure_in(space().check_tablespaces()).find(folder(18)) != std::string::npos);
+  REQUIRE(failure_in(space().discard()) == "");
+  CHECK(tree_of(tablespace) == before);
 }
 
 }  // namespace spilo::test

@@ -82,6 +82,7 @@ class Examination {
     if (done.has_error()) co_return done;
     NewServer server(work_, *programs);
     done = co_await server.create(old_);
+    if (done.has_value()) done = work_.space.check_tablespaces();
     if (done.has_value()) done = co_await server.start(NewServer::Access::real_rules);
     if (done.has_value()) done = co_await server.stop();
     if (done.has_value() && work_.leads()) done = co_await run_pg_upgrade(server);

@@ -36,6 +36,8 @@ Async<void> link_tables(const UpgradeWork& work, NewServer& server) {
   command.arg("--old-options=" + options_of_old_server(work, server));
   if (work.record.to >= 15) command.arg("--no-sync");  // see Workspace::flush()
   auto ready = server.configure(NewServer::Access::upgrade);
+  if (ready.has_value()) ready = work.space.check_tablespaces();
+  if (ready.has_value()) ready = work.space.mark("vacant");
   if (ready.has_value()) ready = work.space.mark("converts");
   if (ready.has_error()) co_return ready;
   const auto outcome = co_await server.run_pg_upgrade(command);

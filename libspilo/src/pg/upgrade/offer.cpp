@@ -211,6 +211,7 @@ Result<void> take_entry(const Workspace& space,
       return take_directory(space, fields[0]);
     case OfferEntry::tablespace:
       if (link_text(old()).empty()) return file_error("read the link", old());
+      if (const auto free = space.check_tablespace(without_links(old())); !free) return free;
       return write_link(path, without_links(old()));
     case OfferEntry::file:
       return take_file(path, number_in_field(fields[1]), space.directory_mode() & 0640);

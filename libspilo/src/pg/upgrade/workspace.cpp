@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -90,6 +91,24 @@ Result<void> Workspace::mark(std::string_view name) const {
   return write_file(path(name), "", 0600);
 }
 
+Result<void> Workspace::check_tablespace(const std::string& location) const {
+  const auto folder = location + "/" + tablespace_folder(fresh());
+  if (!has_entry(folder)) return {};
+  return Error(errc::conflict,
+               folder +
+                   " exists, and the new version needs this name. If another server uses it, "
+                   "move that server's tablespace. Otherwise remove it");
+}
+
+Result<void> Workspace::check_tablespaces() const {
+  std::vector<std::string> conflicts;
+  for (const auto& place : places_linked_from(data_))
+    if (const auto free = check_tablespace(place.path); place.link != wal_link && !free)
+      conflicts.push_back(free.error().detail());
+  if (conflicts.empty()) return {};
+  return Error(errc::conflict, fmt::format("{}", fmt::join(conflicts, "\n")));
+}
+
 Result<void> Workspace::recover() const {
   if (!exists(path("spilo.run"))) return {};
   end_writers_of(root_);
@@ -175,20 +194,24 @@ Result<void> Workspace::flush() const {
 
 Result<void> Workspace::remove_cluster(const std::string& directory) const {
   const auto in_use = places_linked_from(data_);
-  auto places = places_linked_from(directory);
-  // PostgreSQL creates its folder in a tablespace before the link to it.
-  if (directory == fresh())
-    std::ranges::copy_if(in_use, std::back_inserter(places), [](const LinkedPlace& place) {
-      return place.link != wal_link;
-    });
-  const bool same_version = tablespace_folder(directory) == tablespace_folder(data_);
-  for (const auto& place : places) {
+  const auto folder = tablespace_folder(directory);
+  const bool same_version = folder == tablespace_folder(data_);
+
+  // PostgreSQL creates its folder in a tablespace before the link to it. That folder is still empty.
+  if (directory == fresh() && exists(path("vacant")) && !folder.empty() && !same_version)
+    for (const auto& place : in_use)
+      if (place.link != wal_link) ::rmdir((place.path + "/" + folder).c_str());
+
+  for (const auto& place : places_linked_from(directory)) {
+    // A backup that was never started can have the links of another server.
+    if (exists(directory + "/backup_label") && !own_place(place.path)) continue;
     const bool shared = leads_to(in_use, place.path);
     if (shared && (same_version || place.link == wal_link)) continue;
     for (const auto& name : server_files_in(place, directory))
       if (const auto removed = remove_entry(place.path + "/" + name); !removed) return removed;
     if (!shared && own_place(place.path)) ::rmdir(place.path.c_str());
   }
+
   // The control file names the folders above, so it goes only after them.
   return remove_entry(directory);
 }

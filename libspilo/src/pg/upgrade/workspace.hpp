@@ -5,12 +5,17 @@
 //   old/       the old version's cluster after that
 //   aside/     all that was in the data directory, if the node needs a full copy
 //   offer/     on the leader: what the replicas need of the new cluster
+//   vacant     no tablespace had a folder of the new version when pg_upgrade began
 //   converts   exists while pg_upgrade may work in the data directory
 //   linked     on a replica: new/ is complete
 //   moves      names the move that has begun; the next agent completes it
 //
 // Only PostgreSQL's own entries move. So the data directory stays the same directory, and keeps the
 // configuration, certificates and logs that users have there.
+//
+// Servers of different versions can share the location of a tablespace. A folder there belongs to the
+// new cluster only if that cluster has a link to the location. Neither PostgreSQL nor take_part()
+// creates this link for a folder that existed before.
 //
 // An object has only paths, so another thread can use a copy of it.
 #pragma once
@@ -69,6 +74,9 @@ class Workspace {
   // Removes what an earlier run has left, and creates the directory.
   Result<void> create(const std::string& run) const;
   Result<void> mark(std::string_view name) const;
+  // Fails if a tablespace of the data has the folder that the new cluster needs.
+  Result<void> check_tablespaces() const;
+  Result<void> check_tablespace(const std::string& location) const;
   // Ends the programs of an interrupted step, makes the old data usable again, and completes a move.
   // Does nothing if there is no workspace.
   Result<void> recover() const;
