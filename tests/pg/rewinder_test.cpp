@@ -79,8 +79,14 @@ TEST_CASE("rewinder: an interruption at any step leaves data that are usable, or
   CHECK(a.value("SELECT count(*) FROM t") == "10");
   REQUIRE_OK(a.stop());
 
+  // A person has saved data under the name that the agent needs.
+  fs::create_directories(a.options.data_dir + ".before-rewind/saved by hand");
   FormerPrimary node(bench, a.options);
   REQUIRE_OK(node.rewind(task));
+  int saved = 0;
+  for (const auto& entry : fs::directory_iterator(fs::path(a.options.data_dir).parent_path()))
+    if (fs::exists(entry.path() / "saved by hand")) ++saved;
+  CHECK(saved == 1);
   CHECK_FALSE(node.data.mixed_files());
   CHECK_FALSE(fs::exists(a.options.data_dir + ".before-rewind"));
   REQUIRE_OK(a.perform(ha::TaskKind::start, b));

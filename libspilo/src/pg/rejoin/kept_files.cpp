@@ -5,7 +5,10 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
 #include <cerrno>
+#include <filesystem>
 
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
@@ -43,6 +46,22 @@ std::vector<std::string> changed_files(std::string_view output) {
   return out;
 }
 
+// A person may have saved data under the same name. The agent writes only these entries, and it
+// writes the list before the first copy.
+bool is_agents_kept_dir(const std::string& directory) {
+  constexpr std::array<std::string_view, 7> own = {
+      "files", "links", "list", "directories", "link-list", "sizes", "complete"};
+  for (auto name : names_in(directory)) {
+    if (name.ends_with(".tmp")) name.resize(name.size() - 4);
+    if (std::ranges::count(own, name) == 0) return false;
+  }
+
+  std::error_code missing;
+  return std::filesystem::is_directory(std::filesystem::symlink_status(directory, missing)) &&
+         (exists(directory + "/list") ||
+          (names_in(directory + "/files").empty() && names_in(directory + "/links").empty()));
+}
+
 Async<void> run_copies(Clock& clock,
                        const Places& places,
                        Result<void> (KeptCopies::*step)() const) {
@@ -67,13 +86,19 @@ bool KeptFiles::can_undo() const {
 // First removes the mark which says that the kept files are complete. So an interrupted removal
 // does not leave files that look complete.
 Async<void> KeptFiles::remove() {
+  if (!is_agents_kept_dir(places_.kept_dir())) co_return Result<void>{};
+
   const auto mark = places_.kept_dir() + complete;
   if (::unlink(mark.c_str()) == 0) {
     sync_directory(places_.kept_dir());
   } else if (errno != ENOENT) {
     co_return file_error("remove", mark);
   }
-  co_return co_await data_.remove_tree(places_.kept_dir());
+
+  auto removed = co_await data_.remove_tree(places_.kept_dir() + "/files");
+  if (removed.has_value()) removed = co_await data_.remove_tree(places_.kept_dir() + "/links");
+  if (removed.has_value()) removed = co_await data_.remove_tree(places_.kept_dir());
+  co_return removed;
 }
 
 Async<bool> KeptFiles::keep(std::string listed) {
@@ -86,6 +111,10 @@ Async<bool> KeptFiles::keep(std::string listed) {
   };
   if (!places_.inside().empty())
     co_return refuse("data_dir is a mount point, so there is no place for a copy beside it");
+  // remove() has left only a directory that is not the agent's.
+  const auto freed = data_.move_aside(places_.kept_dir(), "found");
+  if (freed.has_error()) co_return refuse(freed.error().text());
+
   std::string files;
   std::string links;
   std::uint64_t bytes = 0;

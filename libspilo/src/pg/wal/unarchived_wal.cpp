@@ -57,6 +57,17 @@ std::string system_id_in(const std::string& segment) {
   return std::to_string(id);
 }
 
+// Removes the status files of archived copies, and the directories if that leaves them empty. A person
+// may have put other files there.
+void remove_emptied_wal_directory(const std::string& directory) {
+  const auto wal = directory + "/pg_wal/";
+  const auto statuses = wal + "archive_status/";
+  for (const auto& name : names_in(statuses))
+    if (name.ends_with(".done") && !exists(wal + name.substr(0, name.rfind('.'))))
+      ::unlink((statuses + name).c_str());
+  for (const auto& path : {statuses, wal, directory}) ::rmdir(path.c_str());
+}
+
 }  // namespace
 
 // Archives the WAL that a former primary had not archived yet. No other server does that: the next
@@ -243,7 +254,7 @@ Async<void> UnarchivedWal::keep_of_standby(std::vector<std::string> files) {
 void UnarchivedWal::go_on() {
   if (clock_.now() < next_attempt_ || keeps_) return;
   next_attempt_ = clock_.now() + 1min;
-  if (!exists(places_.unarchived_dir())) return;
+  if (waiting_files(places_.unarchived_dir(), "").empty()) return;
   next_attempt_ = TimePoint::max();  // until this attempt has ended
   background_.spawn(archive_kept(), "archive the WAL of a former primary");
 }
@@ -266,8 +277,7 @@ Async<void> UnarchivedWal::archive_kept() {
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "archiving");
   const auto left = waiting_files(directory, "");
   if (left.empty()) {
-    std::error_code ignored;
-    std::filesystem::remove_all(directory, ignored);
+    remove_emptied_wal_directory(directory);
     log_.info("the archive has taken all files in {}", directory);
   } else if (archived.has_error()) {
     log_.warning(
