@@ -31,7 +31,7 @@ RETRY_TIMEOUT=${RETRY_TIMEOUT:-2}
 declare -A REST_PORT PG_PORT SPILOD
 declare -A PORT_HOST # the host of a port that is not on 127.0.0.1
 NODES=()
-WORK=${WORK:-}
+WORK= # never from the environment: cluster_destroy removes this directory
 STORE_PID=
 WRITER_PID=
 
