@@ -38,11 +38,13 @@ struct OfferedCluster {
     for (int page = 0; page < 300; ++page) content += std::to_string(page) + std::string(8190, 'c');
     put_file(offered + "/base/6/1255", content);
   }
-  std::vector<std::string> offer() const {
-    const auto count = pg::write_offer(leader.space(), secret, false);
+  pg::FileStamps stamps() const { return pg::stamp_relations(leader.space()).value(); }
+  std::vector<std::string> offer() const { return offer(stamps()); }
+  std::vector<std::string> offer(const pg::FileStamps& before) const {
+    const auto count = pg::write_offer(leader.space(), secret, before, false);
     REQUIRE(failure_in(count) == "");
     std::vector<std::string> parts;
-    while (parts.size() < *count)
+    while (parts.size() < count->parts)
       parts.push_back(pg::read_file(leader.space().part(parts.size())).value());
     return parts;
   }
@@ -162,7 +164,7 @@ TEST_CASE_FIXTURE(OfferedCluster,
 }
 
 TEST_CASE_FIXTURE(OfferedCluster, "offer: the leader can call it off") {
-  const auto count = pg::write_offer(leader.space(), secret, true);
+  const auto count = pg::write_offer(leader.space(), secret, stamps(), true);
   REQUIRE(count.has_error());
   CHECK(count.error().is(errc::cancelled));
 }
@@ -257,6 +259,23 @@ TEST_CASE_FIXTURE(OfferedCluster, "offer: a replica does not adopt another serve
   CHECK(take(offer()).has_error());
   REQUIRE(failure_in(replica.space().discard()) == "");
   CHECK(tree_of(replica.tablespace) == before);
+}
+
+TEST_CASE_FIXTURE(OfferedCluster, "offer: no replica links if the leader's tables have changed") {
+  const auto table = offered + "/" + new_in_tablespace;
+  fs::last_write_time(table, fs::last_write_time(table) - std::chrono::seconds(5));
+  const auto before = stamps();
+  put_file(leader.data + "/base/5/1259", "pg_upgrade's sessions may change a catalog");
+  CHECK_FALSE(pg::write_offer(leader.space(), secret, before, false)->relations_changed);
+
+  SUBCASE("in place") {
+    put_file(table, "THE LEADER'S ROWS");
+  }
+  SUBCASE("by a new segment") {
+    add_table_file("base/5/100.1", "base/6/200.1");
+  }
+  CHECK(pg::write_offer(leader.space(), secret, before, false)->relations_changed);
+  CHECK(failure_in(take(offer(before))).find("written during") != std::string::npos);
 }
 
 }  // namespace spilo::test

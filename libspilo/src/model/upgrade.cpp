@@ -113,6 +113,7 @@ Record parse_record(const json::Value& value) {
   out.new_checkpoint = position_in(value, "new_checkpoint");
   out.secret = value.get_string("secret");
   out.parts = static_cast<std::uint64_t>(number("parts"));
+  out.relations_changed = value.get_bool("relations_changed");
   out.old_term = value.get_string("old_term");
   out.old_sync = value.get_string("old_sync");
   out.major = static_cast<int>(number("major"));
@@ -158,6 +159,7 @@ std::string dump_record(const Record& record) {
     out.set("slots", list_of(record.slots));
     out.set("old_checkpoint", position_of(record.old_checkpoint));
     out.set("secret", record.secret).set("parts", record.parts);
+    if (record.relations_changed) out.set("relations_changed", true);
   }
   if (record.phase() == Phase::start)
     out.set("old_term", record.old_term).set("old_sync", record.old_sync);

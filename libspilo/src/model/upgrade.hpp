@@ -77,6 +77,8 @@ struct Record {
   LogPosition new_checkpoint;
   std::string secret;       // encrypts the files that the leader offers to the replicas
   std::uint64_t parts = 0;  // in how many parts it offers them
+  // The leader's tables were written after `old_checkpoint`, so no replica can link its own.
+  bool relations_changed = false;
   // In the phase `start`: values that the new primary overwrites, and that the way back needs.
   std::string old_term;
   std::string old_sync;

@@ -40,8 +40,11 @@ bool awaits_replica(const upgrade::Record& record, const ClusterView& view) {
 }
 
 // The cluster never has only one copy of the new data, unless it had only one of the old data.
+// Changed relations are the exception: the new version may have written to the files that both
+// versions share, so the leader must not roll back.
 Result<void> change_version(upgrade::Record& record, const ClusterView&) {
-  if (record.members.size() == 1 || replicas_with(record, Linking::linked) > 0)
+  if (record.members.size() == 1 || record.relations_changed ||
+      replicas_with(record, Linking::linked) > 0)
     enter(record, Phase::start);
   else
     call_off(record, "no replica has linked its data to the new version");
@@ -114,6 +117,7 @@ class Outage {
       run.new_checkpoint = made->checkpoint;
       run.secret = made->secret;
       run.parts = made->parts;
+      run.relations_changed = made->relations_changed;
       enter(run, Phase::link);
       return Result<void>{};
     };

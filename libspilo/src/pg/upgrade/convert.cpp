@@ -26,6 +26,7 @@ std::string options_of_old_server(const UpgradeWork& work, const NewServer& serv
   // archive_mode=off the server would remove segments that the archive still lacks.
   settings.emplace_back("archive_command", "");
   if (work.record.from >= 15) settings.emplace_back("archive_library", "");
+  if (work.record.from >= 17) settings.emplace_back("event_triggers", "off");
   std::string out;
   for (const auto& [name, value] : settings) out += fmt::format(" -c {}='{}'", name, value);
   return out;
@@ -119,7 +120,15 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
   const auto programs = co_await find_both_versions(work);
   if (programs.has_error()) co_return programs.error();
   NewServer server(work, *programs);
-  auto done = co_await link_tables(work, server);
+
+  const auto stamps = std::make_shared<Result<FileStamps>>();
+  LongDiskWork stamp = [space = work.space, stamps](const auto&) -> Result<void> {
+    *stamps = stamp_relations(space);
+    if (stamps->has_error()) return stamps->error();
+    return {};
+  };
+  auto done = co_await run_disk_work(work.clock, stamp, TimePoint::max());
+  if (done.has_value()) done = co_await link_tables(work, server);
   if (done.has_value()) done = co_await begin_timeline(work, server, timeline);
   if (done.has_error()) co_return done.error();
   const auto control = read_control_file(work.space.fresh());
@@ -129,14 +138,13 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
   const auto secret = net::new_secret();
   if (secret.has_error()) co_return secret.error();
 
-  const auto parts = std::make_shared<std::uint64_t>();
-  LongDiskWork offer = [space = work.space,
-                        key = offer_secret(*secret, work.options),
-                        parts,
-                        timeline](const std::atomic<bool>& called_off) -> Result<void> {
-    const auto written = write_offer(space, key, called_off);
+  const auto offered = std::make_shared<Offer>();
+  LongDiskWork offer =
+      [space = work.space, key = offer_secret(*secret, work.options), stamps, offered, timeline](
+          const std::atomic<bool>& called_off) -> Result<void> {
+    const auto written = write_offer(space, key, **stamps, called_off);
     if (written.has_error()) return written.error();
-    *parts = *written;
+    *offered = *written;
     const auto for_archive = fmt::format(
         "{}/pg_wal/archive_status/{:08X}.history.ready", space.fresh(), to_int(timeline));
     const auto marked = write_unsynced(for_archive, "");
@@ -144,7 +152,11 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
   };
   done = co_await run_disk_work(work.clock, offer, TimePoint::max());
   if (done.has_error()) co_return done.error();
-  Converted out{control->system_id, {timeline, control->checkpoint}, *secret, *parts};
+  Converted out{control->system_id,
+                {timeline, control->checkpoint},
+                *secret,
+                offered->parts,
+                offered->relations_changed};
   co_return out;
 }
 

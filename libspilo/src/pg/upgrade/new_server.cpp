@@ -168,6 +168,7 @@ Command NewServer::program(const std::string& name) const {
   command.has_password = !options_.superuser.password.empty();
   command.env(writes_to, work_.space.root()).env("PGPASSFILE", work_.space.passfile());
   command.env("LC_MESSAGES", "C").env("LANGUAGE", "C");
+  command.env("PGOPTIONS", upgrade_session_options(major_of_data(work_.space.data())));
   return command;
 }
 
@@ -253,6 +254,7 @@ Result<void> NewServer::configure(Access access) {
   const auto altered = read_file(data + "/postgresql.auto.conf");
   auto last = altered.has_value() ? *altered + '\n' : std::string();
   for (const auto& [name, value] : quiet_settings()) last += conf_line(name, value);
+  if (work_.record.to >= 17) last += conf_line("event_triggers", "off");
   // Workspace::flush() takes the place of fsync. The archive must not get the first timeline.
   last += conf_line("fsync", "off") + conf_line("archive_mode", "off");
   last += conf_line("listen_addresses", "") + conf_line("port", std::to_string(port));
@@ -306,7 +308,7 @@ Sessions NewServer::sessions() const {
   ConnectParams params;
   params.set("host", sockets_).set("port", std::to_string(port));
   params.set("dbname", "template1").set("user", superuser());
-  return {work_.clock, std::move(params)};
+  return {work_.clock, std::move(params), work_.record.to};
 }
 
 }  // namespace spilo::pg

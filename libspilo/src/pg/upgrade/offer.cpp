@@ -29,6 +29,7 @@ enum class OfferEntry : char {
   file = 'f',        // path, size. The file has only zeros
   bytes = 'b',       // path, offset, bytes
   relation = 'r',    // path of the first file, its old path, "logged" or nothing
+  changed = 'c',     // path of a file that differs from the replicas' one
 };
 constexpr std::size_t offer_part_bytes = 2 << 20;
 constexpr std::size_t offer_block_bytes = 256 << 10;
@@ -53,14 +54,19 @@ bool is_first_file_of_relation(std::string_view path) {
   return path.find_last_not_of("0123456789") == path.rfind('/');
 }
 
+FileStamps::mapped_type stamp_of_file(const struct stat& info) {
+  return {info.st_size, std::int64_t{info.st_mtim.tv_sec} * 1'000'000'000 + info.st_mtim.tv_nsec};
+}
+
 class OfferWriter {
  public:
   OfferWriter(const Workspace& space,
               const std::string& secret,
+              const FileStamps& before,
               const std::atomic<bool>& called_off)
-      : space_(space), secret_(secret), called_off_(called_off) {}
+      : space_(space), secret_(secret), before_(before), called_off_(called_off) {}
 
-  Result<std::uint64_t> write() {
+  Result<Offer> write() {
     const auto old_links = linked_places(space_.data());
     const auto new_links = linked_places(space_.fresh());
     if (old_links.has_error()) return old_links.error();
@@ -83,7 +89,7 @@ class OfferWriter {
     }
     if (done.has_value()) done = end_part();
     if (done.has_error()) return done.error();
-    return parts_;
+    return offer_;
   }
 
  private:
@@ -106,7 +112,11 @@ class OfferWriter {
       const auto old = old_.find({info.st_dev, info.st_ino});
       if (old == old_.end()) return add_file(path, info.st_size);
       if (is_first_file_of_relation(path)) relations_.emplace_back(path, old->second);
-      return Result<void>{};
+
+      const auto stamp = before_.find(old->first);
+      if (stamp != before_.end() && stamp->second == stamp_of_file(info)) return Result<void>{};
+      offer_.relations_changed = true;
+      return add(OfferEntry::changed, path);
     });
   }
 
@@ -138,21 +148,22 @@ class OfferWriter {
   }
 
   Result<void> end_part() {
-    const auto sealed = net::seal(secret_, parts_, part_);
+    const auto sealed = net::seal(secret_, offer_.parts, part_);
     if (sealed.has_error()) return sealed.error();
     part_.clear();
     ::mkdir(parent_of(space_.part(0)).c_str(), 0700);
-    return write_unsynced(space_.part(parts_++), *sealed);
+    return write_unsynced(space_.part(offer_.parts++), *sealed);
   }
 
   const Workspace& space_;
   const std::string& secret_;
+  const FileStamps& before_;
   const std::atomic<bool>& called_off_;
   std::map<std::pair<dev_t, ino_t>, std::string> old_;  // the old files that have a second name
   std::vector<std::pair<std::string, std::string>> relations_;
   std::string block_ = std::string(offer_block_bytes, '\0');
   std::string part_;
-  std::uint64_t parts_ = 0;
+  Offer offer_;
 };
 
 off_t number_in_field(std::string_view field) {
@@ -219,6 +230,9 @@ Result<void> take_entry(const Workspace& space,
       return take_bytes(path, number_in_field(fields[1]), fields[2]);
     case OfferEntry::relation:
       return take_relation(path, old(), !fields[2].empty());
+    case OfferEntry::changed:
+      return Error(errc::conflict,
+                   fmt::format("the leader's file {} was written during pg_upgrade", fields[0]));
   }
   return Error(errc::protocol, "the leader's offer has an unknown entry: update this agent");
 }
@@ -229,10 +243,27 @@ std::string offer_secret(const std::string& in_store, const PgOptions& options) 
   return net::with_password(in_store, options.replication.password);
 }
 
-Result<std::uint64_t> write_offer(const Workspace& space,
-                                  const std::string& secret,
-                                  const std::atomic<bool>& called_off) {
-  return OfferWriter(space, secret, called_off).write();
+Result<FileStamps> stamp_relations(const Workspace& space) {
+  FileStamps out;
+  const FileVisitor stamp = [&out](const std::string&, const struct stat& info) {
+    out[{info.st_dev, info.st_ino}] = stamp_of_file(info);
+    return Result<void>{};
+  };
+
+  auto done = visit_tree(space.data(), "base", stamp);
+  const auto folder = tablespace_folder(space.data());
+  for (const auto& link : names_in(space.data() + "/pg_tblspc"))
+    if (done.has_value())
+      done = visit_tree(space.data(), fmt::format("pg_tblspc/{}/{}", link, folder), stamp);
+  if (done.has_error()) return done.error();
+  return out;
+}
+
+Result<Offer> write_offer(const Workspace& space,
+                          const std::string& secret,
+                          const FileStamps& before,
+                          const std::atomic<bool>& called_off) {
+  return OfferWriter(space, secret, before, called_off).write();
 }
 
 Result<void> take_part(const Workspace& space,

@@ -8,7 +8,9 @@
 
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <string>
+#include <utility>
 
 #include "workspace.hpp"
 
@@ -17,10 +19,22 @@ namespace spilo::pg {
 // Returns the secret of the parts. The right to read the store must not give access to the catalogs.
 std::string offer_secret(const std::string& in_store, const PgOptions& options);
 
-// Writes the parts into the leader's workspace, and returns their number.
-Result<std::uint64_t> write_offer(const Workspace& space,
-                                  const std::string& secret,
-                                  const std::atomic<bool>& called_off);
+// The size and the time of the last write, in nanoseconds, by the file's device and inode.
+using FileStamps = std::map<std::pair<dev_t, ino_t>, std::pair<off_t, std::int64_t>>;
+// Call this on the leader before pg_upgrade, while its tables are equal to the replicas' ones.
+Result<FileStamps> stamp_relations(const Workspace& space);
+
+struct Offer {
+  std::uint64_t parts = 0;
+  // A user's table or index was written since stamp_relations(). The replicas never get the WAL of
+  // that write, so take_part() refuses this offer.
+  bool relations_changed = false;
+};
+// Writes the parts into the leader's workspace.
+Result<Offer> write_offer(const Workspace& space,
+                          const std::string& secret,
+                          const FileStamps& before,
+                          const std::atomic<bool>& called_off);
 
 // Adds one part to the new cluster in a replica's workspace. Call it for each part in order, after
 // the old server has stopped at the leader's last checkpoint.

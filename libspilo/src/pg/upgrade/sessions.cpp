@@ -1,30 +1,36 @@
 #include "upgrade/sessions.hpp"
 
-#include <fmt/format.h>
-
 #include "base/conninfo.hpp"
 #include "server/local_session.hpp"
 #include "settings/settings.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
+std::string upgrade_session_options(int major) {
+  std::string out =
+      "-c session_preload_libraries= -c local_preload_libraries= -c role=none "
+      "-c statement_timeout=0 -c lock_timeout=10s -c idle_in_transaction_session_timeout=0 "
+      "-c temp_file_limit=-1 -c exit_on_error=off -c jit=off -c search_path=pg_catalog "
+      "-c standard_conforming_strings=on -c lc_messages=C -c client_min_messages=warning "
+      "-c synchronous_commit=local -c default_transaction_read_only=off ";
+  if (major >= 14) out += "-c idle_session_timeout=0 ";
+  if (major >= 17) out += "-c event_triggers=off -c transaction_timeout=0 ";
+  return out + isolation_option;
+}
+
 Sessions::Sessions(Clock& clock, const PgOptions& options)
     : Sessions(
           clock,
-          local_login(options, read_postmaster_file(options.data_dir).value_or(PostmasterFile{}))) {
-}
+          local_login(options, read_postmaster_file(options.data_dir).value_or(PostmasterFile{})),
+          major_of_data(options.data_dir)) {}
 
 Async<Rows> Sessions::ask(std::string sql, std::string database, std::string settings) const {
   auto params = server_;
   if (!database.empty()) params.set("dbname", database);
   params.set("application_name", "libspilo upgrade");
-  params.set("options",
-             fmt::format("-c statement_timeout=0 -c lock_timeout=10s -c search_path=pg_catalog "
-                         "-c lc_messages=C -c role=none -c synchronous_commit=local "
-                         "-c default_transaction_read_only=off {} {}",
-                         isolation_option,
-                         settings));
+  params.set("options", upgrade_session_options(major_) + " " + settings);
   // Names of databases pass unchanged, whatever their encoding is.
   params.set("client_encoding", "SQL_ASCII");
   const auto connection = co_await Connection::open(clock_, params, clock_.now() + 30s);

@@ -10,9 +10,14 @@
 
 namespace spilo::pg {
 
+// Options for each session of an upgrade, also for PGOPTIONS. They override the settings of
+// databases and roles, so a login runs no code of users. `major`: the oldest server that gets them.
+std::string upgrade_session_options(int major);
+
 class Sessions {
  public:
-  Sessions(Clock& clock, ConnectParams server) : clock_(clock), server_(std::move(server)) {}
+  Sessions(Clock& clock, ConnectParams server, int major)
+      : clock_(clock), server_(std::move(server)), major_(major) {}
   // The server in the data directory, with the superuser's account.
   Sessions(Clock& clock, const PgOptions& options);
 
@@ -27,6 +32,7 @@ class Sessions {
  private:
   Clock& clock_;
   ConnectParams server_;
+  int major_;
 };
 
 }  // namespace spilo::pg
