@@ -315,4 +315,19 @@ TEST_CASE_FIXTURE(ConvertedFiles, "workspace: another server's tablespace is ref
   CHECK(tree_of(tablespace) == before);
 }
 
+TEST_CASE_FIXTURE(ConvertedFiles, "workspace: WAL that the archive lacks outlives its cluster") {
+  convert_with_links();
+  put_file(old_wal + "/archive_status" + first_segment + ".ready", "");
+  SUBCASE("on a linked replica") {
+    REQUIRE(failure_in(space().move(ClusterMove::to_new)) == "");
+  }
+  SUBCASE("on a former primary that was absent") {
+    REQUIRE(failure_in(space().move(ClusterMove::aside)) == "");
+    make_cluster(data, 18);
+  }
+
+  discard();
+  CHECK(tree_of(space().rescued_wal()) == FileTree{{first_segment + 1, "15\n"}});
+}
+
 }  // namespace spilo::test

@@ -17,6 +17,7 @@
 #include "spilo/model/codec.hpp"
 #include "upgrade/new_server.hpp"
 #include "upgrade/versions.hpp"
+#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -32,7 +33,9 @@ constexpr const char* leaders_problems = R"(
                 'check archive_command, or try again later', count(*))
     FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'
   HAVING current_setting('archive_mode') <> 'off'
-     AND min(modification) < now() - interval '1 minute')";
+     AND min(modification) < greatest(now() - interval '1 minute',
+           (SELECT last_failed_time FROM pg_stat_archiver
+             WHERE last_failed_time > coalesce(last_archived_time, '-infinity'))))";
 constexpr const char* replicas_problems = R"(
   SELECT 'its replay is paused: run pg_wal_replay_resume()' WHERE pg_is_wal_replay_paused()
   UNION ALL
@@ -119,6 +122,11 @@ class Examination {
     for (const auto& name : names_in(data + "/pg_tblspc"))
       if (link_text(fmt::format("{}/pg_tblspc/{}", data, name)).empty())
         problem("the tablespace {} has no place of its own: move its tables elsewhere", name);
+    if (!waiting_files(work_.space.unarchived(), "").empty())
+      problem(
+          "{} has WAL that the new version can't archive: check archive_command, or try again "
+          "later",
+          work_.space.unarchived());
     const auto probe = work_.space.path("link");
     if (::link((data + "/PG_VERSION").c_str(), probe.c_str()) != 0) {
       const auto error = file_error("create the hard link", probe);

@@ -11,16 +11,38 @@
 #include "upgrade/new_server.hpp"
 #include "upgrade/offer.hpp"
 #include "wal/timeline_marks.hpp"
+#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {
 
+std::string old_config_file(const UpgradeWork& work) {
+  const auto& options = work.options;
+  const auto& directory = options.config_dir.empty() ? work.space.data() : options.config_dir;
+  return directory + "/" + options.config_base_name + ".conf";
+}
+
+// The new version can't archive the old one's WAL. After a rollback, the old version does it.
+Async<void> require_complete_archive(const UpgradeWork& work, const NewServer& server) {
+  const auto waiting = waiting_files(work.space.data(), "");
+  if (waiting.empty()) co_return work.space.mark("archived");
+
+  auto show = server.old_postgres();
+  show.arg("-C").arg("archive_mode").arg("-D").arg(work.space.data());
+  show.arg("--config-file=" + old_config_file(work));
+  const auto mode = co_await server.run(show);
+  if (mode.has_error()) co_return mode.error();
+  if (mode->output.ends_with("off\n")) co_return work.space.mark("archived");
+  co_return Error(errc::unavailable,
+                  fmt::format("the archive lacks the old version's WAL from {} on: repair "
+                              "archiving, or let it catch up, and repeat the upgrade",
+                              waiting.front()));
+}
+
 // pg_upgrade passes these options to a shell. The checks have refused paths with quotes.
 std::string options_of_old_server(const UpgradeWork& work, const NewServer& server) {
-  const auto& options = work.options;
   auto settings = quiet_settings();
-  const auto& directory = options.config_dir.empty() ? work.space.data() : options.config_dir;
-  settings.emplace_back("config_file", directory + "/" + options.config_base_name + ".conf");
+  settings.emplace_back("config_file", old_config_file(work));
   settings.emplace_back("hba_file", server.hba_file());
   // The replicas do not get this server's last WAL, so the archive must not offer it to them. With
   // archive_mode=off the server would remove segments that the archive still lacks.
@@ -127,7 +149,8 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
     if (stamps->has_error()) return stamps->error();
     return {};
   };
-  auto done = co_await run_disk_work(work.clock, stamp, TimePoint::max());
+  auto done = co_await require_complete_archive(work, server);
+  if (done.has_value()) done = co_await run_disk_work(work.clock, stamp, TimePoint::max());
   if (done.has_value()) done = co_await link_tables(work, server);
   if (done.has_value()) done = co_await begin_timeline(work, server, timeline);
   if (done.has_error()) co_return done.error();

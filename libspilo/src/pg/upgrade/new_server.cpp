@@ -172,6 +172,12 @@ Command NewServer::program(const std::string& name) const {
   return command;
 }
 
+Command NewServer::old_postgres() const {
+  auto command = program("postgres");
+  command.argv[0] = old_programs_ / std::filesystem::path(command.argv[0]).filename();
+  return command;
+}
+
 Command NewServer::pg_upgrade() const {
   auto command = program("pg_upgrade");
   command.arg("--link").arg("--username=" + superuser()).arg("--socketdir=" + sockets_);

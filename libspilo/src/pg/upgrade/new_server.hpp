@@ -39,6 +39,7 @@ class NewServer {
 
   // A program of the new version. Workspace::recover() can end it.
   Command program(const std::string& name) const;
+  Command old_postgres() const;
   // pg_upgrade from the data directory to this cluster. Call configure() before it runs.
   Command pg_upgrade() const;
   // Runs a program to its end. If it fails, the error has its last words.

@@ -21,6 +21,7 @@
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
 #include "spilo/guard/end_server.hpp"
+#include "wal/unarchived_wal.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -59,6 +60,7 @@ Workspace::Workspace(const PgOptions& options, WallTime now) {
   data_ = places.data_dir();
   root_ = places.upgrade_dir();
   passfile_ = places.passfile();
+  unarchived_ = places.unarchived_dir();
   for (const auto& place : places_linked_from(data_))
     if (place.link == wal_link) wal_place_ = unused_place(places, place.path, now);
 }
@@ -192,8 +194,34 @@ Result<void> Workspace::flush() const {
   return {};
 }
 
+Result<void> Workspace::rescue_wal(const std::string& cluster) const {
+  const auto files = waiting_files(cluster, "");
+  // A standby can have history files that the primary has archived.
+  if (std::ranges::all_of(files, [](const auto& file) { return file.ends_with(".history"); }))
+    return {};
+
+  ::mkdir(rescued_wal().c_str(), 0700);
+  for (const auto& file : files) {
+    const auto from = fmt::format("{}/pg_wal/{}", cluster, file);
+    const auto to = fmt::format("{}/{}", rescued_wal(), file);
+    if (::rename(from.c_str(), to.c_str()) == 0) continue;
+    const auto content = read_file(from);  // the WAL can have a volume of its own
+    if (content.has_error()) return content.error();
+    if (const auto copied = write_file(to, *content, 0600); !copied) return copied;
+  }
+  sync_directory(rescued_wal());
+  sync_directory(parent_of(rescued_wal()));
+  return {};
+}
+
 Result<void> Workspace::remove_cluster(const std::string& directory) const {
   const auto in_use = places_linked_from(data_);
+  // The leader's last segments have only the checkpoints of pg_upgrade's sessions.
+  const bool archived =
+      directory == fresh() || (directory == path("old") && exists(path("archived")));
+  if (!archived && !leads_to(in_use, directory + "/pg_wal"))
+    if (const auto rescued = rescue_wal(directory); !rescued) return rescued;
+
   const auto folder = tablespace_folder(directory);
   const bool same_version = folder == tablespace_folder(data_);
 

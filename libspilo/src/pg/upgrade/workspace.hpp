@@ -6,6 +6,7 @@
 //   aside/     all that was in the data directory, if the node needs a full copy
 //   offer/     on the leader: what the replicas need of the new cluster
 //   vacant     no tablespace had a folder of the new version when pg_upgrade began
+//   archived   on the leader: the archive has all commits of the old version
 //   converts   exists while pg_upgrade may work in the data directory
 //   linked     on a replica: new/ is complete
 //   moves      names the move that has begun; the next agent completes it
@@ -67,6 +68,10 @@ class Workspace {
   // An unused directory for the new cluster's WAL, on the volume of the old one's. Empty: the WAL is
   // in the data directory.
   const std::string& wal_place() const noexcept { return wal_place_; }
+  // Places::unarchived_dir().
+  const std::string& unarchived() const noexcept { return unarchived_; }
+  // discard() puts the WAL here that a replaced cluster has not archived. The agent never removes it.
+  std::string rescued_wal() const { return unarchived_ + "-before-upgrade"; }
   // The mode of new directories: 0750 if the group may read the data, else 0700.
   mode_t directory_mode() const;
 
@@ -91,10 +96,12 @@ class Workspace {
  private:
   Result<void> exchange(const std::string& coming, const std::string& leaving) const;
   Result<void> empty_data_directory() const;
+  Result<void> rescue_wal(const std::string& cluster) const;
 
   std::string data_;
   std::string root_;
   std::string passfile_;
+  std::string unarchived_;
   std::string wal_place_;
 };
 

@@ -31,25 +31,6 @@ Async<Outcome> run_twice(Clock& clock, Command command, TimePoint limit) {
   }
 }
 
-// Returns the files in `directory`/pg_wal that wait for the archive, oldest first.
-std::vector<std::string> waiting_files(const std::string& directory, const std::string& foreign) {
-  constexpr std::string_view ready = ".ready";
-  const auto wal = directory + "/pg_wal";
-  std::vector<std::string> out;
-  for (const auto& name : names_in(wal + "/archive_status")) {
-    if (!name.ends_with(ready)) continue;
-    auto file = name.substr(0, name.size() - ready.size());
-    // Skip status files without a WAL file. A crash can leave such files for WAL that was archived
-    // and removed long before.
-    if (!exists(wal + "/" + file)) continue;
-    const bool differs = !foreign.empty() && file.size() == foreign.size() &&
-                         file.starts_with(foreign.substr(0, 8)) && file >= foreign;
-    if (!differs) out.push_back(std::move(file));
-  }
-  std::ranges::sort(out);
-  return out;
-}
-
 // Returns the identifier of the cluster that has written this WAL segment.
 std::string system_id_in(const std::string& segment) {
   std::uint64_t id = 0;
@@ -69,6 +50,24 @@ void remove_emptied_wal_directory(const std::string& directory) {
 }
 
 }  // namespace
+
+std::vector<std::string> waiting_files(const std::string& directory, const std::string& foreign) {
+  constexpr std::string_view ready = ".ready";
+  const auto wal = directory + "/pg_wal";
+  std::vector<std::string> out;
+  for (const auto& name : names_in(wal + "/archive_status")) {
+    if (!name.ends_with(ready)) continue;
+    auto file = name.substr(0, name.size() - ready.size());
+    // Skip status files without a WAL file. A crash can leave such files for WAL that was archived
+    // and removed long before.
+    if (!exists(wal + "/" + file)) continue;
+    const bool differs = !foreign.empty() && file.size() == foreign.size() &&
+                         file.starts_with(foreign.substr(0, 8)) && file >= foreign;
+    if (!differs) out.push_back(std::move(file));
+  }
+  std::ranges::sort(out);
+  return out;
+}
 
 // Archives the WAL that a former primary had not archived yet. No other server does that: the next
 // primary considers all WAL that it received by streaming as archived. So call this before the
@@ -269,7 +268,10 @@ Async<void> UnarchivedWal::archive_kept() {
                system_id_in(directory + "/pg_wal/" + file) != control->system_id.str();
       })) {
     next_attempt_ = clock_.now() + 10min;
-    log_.warning("{} has WAL of another cluster: remove it", directory);
+    log_.warning(
+        "{} has WAL of another cluster, or from before a major upgrade. Copy these files to their "
+        "archive if it still needs them, and then remove the directory",
+        directory);
     co_return Result<void>{};
   }
   const auto archived = co_await archive_from(directory, std::move(files), clock_.now() + 6h);

@@ -10,6 +10,10 @@
 
 namespace spilo::pg {
 
+// Returns the files in `directory`/pg_wal that wait for the archive, oldest first. `foreign`: see
+// UnarchivedWal::archive().
+std::vector<std::string> waiting_files(const std::string& directory, const std::string& foreign);
+
 class UnarchivedWal {
  public:
   // `say`: is called with the progress.
