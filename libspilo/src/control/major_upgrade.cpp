@@ -51,6 +51,8 @@ std::string text_of_success(const Record& record) {
     out += fmt::format("\nReplicas that have linked their data: {}", fmt::join(names, ", "));
   if (const auto names = replicas_of(record, false); !names.empty())
     out += fmt::format("\nReplicas that get a full copy: {}", fmt::join(names, ", "));
+  if (std::ranges::any_of(record.members, [](const auto& one) { return one.second.grave > 0; }))
+    out += "\nRead the notes: the first ones need your action.";
   return out + fmt::format("\nThe new primary was open {:.3f} s after the phase `stop` began.",
                            in_seconds(outage_of(record)));
 }
@@ -60,13 +62,12 @@ UpgradeReport end_of_run(const Record& record) {
     return UpgradeReport{{code, std::move(text)}, record};
   };
   if (record.phase() == Phase::done) return report(Exit::done, text_of_success(record));
-  if (record.phase() == Phase::checked)
-    return report(
-        Exit::done,
-        fmt::format("The checks have found no problem for an upgrade from PostgreSQL {} to {}{}",
-                    record.from,
-                    record.to,
-                    notes_of(record).empty() ? "" : ". Read the notes first"));
+  if (record.phase() == Phase::checked) {
+    const auto what = fmt::format("an upgrade from PostgreSQL {} to {}", record.from, record.to);
+    if (notes_of(record).empty())
+      return report(Exit::done, "The checks have found no problem for " + what);
+    return report(Exit::done, "The checks do not refuse " + what + ". Read the notes first");
+  }
   if (record.phase() == Phase::refused)
     return report(Exit::refused, "Upgrade refused, and nothing was changed: " + record.reason);
   return report(Exit::failed,
@@ -86,7 +87,17 @@ std::vector<std::string> problems_of(const Record& record) {
 }
 
 std::vector<std::string> notes_of(const Record& record) {
-  return findings_of(record, &upgrade::Report::notes);
+  auto grave = record;
+  auto rest = record;
+  for (auto& [name, report] : grave.members) {
+    report.notes.resize(report.grave);
+    auto& others = rest.members[name].notes;
+    others.erase(others.begin(), others.begin() + std::ssize(report.notes));
+  }
+
+  auto out = findings_of(grave, &upgrade::Report::notes);
+  for (auto& note : findings_of(rest, &upgrade::Report::notes)) out.push_back(std::move(note));
+  return out;
 }
 
 std::vector<std::string> replicas_of(const Record& record, bool linked) {
@@ -229,8 +240,8 @@ void MajorUpgrade::tell_findings(const Record& record) {
   const auto tell = [&](const std::string& line) {
     if (findings_told_.insert(line).second) caller_.say(with_indented_lines(line));
   };
-  for (const auto& note : notes_of(record)) tell("Note for " + note);
   for (const auto& problem : problems_of(record)) tell("Problem on " + problem);
+  for (const auto& note : notes_of(record)) tell("Note for " + note);
 }
 
 Record require_upgrade(const Cluster& cluster, const ClusterView& view) {

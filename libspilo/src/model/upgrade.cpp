@@ -23,7 +23,7 @@ constexpr std::array<PhaseWords, 11> phase_words = {{
     {"start", "starting the new primary"},
     {"finish", "rebuilding statistics, and waiting until all replicas stream"},
     {"done", "the upgrade is complete"},
-    {"checked", "the checks have found no problem"},
+    {"checked", "the checks are complete"},
     {"refused", "the upgrade was refused"},
     {"undone", "the cluster has gone back to the old version"},
 }};
@@ -61,6 +61,8 @@ Report parse_report(const json::Value& value) {
   Report out{value.get_bool("checked"), texts_in(value, "problems"), texts_in(value, "notes")};
   const auto data = std::ranges::find(data_words, value.get_string("data"));
   if (data != data_words.end()) out.data = static_cast<Report::Data>(data - data_words.begin());
+  out.grave = std::min(static_cast<std::size_t>(value.get_int("grave_notes").value_or(0)),
+                       out.notes.size());
   return out;
 }
 
@@ -72,6 +74,33 @@ std::string obstacle_of_replica(const Member& member) {
       member.name.str());
 }
 
+// The size of the findings in JSON, if each is cut after `longest` bytes.
+std::size_t bytes_of_findings(const Report& report, std::size_t longest) {
+  std::size_t out = 0;
+  for (const auto* list : {&report.problems, &report.notes})
+    for (const auto& text : *list) out += json::dump(json::Value(text.substr(0, longest))).size();
+  return out;
+}
+
+// Keeps the findings that fit into `room`, and reduces it.
+void cut_findings(std::vector<std::string>& list, std::size_t longest, std::size_t& room) {
+  for (std::size_t at = 0; at < list.size(); ++at) {
+    auto& text = list[at];
+    if (text.size() > longest) {
+      // A cut at a space splits no name and no character.
+      text.resize(std::min(text.find_last_of(" \n", longest - 50), longest - 50));
+      text += " ... (the log of this agent has the rest)";
+    }
+
+    const auto bytes = json::dump(json::Value(text)).size();
+    if (bytes > room) {
+      text = fmt::format("the log of this agent has {} more findings", list.size() - at);
+      return list.resize(at + 1);
+    }
+    room -= bytes;
+  }
+}
+
 }  // namespace
 
 std::string_view to_text(Phase phase) noexcept {
@@ -80,6 +109,24 @@ std::string_view to_text(Phase phase) noexcept {
 
 std::string_view meaning_of(Phase phase) noexcept {
   return phase_words[static_cast<std::size_t>(phase)].meaning;
+}
+
+void Report::warn(std::string note) {
+  if (std::ranges::count(notes, note) == 0)
+    notes.insert(notes.begin() + static_cast<std::ptrdiff_t>(grave++), std::move(note));
+}
+
+void fit_report(Record& record, const NodeName& member) {
+  auto& report = record.members[member];
+  // A value has at most 120,000 bytes on Kubernetes.
+  std::size_t room = member == record.leader ? 40'000 : 24'000 / record.members.size();
+  auto longest = room;
+  while (longest > 400 && bytes_of_findings(report, longest) > room) longest -= longest / 8;
+  longest = std::max<std::size_t>(longest, 350);
+
+  cut_findings(report.problems, longest, room);
+  cut_findings(report.notes, longest, room);
+  report.grave = std::min(report.grave, report.notes.size());
 }
 
 bool Record::replaced(const SystemId& data) const noexcept {
@@ -141,6 +188,7 @@ json::Value shown(const Record& record) {
                     .set("checked", report.checked)
                     .set("problems", list_of(report.problems))
                     .set("notes", list_of(report.notes))
+                    .set("grave_notes", std::uint64_t{report.grave})
                     .set("data", data_words[static_cast<std::size_t>(report.data)]));
   out.set("members", std::move(members));
   return out;

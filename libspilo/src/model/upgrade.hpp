@@ -48,6 +48,11 @@ struct Report {
   std::vector<std::string> problems;  // each prevents the upgrade, and names its cure
   std::vector<std::string> notes;     // what will be lost, or must be done by hand
   Data data = Data::pending;
+  // The first notes are grave: they are about wrong query results, lost data or a rollback.
+  std::size_t grave = 0;
+
+  // Adds a grave note, unless the report has it.
+  void warn(std::string note);
   bool operator==(const Report&) const = default;
 };
 
@@ -102,6 +107,10 @@ struct Record {
   }
   bool operator==(const Record&) const = default;
 };
+
+// Shortens a member's report to its share of the key, which each read of the store includes. The
+// longest findings are cut first, so one long list hides no other finding. Log all findings before.
+void fit_report(Record& record, const NodeName& member);
 
 // A value that can't be understood gives the phase `none`.
 Record parse_record(const json::Value& value);

@@ -116,6 +116,11 @@ void enter(Record& record, Phase phase) {
 }
 
 void call_off(Record& record, std::string reason) {
+  // pg_upgrade can list more objects than the store takes.
+  if (constexpr std::size_t longest = 8000; reason.size() > longest) {
+    reason.resize(std::min(reason.find_last_of(" \n", longest), longest));
+    reason += " ... (the log of the leader has the rest)";
+  }
   record.reason = std::move(reason);
   enter(record, record.phase() == Phase::check ? Phase::refused : Phase::undone);
 }

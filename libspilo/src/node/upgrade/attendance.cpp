@@ -104,10 +104,13 @@ class Attendance {
     context_.logger.info("checking this node for an upgrade to PostgreSQL {}", record.to);
     const auto found = co_await context_.unless(context_.has_left(record), pg::examine(work));
     if (found.has_error()) co_return;
-    for (const auto& problem : found->report.problems)
-      context_.logger.warning("no upgrade to PostgreSQL {}: {}", record.to, problem);
+    context_.log_findings(fmt::format("no upgrade to PostgreSQL {}", record.to),
+                          found->report.problems);
+    context_.log_findings("note on the upgrade", found->report.notes);
+
     const upgrade::Change report = [&](upgrade::Record& run, const ClusterView&) {
       run.members[context_.me()] = found->report;
+      fit_report(run, context_.me());
       if (!work.leads()) return Result<void>{};
       run.from = found->major;
       run.slots = found->slots;
@@ -150,11 +153,12 @@ class Attendance {
       (void)co_await context_.until(ends, context_.clock.now() + 5s);
       co_return;
     }
-    for (const auto& note : *notes) context_.logger.warning("after the upgrade, {}", note);
+    context_.log_findings("after the upgrade", *notes);
+
     const upgrade::Change complete = [&](upgrade::Record& run, const ClusterView&) {
       auto& mine = run.members[context_.me()].notes;
-      const auto count = static_cast<std::ptrdiff_t>(std::min<std::size_t>(notes->size(), 10));
-      mine.insert(mine.end(), notes->begin(), notes->begin() + count);
+      mine.insert(mine.end(), notes->begin(), notes->end());
+      fit_report(run, context_.me());
       enter(run, Phase::done);
       return Result<void>{};
     };

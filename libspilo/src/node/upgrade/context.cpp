@@ -114,4 +114,15 @@ awaitable<void> UpgradeContext::give_up(upgrade::Record seen) {
   });
 }
 
+void UpgradeContext::log_findings(std::string_view kind,
+                                  const std::vector<std::string>& findings) const {
+  constexpr std::size_t piece = 16'000;  // the log cuts much longer entries
+  for (std::string_view rest : findings)
+    while (!rest.empty()) {
+      const auto line = rest.substr(0, rest.find('\n', piece));
+      logger.warning("{}: {}", kind, line);
+      rest.remove_prefix(line.size());
+    }
+}
+
 }  // namespace spilo::node

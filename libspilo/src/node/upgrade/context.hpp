@@ -66,6 +66,9 @@ class UpgradeContext {
   // Calls the run off if the store confirms that it is abandoned.
   boost::asio::awaitable<void> give_up(upgrade::Record seen);
 
+  // Logs findings in full, because the store may get only a part of them.
+  void log_findings(std::string_view kind, const std::vector<std::string>& findings) const;
+
   boost::asio::any_io_executor executor;
   ClusterStore& store;
   Clock& clock;

@@ -108,6 +108,11 @@ class Outage {
     if (work.record.id != record.id || work.record.phase() != Phase::convert) co_return;
     const auto left = context_.has_left(work.record);
     const auto made = co_await context_.unless(left, pg::convert(work, timeline));
+    if (made.has_value())
+      context_.log_findings("note on the upgrade", made->warnings);
+    else if (made.error().is(errc::command_failed))
+      context_.log_findings("the upgrade has failed", {made.error().detail()});
+
     const upgrade::Change end = [&](upgrade::Record& run, const ClusterView&) {
       if (made.has_error()) {
         call_off(run, made.error().detail());
@@ -118,6 +123,8 @@ class Outage {
       run.secret = made->secret;
       run.parts = made->parts;
       run.relations_changed = made->relations_changed;
+      for (const auto& warning : made->warnings) run.members[run.leader].warn(warning);
+      fit_report(run, run.leader);
       enter(run, Phase::link);
       return Result<void>{};
     };

@@ -52,14 +52,35 @@ constexpr const char* notes_since_17 = R"(
   SELECT format('the logical slot %s has no reader: the upgrade goes back if this slot has unread '
                 'changes', slot_name)
     FROM pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary AND NOT active)";
-// The version that this server's libraries give for the default collation, and for each other
-// collation that an index uses.
+// Name, version, provider and locale of each collation that an index or a partition key uses, and of
+// the default collation. The column with the locale differs between versions.
 constexpr const char* collation_versions = R"(
-  SELECT DISTINCT 'the collation ' || collname, pg_collation_actual_version(c.oid)
-    FROM pg_index JOIN pg_collation c ON c.oid = ANY (indcollation) WHERE collname <> 'default')";
+  SELECT 'the collation ' || collname, pg_collation_actual_version(c.oid), collprovider,
+         coalesce(j ->> 'colllocale', j ->> 'colliculocale', j ->> 'collcollate')
+    FROM pg_collation c, to_json(c) j
+   WHERE collprovider <> 'd' AND c.oid IN (SELECT unnest(indcollation) FROM pg_index UNION
+                                           SELECT unnest(partcollation) FROM pg_partitioned_table))";
 constexpr const char* default_collation_version = R"(
-  UNION SELECT 'the default collation', pg_database_collation_actual_version(oid)
-    FROM pg_database WHERE datname = current_database())";
+  UNION SELECT 'the default collation', pg_database_collation_actual_version(oid), datlocprovider,
+               coalesce(j ->> 'datlocale', j ->> 'daticulocale', j ->> 'datcollate')
+    FROM pg_database d, to_json(d) j WHERE datname = current_database())";
+// The version of a provider's locale in the trial cluster, which is thrown away. CREATE COLLATION
+// would need a database with a fitting encoding.
+constexpr const char* version_of_locale = R"(
+  DELETE FROM pg_collation WHERE oid = 2000000000;
+  INSERT INTO pg_collation SELECT * FROM json_populate_record(NULL::pg_collation, json_build_object(
+    'oid', 2000000000, 'collname', 'spilo trial', 'collnamespace', 11, 'collowner', 10,
+    'collisdeterministic', true, 'collencoding', -1, 'collprovider', {0},
+    'collcollate', {1}, 'collctype', {1}, 'colliculocale', {1}, 'colllocale', {1}));
+  SELECT pg_collation_actual_version(2000000000))";
+// The sessions of an upgrade do not load these libraries, but the sessions of clients will.
+constexpr const char* libraries_of_logins = R"(
+  SELECT DISTINCT CASE WHEN name LIKE 'local%' AND file NOT LIKE '%/%'
+                       THEN '$libdir/plugins/' || file ELSE file END
+    FROM (SELECT name, setting FROM pg_file_settings WHERE applied UNION
+          SELECT o.* FROM pg_db_role_setting, pg_options_to_table(setconfig) o) s,
+         unnest(string_to_array(setting, ',')) item, btrim(item, ' "') file
+   WHERE name IN ('session_preload_libraries', 'local_preload_libraries') AND file <> '')";
 constexpr const char* contents_of_database = R"(
   SELECT 'extension', extname::text FROM pg_extension
   UNION SELECT 'library', probin FROM pg_proc WHERE prolang = 13 AND oid >= 16384
@@ -70,6 +91,7 @@ class Examination {
  public:
   explicit Examination(const UpgradeWork& work) : work_(work), old_(work.clock, work.options) {}
   Findings found;
+  std::vector<std::string> losses;  // of slots and subscriptions; wrong query results are graver
 
   // Returns the first problem after which no other check can run.
   Async<void> run() {
@@ -77,29 +99,60 @@ class Examination {
     if (found.major >= work_.record.to)
       co_return Error(errc::invalid_argument,
                       fmt::format("it runs PostgreSQL {}: choose a newer version", found.major));
+
+    count(look_at_data());
+    count(co_await read_databases());
+    count(co_await ask_about_replication());
+    const auto room = look_at_space();
+    count(room);
+
     const auto programs = co_await find_both_versions(work_);
     if (programs.has_error()) co_return programs.error();
-    auto done = look_at_paths(*programs);
-    if (done.has_value()) done = co_await ask_old_server();
-    if (done.has_value()) done = look_at_space();
-    if (done.has_error()) co_return done;
+    const auto usable = look_at_paths(*programs);
+    if (usable.has_error() || room.has_error()) co_return usable;
     NewServer server(work_, *programs);
-    done = co_await server.create(old_);
-    if (done.has_value()) done = work_.space.check_tablespaces();
-    if (done.has_value()) done = co_await server.start(NewServer::Access::real_rules);
-    if (done.has_value()) done = co_await server.stop();
-    if (done.has_value() && work_.leads()) done = co_await run_pg_upgrade(server);
-    if (done.has_value()) done = co_await server.start(NewServer::Access::agent);
-    if (done.has_value()) done = co_await look_for_extensions(server.sessions());
-    const bool goes_on = work_.leads() && found.report.problems.empty();
-    if (done.has_value() && goes_on) done = co_await try_schema(server);
-    if (done.has_value()) done = co_await server.stop();
-    if (done.has_value() && goes_on && !work_.record.only_check)
-      done = co_await server.create(old_);
-    co_return done;
+    co_return co_await try_new_version(server);
   }
 
  private:
+  Async<void> try_new_version(NewServer& server) {
+    auto done = co_await server.create(old_);
+    if (done.has_error()) co_return done;
+    count(work_.space.check_tablespaces());
+    count(co_await try_configuration(server));
+    if (work_.leads()) count(co_await run_pg_upgrade(server));
+
+    done = co_await server.start(NewServer::Access::agent);
+    if (done.has_error()) co_return done;
+    count(co_await look_for_extensions(server.sessions()));
+    count(co_await load_libraries(server.sessions()));
+    if (work_.leads()) {
+      count(co_await compare_collations(server.sessions()));
+      count(co_await try_schema(server));
+    }
+
+    done = co_await server.stop();
+    const bool goes_on = work_.leads() && !work_.record.only_check && found.report.problems.empty();
+    if (done.has_value() && goes_on) done = co_await server.create(old_);
+    co_return done;
+  }
+
+  Async<void> try_configuration(NewServer& server) {
+    const auto started = co_await server.start(NewServer::Access::real_rules);
+    if (started.has_error()) server.use_defaults();
+    count(started);
+    co_return co_await server.stop();
+  }
+
+  // A check that fails is a problem, and the other checks still run.
+  template <class T>
+  void count(const Result<T>& checked) {
+    if (checked.has_error()) found.report.problems.push_back(checked.error().detail());
+  }
+  template <class... Args>
+  void warn(fmt::format_string<Args...> text, Args&&... args) {
+    found.report.warn(fmt::format(text, std::forward<Args>(args)...));
+  }
   template <class... Args>
   void problem(fmt::format_string<Args...> text, Args&&... args) {
     found.report.problems.push_back(fmt::format(text, std::forward<Args>(args)...));
@@ -116,6 +169,11 @@ class Examination {
          {data, work_.options.config_dir, programs.old_programs, programs.new_programs})
       if (path.find_first_of("\"'`$\\\n") != std::string::npos)
         return Error(errc::unsupported, "pg_upgrade can't use the path " + path + ": rename it");
+    return {};
+  }
+
+  Result<void> look_at_data() {
+    const auto& data = work_.space.data();
     for (const auto name : cluster_entries)
       if (const auto path = fmt::format("{}/{}", data, name); is_mount_point(path))
         problem("{} is a mount point: mount the volume elsewhere, and create a link to it", path);
@@ -144,21 +202,30 @@ class Examination {
     co_return Result<void>{};
   }
 
-  Async<void> ask_old_server() {
+  Async<void> read_databases() {
     auto names = co_await old_.databases();
     if (names.has_error()) co_return names.error();
     databases_ = std::move(*names);
     for (const auto& database : databases_) {
       const auto rows = co_await old_.ask(contents_of_database, database);
-      if (rows.has_error()) co_return rows.error();
+      count(rows);
+      if (rows.has_error()) continue;
       for (std::size_t row = 0; row < rows->all().size(); ++row) {
         const std::string value(rows->text(row, 1));
         const auto kind = rows->text(row, 0);
         if (kind == "bytes") catalog_bytes_ += std::strtoull(value.c_str(), nullptr, 10);
-        if (kind == "extension") extensions_.emplace(value, database);
-        if (kind == "library") libraries_.emplace(value, database);
+        if (kind == "extension") extensions_[value].push_back(database);
+        if (kind == "library") libraries_[value].push_back("database " + database);
       }
     }
+
+    const auto preloaded = co_await old_.list(libraries_of_logins);
+    if (preloaded.has_error()) co_return preloaded.error();
+    for (const auto& name : *preloaded) libraries_[name].emplace_back("a setting that preloads it");
+    co_return Result<void>{};
+  }
+
+  Async<void> ask_about_replication() {
     auto& report = found.report;
     if (!work_.leads()) co_return co_await add_answers(replicas_problems, &report.problems);
     std::vector<std::string> members;
@@ -168,9 +235,10 @@ class Examination {
     const std::string notes = found.major < 17 ? notes_before_17 : notes_since_17;
     const std::string slots =
         "SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary";
-    auto done = co_await add_answers(problems, &report.problems);
-    if (done.has_value()) done = co_await add_answers(notes, &report.notes);
-    if (done.has_value()) done = co_await add_answers(slots, &found.slots);
+    count(co_await add_answers(problems, &report.problems));
+    count(co_await add_answers(notes, &losses));
+
+    const auto done = co_await add_answers(slots, &found.slots);
     for (const auto& slot : found.slots) {
       const auto owns = [&](const auto& member) { return codec::slot_name(member.first) == slot; };
       if (std::ranges::none_of(work_.record.members, owns))
@@ -205,6 +273,7 @@ class Examination {
     if (const auto written = server.configure(NewServer::Access::upgrade); !written)
       co_return written;
     const auto outcome = co_await server.run_pg_upgrade(command);
+    for (const auto& warning : server.warnings()) found.report.warn(warning);
     if (outcome.has_value()) co_return Result<void>{};
     const auto error = outcome.error();
     if (error.is(errc::cancelled)) co_return error;
@@ -219,22 +288,24 @@ class Examination {
   Async<void> look_for_extensions(Sessions fresh) {
     const auto available = co_await fresh.list("SELECT name FROM pg_available_extensions");
     if (available.has_error()) co_return available.error();
-    const auto before = found.report.problems.size();
-    for (const auto& [name, database] : extensions_)
+    for (const auto& [name, databases] : extensions_)
       if (std::ranges::count(*available, name) == 0)
         problem("PostgreSQL {} lacks the extension {} of database {}: install it, or drop it",
                 work_.record.to,
                 name,
-                database);
-    if (found.report.problems.size() > before) co_return Result<void>{};
-    for (const auto& [name, database] : libraries_) {
-      const auto loaded = co_await fresh.ask("LOAD " + sql_literal(name));
-      if (loaded.has_value()) continue;
-      if (!loaded.error().is(errc::command_failed)) co_return loaded.error();
-      problem("database {} needs a library that PostgreSQL {} can't load: {}",
-              database,
-              work_.record.to,
-              loaded.error().detail());
+                fmt::join(databases, ", "));
+    co_return Result<void>{};
+  }
+
+  Async<void> load_libraries(Sessions fresh) {
+    for (const auto& library : libraries_) {
+      const auto loaded = co_await fresh.ask("LOAD " + sql_literal(library.first));
+      if (loaded.has_error())
+        problem("PostgreSQL {} can't load the library {}: {}. Install it, or remove it from {}",
+                work_.record.to,
+                library.first,
+                loaded.error().detail(),
+                fmt::join(library.second, ", "));
     }
     co_return Result<void>{};
   }
@@ -250,44 +321,55 @@ class Examination {
     auto restore = server.program("psql");
     restore.arg("--no-psqlrc").arg("--quiet").arg("--output=/dev/null").arg("--file=" + file);
     restore.arg("--dbname=" + server.sessions().conninfo());
+
+    std::string said;  // Outcome::output lacks the middle of a long text
+    const std::function<void(std::string_view)> hear = [&said](auto piece) { said += piece; };
+    const auto limit = work_.clock.now() + std::chrono::hours(24);
     auto outcome = co_await server.run(dump);
-    if (outcome.has_value()) outcome = co_await server.run(restore);
-    if (outcome.has_error()) {
-      if (outcome.error().is(errc::cancelled)) co_return outcome.error();
-      note("the schema could not be tried on the new version: {}", outcome.error().detail());
-      co_return Result<void>{};
-    }
+    if (outcome.has_value()) outcome = co_await run_program(work_.clock, restore, limit, hear);
+    if (outcome.has_error() || !outcome->ok())
+      warn("the schema could not be tried on the new version: {}",
+           outcome.has_error() ? outcome.error().detail() : outcome->last_words());
+
     std::vector<std::string> errors;
-    const auto& said = outcome->output;
+    std::set<std::string> seen;
     for (auto at = said.find("ERROR:  "); at != said.npos; at = said.find("ERROR:  ", at + 1)) {
       const auto line = said.substr(at + 8, said.find('\n', at) - at - 8);
-      if (errors.size() < 3 && !line.ends_with("already exists")) errors.push_back(line);
+      if (!line.ends_with("already exists") && seen.insert(line).second) errors.push_back(line);
     }
     if (!errors.empty())
-      note(
-          "the upgrade will probably go back, because PostgreSQL {} refuses a part of the "
-          "schema: {}",
+      warn(
+          "the upgrade will probably roll back, because PostgreSQL {} refuses a part of the "
+          "schema:\n{}",
           work_.record.to,
-          fmt::join(errors, "; "));
-    co_return co_await compare_collations(server.sessions());
+          fmt::join(errors, "\n"));
+    co_return Result<void>{};
   }
 
   Async<void> compare_collations(Sessions fresh) {
     std::string sql = collation_versions;
     if (found.major >= 15) sql += default_collation_version;
-    std::map<std::string, std::vector<std::string>> changed;  // the databases of each collation
+    Users changed;
     for (const auto& database : databases_) {
-      const auto before = co_await old_.ask(sql, database);
-      const auto after = co_await fresh.ask(sql, database);
-      if (after.has_error() && after.error().is(errc::cancelled)) co_return after.error();
-      if (before.has_error() || after.has_error()) continue;  // the trial has not created it
-      for (const auto& old : before->all())
-        for (const auto& now : after->all())
-          if (old[0] == now[0] && old[1] && now[1] && old[1] != now[1])
-            changed[*old[0]].push_back(database);
+      const auto used = co_await old_.ask(sql, database);
+      count(used);
+      if (used.has_error()) continue;
+
+      for (std::size_t row = 0; row < used->all().size(); ++row) {
+        const std::string name(used->text(row, 0));
+        if (used->text(row, 1).empty()) continue;  // the locale C has no version
+        const auto question = fmt::format(
+            version_of_locale, sql_literal(used->text(row, 2)), sql_literal(used->text(row, 3)));
+        const auto now = co_await fresh.ask(question);
+        if (now.has_error())
+          warn("{} of database {} could not be checked: {}", name, database, now.error().detail());
+        else if (now->text(0, 0) != used->text(row, 1))
+          changed[name].push_back(database);
+      }
     }
+
     for (const auto& [collation, databases] : changed)
-      note(
+      warn(
           "{} changes its version in database {}: afterwards REINDEX the indexes that use it, "
           "and refresh its version",
           collation,
@@ -295,22 +377,15 @@ class Examination {
     co_return Result<void>{};
   }
 
+  using Users = std::map<std::string, std::vector<std::string>>;  // by the name of what they use
+
   const UpgradeWork& work_;
   const Sessions old_;
   std::vector<std::string> databases_;
-  std::map<std::string, std::string> extensions_;  // each with one database that uses it
-  std::map<std::string, std::string> libraries_;
+  Users extensions_;
+  Users libraries_;
   std::uint64_t catalog_bytes_ = 0;
 };
-
-// Each read of the store has the report, and some stores have little room.
-void shorten(std::vector<std::string>& sentences) {
-  constexpr std::size_t most = 10;
-  if (sentences.size() <= most) return;
-  const auto rest = sentences.size() - most;
-  sentences.resize(most);
-  sentences.push_back(fmt::format("and {} more", rest));
-}
 
 }  // namespace
 
@@ -324,8 +399,7 @@ Async<Findings> examine(const UpgradeWork& work) {
   if (co_await is_cancelled()) co_return Error(errc::cancelled);
   auto& report = examination.found.report;
   if (done.has_error()) report.problems.push_back(done.error().detail());
-  shorten(report.problems);
-  shorten(report.notes);
+  for (auto& loss : examination.losses) report.warn(std::move(loss));
   report.checked = true;
   co_return examination.found;
 }

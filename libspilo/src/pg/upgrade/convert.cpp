@@ -179,7 +179,8 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
                 {timeline, control->checkpoint},
                 *secret,
                 offered->parts,
-                offered->relations_changed};
+                offered->relations_changed,
+                server.warnings()};
   co_return out;
 }
 

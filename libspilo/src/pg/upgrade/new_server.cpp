@@ -9,9 +9,9 @@
 #include <csignal>
 #include <cstdlib>
 #include <filesystem>
-#include <sstream>
 
 #include "../../core/file_descriptor.hpp"
+#include "base/background.hpp"
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
 #include "base/programs.hpp"
@@ -20,6 +20,7 @@
 #include "server/postmaster.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "upgrade/messages.hpp"
 #include "upgrade/versions.hpp"
 
 namespace spilo::pg {
@@ -45,69 +46,6 @@ void add_locale(Command& initdb, const json::Value& database) {
   const auto locale = database.get_string("datlocale", database.get_string("daticulocale"));
   if (provider == "i") initdb.arg("--locale-provider=icu").arg("--icu-locale=" + locale);
   if (provider == "b") initdb.arg("--locale-provider=builtin").arg("--builtin-locale=" + locale);
-}
-
-// Returns the lines of `text` that contain one of the words. Without words, returns all lines.
-std::vector<std::string> lines_with(const std::string& text, std::vector<const char*> words = {}) {
-  std::vector<std::string> out;
-  std::istringstream stream(text);
-  for (std::string line; std::getline(stream, line);) {
-    line.erase(0, line.find_first_not_of(" \t"));
-    const auto has = [&](const char* word) { return line.find(word) != std::string::npos; };
-    if (!line.empty() && (words.empty() || std::ranges::any_of(words, has))) out.push_back(line);
-  }
-  return out;
-}
-
-// pg_upgrade lists the objects that it refuses in files *.txt, and the errors of its programs in *.log.
-std::string findings_below(const std::string& directory) {
-  std::string out;
-  std::error_code error;
-  for (std::filesystem::recursive_directory_iterator at(directory, error), end; at != end && !error;
-       at.increment(error)) {
-    const auto kind = at->path().extension();
-    const auto text = kind == ".txt" || kind == ".log" ? read_file(at->path()) : Error();
-    if (text.has_error()) continue;
-    for (const auto& line :
-         kind == ".txt" ? lines_with(*text) : lines_with(*text, {"error:", "FATAL:"}))
-      // pg_upgrade learns that the old server runs from a start that fails.
-      if (out.size() < 600 && out.find(line) == out.npos &&
-          line.find("postmaster.pid") == line.npos)
-        out += " " + line;
-  }
-  return out;
-}
-
-// Returns pg_upgrade's output without its successful steps, and without the names of files that
-// vanish with the workspace.
-std::string complaint_in(const std::string& output, const std::string& root) {
-  std::string out;
-  for (const auto& line : lines_with(output)) {
-    if (line.ends_with(" ok") || line.starts_with("---")) {
-      out.clear();
-    } else if (line.find(root) == line.npos || line.find("error") != line.npos) {
-      if (line != "Failure, exiting") out += (out.empty() ? "" : " ") + line;
-    }
-  }
-  if (constexpr std::string_view file = " in the file:"; out.ends_with(file))
-    out.replace(out.size() - file.size(), file.size(), ":");
-  const auto both_spaces = [](char one, char other) { return one == ' ' && other == ' '; };
-  out.erase(std::unique(out.begin(), out.end(), both_spaces), out.end());
-  return out.substr(out.size() - std::min<std::size_t>(out.size(), 900));
-}
-
-// Returns why a server has not started, without times and without the names of files in `root`.
-// So the same mistake has the same text on each node.
-std::string refusal_in(const std::string& log, const std::string& root) {
-  std::string out;
-  for (const auto& line : lines_with(log, {"LOG:  ", "FATAL:  ", "PANIC:  "})) {
-    auto text = line.substr(line.find(":  ") + 3);
-    text = text.substr(0, text.find(" in file \"" + root));
-    const bool routine = text.starts_with("starting ") || text.starts_with("listening ") ||
-                         text.starts_with("database system ") || text.ends_with("contains errors");
-    if (!routine && out.size() < 400) out += (out.empty() ? "" : "; ") + text;
-  }
-  return out.empty() ? Outcome(0, log).last_words() : out;
 }
 
 }  // namespace
@@ -181,6 +119,7 @@ Command NewServer::old_postgres() const {
 Command NewServer::pg_upgrade() const {
   auto command = program("pg_upgrade");
   command.arg("--link").arg("--username=" + superuser()).arg("--socketdir=" + sockets_);
+  command.arg("--retain");  // the files that its warnings name
   command.arg("--old-bindir=" + old_programs_)
       .arg("--new-bindir=" + parent_of(program("postgres").argv[0]));
   command.arg("--old-datadir=" + work_.space.data()).arg("--new-datadir=" + work_.space.fresh());
@@ -188,15 +127,23 @@ Command NewServer::pg_upgrade() const {
 }
 
 Async<Outcome> NewServer::run(Command command) const {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled);
+
   auto outcome = co_await run_program(work_.clock, command, work_.clock.now() + 24h);
   if (outcome.has_error() || outcome->ok()) co_return outcome;
   co_return Error(errc::command_failed,
                   fmt::format("{} has failed: {}", command.argv[0], outcome->last_words()));
 }
 
-Async<Outcome> NewServer::run_pg_upgrade(Command command) const {
+Async<Outcome> NewServer::run_pg_upgrade(Command command) {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled);
+
   auto outcome = co_await run_program(work_.clock, command, work_.clock.now() + 24h);
+  if (outcome.has_value()) warnings_ = warnings_of_pg_upgrade(outcome->output, work_.space.root());
   if (outcome.has_error() || outcome->ok()) co_return outcome;
+
   work_.log.error("pg_upgrade has ended with {}:\n{}", outcome->how(), outcome->output);
   // Version 14 writes its files to the working directory.
   const auto files =
@@ -252,13 +199,14 @@ Result<void> NewServer::configure(Access access) {
   const auto& custom = options_.custom_conf;
   const auto included = custom.empty() ? options_.config_base_name + ".base.conf" : custom;
   const auto settings = effective_settings(options_, work_.dynamic, work_.record.to, "primary");
-  const auto real = render_postgresql_conf(settings,
-                                           (directory / included).string(),
-                                           std::nullopt,
-                                           (directory / "pg_hba.conf").string(),
-                                           (directory / "pg_ident.conf").string());
+  auto real = render_postgresql_conf(settings,
+                                     (directory / included).string(),
+                                     std::nullopt,
+                                     (directory / "pg_hba.conf").string(),
+                                     (directory / "pg_ident.conf").string());
   const auto altered = read_file(data + "/postgresql.auto.conf");
   auto last = altered.has_value() ? *altered + '\n' : std::string();
+  if (uses_defaults_) real = last = "";
   for (const auto& [name, value] : quiet_settings()) last += conf_line(name, value);
   if (work_.record.to >= 17) last += conf_line("event_triggers", "off");
   // Workspace::flush() takes the place of fsync. The archive must not get the first timeline.
@@ -273,6 +221,9 @@ Result<void> NewServer::configure(Access access) {
 }
 
 Async<void> NewServer::start(Access access) {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled);
+
   if (const auto written = configure(access); written.has_error()) co_return written;
   auto postgres = program("postgres");
   postgres.arg("-D").arg(work_.space.fresh());

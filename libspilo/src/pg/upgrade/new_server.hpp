@@ -45,11 +45,15 @@ class NewServer {
   // Runs a program to its end. If it fails, the error has its last words.
   Async<Outcome> run(Command command) const;
   // Like run(), but the error has the findings that pg_upgrade has written to files.
-  Async<Outcome> run_pg_upgrade(Command command) const;
+  Async<Outcome> run_pg_upgrade(Command command);
+  // The warnings of the last pg_upgrade, whether it has failed or not.
+  const std::vector<std::string>& warnings() const noexcept { return warnings_; }
 
   // Creates an empty cluster with the superuser, encoding, locale and checksums of `old`.
   Async<void> create(Sessions old);
   Result<void> configure(Access access);
+  // Leaves the node's parameters out from now on, for checks after the server has refused them.
+  void use_defaults() noexcept { uses_defaults_ = true; }
   Async<void> start(Access access);
   Async<void> stop();
   Sessions sessions() const;
@@ -62,6 +66,8 @@ class NewServer {
   PgOptions options_;  // with the new programs
   std::string old_programs_;
   std::string sockets_;
+  std::vector<std::string> warnings_;
+  bool uses_defaults_ = false;
   pid_t pid_ = 0;
 };
 

@@ -1,5 +1,6 @@
 #include "upgrade/sessions.hpp"
 
+#include "base/background.hpp"
 #include "base/conninfo.hpp"
 #include "server/local_session.hpp"
 #include "settings/settings.hpp"
@@ -27,6 +28,9 @@ Sessions::Sessions(Clock& clock, const PgOptions& options)
           major_of_data(options.data_dir)) {}
 
 Async<Rows> Sessions::ask(std::string sql, std::string database, std::string settings) const {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled);
+
   auto params = server_;
   if (!database.empty()) params.set("dbname", database);
   params.set("application_name", "libspilo upgrade");

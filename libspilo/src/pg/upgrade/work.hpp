@@ -42,6 +42,7 @@ struct Converted {
   std::string secret;
   std::uint64_t parts = 0;
   bool relations_changed = false;
+  std::vector<std::string> warnings;  // of pg_upgrade
 };
 // Fills the new cluster from the leader's stopped server, lets it begin `timeline`, and offers its
 // files to the replicas. The old data stay usable, whatever the result is.
