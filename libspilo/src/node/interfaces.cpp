@@ -66,7 +66,8 @@ bool Node::Impl::open_rest() {
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();
-        return offers ? std::optional(upgrades->space()) : std::nullopt;
+        return offers ? std::optional(pg::Workspace(config.postgresql, clock.wall_now()))
+                      : std::nullopt;
       },
       *status_page);
   own_question.serve(offered_files);

@@ -157,7 +157,7 @@ awaitable<int> Node::Impl::work() {
   if (rest_may_block() && view->leader && view->leader->holder != config.identity.node)
     co_await end_second_primary(*view);
   int status = upgrade::yields;
-  if (!node::upgrade_holds_node(*view, upgrades->space())) status = co_await supervise(*view);
+  if (!node::upgrade_holds_node(*view, *upgrades->host)) status = co_await supervise(*view);
   while (status == upgrade::yields) {
     if (supervisor) view = board.get()->cluster;
     if (!announce()) co_return 1;

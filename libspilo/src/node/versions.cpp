@@ -32,12 +32,18 @@ awaitable<void> Node::Impl::choose_programs(ClusterView view) {
 }
 
 void Node::Impl::prepare_upgrades() {
-  pg::warn_of(logger, pg::Workspace(config.postgresql, clock.wall_now()).recover());
-  node::UpgradeContext::Host host;
-  host.options = [this] { return pg_options(); };
-  host.postgres = [this]() -> Postgres& { return *postgres; };
-  host.home = [this] { return postgres->home(); };
-  host.use_other_data = [this] { use_other_data(); };
+  auto host = node::make_local_upgrade_host({
+      .executor = executor,
+      .clock = clock,
+      .config = config,
+      .logger = logger,
+      .options = [this] { return pg_options(); },
+      .dynamic = [this] { return upgrades->view().config.value_or(DynamicConfig{}); },
+      .postgres = [this]() -> Postgres& { return *postgres; },
+      .home = [this] { return postgres->home(); },
+      .use_other_data = [this] { use_other_data(); },
+  });
+  pg::warn_of(logger, host->recover());
   upgrades = std::make_unique<node::UpgradeContext>(
       executor, *cluster_store, board, config, std::move(host), logger);
 }
@@ -81,7 +87,7 @@ awaitable<std::optional<ClusterView>> Node::Impl::yield_to_upgrade(ClusterView v
     co_await choose_programs(upgrades->view());
     co_return upgrades->view();
   }
-  pg::warn_of(logger, upgrades->space().recover());
+  pg::warn_of(logger, upgrades->host->recover());
   if (!stop_asked) co_return std::nullopt;
   // Without this node's lock, the replicas take the old version back at once.
   pg::warn_of(logger, co_await node::stop_server(*upgrades));

@@ -6,8 +6,7 @@
 #include <boost/asio/this_coro.hpp>
 
 #include "context.hpp"
-#include "pg/base/files.hpp"
-#include "pg/base/long_disk_work.hpp"
+#include "pg/base/warn_of.hpp"
 
 namespace spilo::node {
 
@@ -55,7 +54,7 @@ bool all_follow(const upgrade::Record& record, const ClusterView& view) {
 class Attendance {
  public:
   explicit Attendance(UpgradeContext& context)
-      : context_(context), has_files_(pg::exists(context.space().root())) {}
+      : context_(context), has_files_(context.host->has_workspace()) {}
 
   awaitable<void> run() {
     const UpgradeContext::Condition due = [this] { return next_step() != nullptr; };
@@ -100,9 +99,9 @@ class Attendance {
 
   awaitable<void> check(upgrade::Record record) {
     has_files_ = true;
-    const auto work = context_.work();
     context_.logger.info("checking this node for an upgrade to PostgreSQL {}", record.to);
-    const auto found = co_await context_.unless(context_.has_left(record), pg::examine(work));
+    const auto found =
+        co_await context_.unless(context_.has_left(record), context_.host->examine(record));
     if (found.has_error()) co_return;
     context_.log_findings(fmt::format("no upgrade to PostgreSQL {}", record.to),
                           found->report.problems);
@@ -111,7 +110,7 @@ class Attendance {
     const upgrade::Change report = [&](upgrade::Record& run, const ClusterView&) {
       run.members[context_.me()] = found->report;
       fit_report(run, context_.me());
-      if (!work.leads()) return Result<void>{};
+      if (run.leader != context_.me()) return Result<void>{};
       run.from = found->major;
       run.slots = found->slots;
       return Result<void>{};
@@ -130,8 +129,8 @@ class Attendance {
     return context_.advance(std::move(record), Phase::finish);
   }
 
-  Async<std::vector<std::string>> look_after_cluster(const pg::UpgradeWork& work) {
-    auto notes = co_await pg::look_after_new_primary(work);
+  Async<std::vector<std::string>> look_after_cluster(upgrade::Record record) {
+    auto notes = co_await context_.host->look_after_new_primary(record);
     if (notes.has_error()) co_return notes;
     const UpgradeContext::Condition whole = [this] {
       return all_follow(context_.record(), context_.view());
@@ -142,11 +141,10 @@ class Attendance {
   }
 
   awaitable<void> finish(upgrade::Record record) {
-    const auto work = context_.work();
     const UpgradeContext::Condition ends = [this, left = context_.has_left(record)] {
       return left() || !is_primary();
     };
-    const auto notes = co_await context_.unless(ends, look_after_cluster(work));
+    const auto notes = co_await context_.unless(ends, look_after_cluster(record));
     if (notes.has_error()) {
       if (notes.error().is(errc::cancelled)) co_return;
       if (!ends()) context_.logger.warning("after the upgrade: {}", notes.error().text());
@@ -167,12 +165,8 @@ class Attendance {
 
   awaitable<void> tidy(upgrade::Record) {
     has_files_ = false;
-    const auto space = context_.space();
-    const pg::LongDiskWork discard = [space](const auto&) { return space.discard(); };
-    const auto done = co_await pg::run_disk_work(context_.clock, discard, TimePoint::max());
-    if (done.has_error() && !done.error().is(errc::cancelled))
-      context_.logger.warning(
-          "{} has files of an upgrade, and they stay: {}", space.root(), done.error().text());
+    const auto done = co_await context_.host->discard();
+    pg::warn_of(context_.logger, done);
   }
 
   UpgradeContext& context_;

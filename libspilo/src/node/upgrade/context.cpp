@@ -5,7 +5,6 @@
 #include <boost/asio/this_coro.hpp>
 #include <memory>
 
-#include "pg/settings/settings.hpp"
 #include "spilo/runtime/signal.hpp"
 
 namespace spilo::node {
@@ -34,13 +33,6 @@ const upgrade::Record& UpgradeContext::record() {
   if (std::exchange(parsed_, now.upgrade_version) != now.upgrade_version)
     record_ = upgrade::parse_record(now.upgrade);
   return record_;
-}
-
-pg::UpgradeWork UpgradeContext::work() {
-  const auto dynamic = view().config.value_or(DynamicConfig{});
-  auto options = pg::with_dynamic(host.options(), dynamic);
-  const pg::Workspace files(options, clock.wall_now());
-  return {clock, logger, std::move(options), dynamic, record(), files};
 }
 
 awaitable<bool> UpgradeContext::until(Condition holds) {

@@ -5,7 +5,7 @@
 #include <functional>
 #include <string>
 
-#include "pg/upgrade/work.hpp"
+#include "host.hpp"
 #include "runtime/is_cancelled.hpp"
 #include "runtime/upgrade_keys.hpp"
 #include "spilo/config/config.hpp"
@@ -17,20 +17,13 @@ namespace spilo::node {
 
 class UpgradeContext {
  public:
-  struct Host {
-    std::function<pg::PgOptions()> options;
-    std::function<Postgres&()> postgres;
-    std::function<std::string()> home;  // NodeView::home
-    // Call this after the data were exchanged. Then postgres() is another object.
-    std::function<void()> use_other_data;
-  };
   using Condition = std::function<bool()>;
 
   UpgradeContext(boost::asio::any_io_executor ex,
                  ClusterStore& keys,
                  StatusBoard& status,
                  const config::Config& file,
-                 Host node,
+                 std::unique_ptr<UpgradeHost> node,
                  Logger log)
       : executor(std::move(ex)),
         store(keys),
@@ -44,8 +37,6 @@ class UpgradeContext {
   // These refer to the present status of the board, so do not keep them across a co_await.
   const ClusterView& view() const;
   const upgrade::Record& record();
-  pg::Workspace space() const { return {config.postgresql, clock.wall_now()}; }
-  pg::UpgradeWork work();
 
   // Waits until the board shows a state for which `holds` is true. False: the wait was cancelled.
   boost::asio::awaitable<bool> until(Condition holds);
@@ -74,7 +65,7 @@ class UpgradeContext {
   Clock& clock;
   StatusBoard& board;
   const config::Config& config;
-  Host host;
+  const std::unique_ptr<UpgradeHost> host;
   Logger logger;
 
  private:
@@ -89,7 +80,7 @@ boost::asio::awaitable<void> attend_upgrades(UpgradeContext& context);
 
 // ---- outage.cpp
 // Whether the supervisor must not start on the present data.
-bool upgrade_holds_node(const ClusterView& view, const pg::Workspace& space);
+bool upgrade_holds_node(const ClusterView& view, const UpgradeHost& host);
 // Does the steps for which no supervisor may run. Returns when the data directory has the data that
 // the store names, or none. `say` shows why the node waits for something other than the next phase.
 // `last_words`: the supervisor's last sentence. Empty: this agent has had no supervisor yet.

@@ -69,7 +69,7 @@ awaitable<void> Interlude::keep_member_key() {
     me.tags = identity.tags;
     me.state = upgrade::member_state;
     me.role = context_.board.get()->role;
-    me.home = context_.host.home();
+    me.home = context_.host->home();
     me.can_fence = me.can_upgrade = true;
     const auto deadline = clock.now() + timing().retry_timeout;
     (void)co_await context_.store.publish_member(identity.node, codec::dump_member(me), deadline);

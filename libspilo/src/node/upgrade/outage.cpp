@@ -4,11 +4,7 @@
 #include <boost/asio/this_coro.hpp>
 
 #include "context.hpp"
-#include "pg/base/files.hpp"
-#include "pg/base/long_disk_work.hpp"
 #include "pg/base/warn_of.hpp"
-#include "spilo/guard/end_server.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::node {
 
@@ -21,8 +17,7 @@ namespace {
 using Linking = upgrade::Report::Data;
 using Move = pg::Workspace::Move;
 
-SystemId id_of_data(const std::string& directory) {
-  const auto control = pg::read_control_file(directory);
+SystemId id_of_data(const Result<pg::ControlData>& control) {
   return control.has_value() ? control->system_id : SystemId();
 }
 
@@ -57,7 +52,7 @@ class Outage {
       : context_(context),
         say_(std::move(say)),
         last_words_(std::move(last_words)),
-        space_(context.space()) {}
+        host_(*context.host) {}
 
   Async<void> pass() {
     for (bool ended = false; !ended;) {
@@ -87,7 +82,7 @@ class Outage {
  private:
   // ---- the leader -------------------------------------------------------------------------------
   awaitable<void> convert(upgrade::Record record) {
-    const auto old = pg::read_control_file(space_.data());
+    const auto old = host_.control();
     TimelineId timeline{};
     const upgrade::Change begin = [&](upgrade::Record& run, const ClusterView& view) {
       run.grant = view.term.number;
@@ -104,10 +99,11 @@ class Outage {
       return Result<void>{};
     };
     co_await context_.amend(record, begin);
-    const auto work = context_.work();
-    if (work.record.id != record.id || work.record.phase() != Phase::convert) co_return;
-    const auto left = context_.has_left(work.record);
-    const auto made = co_await context_.unless(left, pg::convert(work, timeline));
+
+    const auto begun = context_.record();
+    if (begun.id != record.id || begun.phase() != Phase::convert) co_return;
+    const auto left = context_.has_left(begun);
+    const auto made = co_await context_.unless(left, host_.convert(begun, timeline));
     if (made.has_value())
       context_.log_findings("note on the upgrade", made->warnings);
     else if (made.error().is(errc::command_failed))
@@ -128,7 +124,7 @@ class Outage {
       enter(run, Phase::link);
       return Result<void>{};
     };
-    co_await amend_phase(work.record, end);
+    co_await amend_phase(begun, end);
   }
 
   // Replicas also write the record, so amend() can return before the board shows the next phase.
@@ -150,7 +146,7 @@ class Outage {
     const auto converting = record.steps.back().began - record.steps.end()[-2].began;
     const auto first = co_await context_.until(one, began + 1min + 2 * converting);
     if (first.has_value()) (void)co_await context_.until(all, clock.now() + 1s);
-    if (id_of_data(space_.fresh()) == record.new_id)
+    if (id_of_data(host_.new_control()) == record.new_id)
       co_await amend_phase(record, change_version);
     else
       co_await context_.call_off(record, "the leader has lost the new cluster's files");
@@ -158,10 +154,10 @@ class Outage {
 
   // Whether the new version's server may have changed its files, which are the old version's, too.
   bool has_run(const upgrade::Record& record) const {
-    const auto control = pg::read_control_file(space_.data());
+    const auto control = host_.control();
     if (control.has_error() || control->system_id != record.new_id) return false;
     return !control->shut_down() || control->checkpoint != record.new_checkpoint.lsn ||
-           guard::server_processes_exist(space_.data().c_str());
+           host_.server_runs();
   }
 
   // True: the supervisor is to start the new primary.
@@ -173,8 +169,8 @@ class Outage {
     auto problem = last_words_;
     if (problem.empty()) problem = "the leader's agent was restarted before the new primary ran";
     if (context_.view().term.number == record.grant) {
-      const auto moved = co_await exchange_data(Move::to_new);
-      if (moved.has_value() && id_of_data(space_.data()) == record.new_id) co_return true;
+      const auto moved = co_await host_.move(Move::to_new);
+      if (moved.has_value() && id_of_data(host_.control()) == record.new_id) co_return true;
       if (moved.has_error()) problem = moved.error().detail();
     }
     co_await context_.call_off(record, problem);
@@ -185,7 +181,7 @@ class Outage {
   bool may_link(const upgrade::Record& record) const {
     const auto mine = record.members.find(context_.me());
     return record.runs() && mine != record.members.end() && mine->second.data == Linking::pending &&
-           id_of_data(space_.data()) == record.old_id;
+           id_of_data(host_.control()) == record.old_id;
   }
 
   awaitable<void> follow(upgrade::Record record) {
@@ -198,8 +194,8 @@ class Outage {
   // ---- each node, once the store shows which version the cluster keeps ----------------------------
   // False: the node must try again.
   awaitable<bool> settle(upgrade::Record record) {
-    auto done = space_.recover();
-    if (done.has_value() && record.disowns(id_of_data(space_.data()))) {
+    auto done = host_.recover();
+    if (done.has_value() && record.disowns(id_of_data(host_.control()))) {
       if (may_link(record)) {
         (void)co_await link_replica(context_);
         co_return false;
@@ -214,13 +210,13 @@ class Outage {
   }
 
   Async<void> replace_data(upgrade::Record record) {
-    const bool ours = space_.belongs_to(record.id);
-    const bool goes_back = !record.replaced(id_of_data(space_.data()));
-    if (ours && goes_back && !has_run(record)) co_return co_await exchange_data(Move::to_old);
+    const bool ours = host_.belongs_to(record.id);
+    const bool goes_back = !record.replaced(id_of_data(host_.control()));
+    if (ours && goes_back && !has_run(record)) co_return co_await host_.move(Move::to_old);
     auto done = co_await stop_server(context_);
     if (done.has_error()) co_return done;
-    if (ours && !goes_back && pg::exists(space_.path("linked"))) {
-      done = co_await exchange_data(Move::to_new);
+    if (ours && !goes_back && host_.is_linked()) {
+      done = co_await host_.move(Move::to_new);
       if (done.has_value()) co_await start_standby();
       co_return done;
     }
@@ -230,8 +226,8 @@ class Outage {
       return other_leader() != nullptr && other_leader()->role == "primary";
     };
     if (!co_await context_.until(led)) co_return Error(errc::cancelled);
-    if (!pg::exists(space_.path("spilo.run"))) done = space_.create(record.id);
-    if (done.has_value()) done = co_await exchange_data(Move::aside);
+    if (!host_.has_workspace()) done = co_await host_.create(record.id);
+    if (done.has_value()) done = co_await host_.move(Move::aside);
     co_return done;
   }
 
@@ -251,30 +247,21 @@ class Outage {
       start.upstream.conn_url = leader->conn_url;
       start.upstream.api_url = leader->api_url;
     }
-    pg::warn_of(context_.logger, co_await context_.host.postgres().perform(start));
-  }
-
-  Async<void> exchange_data(Move where) {
-    const pg::LongDiskWork move = [space = space_, where](const auto&) {
-      return space.move(where);
-    };
-    const auto done = co_await pg::run_disk_work(context_.clock, move, TimePoint::max());
-    if (done.has_value()) context_.host.use_other_data();
-    co_return done;
+    pg::warn_of(context_.logger, co_await host_.postgres().perform(start));
   }
 
   UpgradeContext& context_;
   std::function<void(std::string)> say_;
   const std::string last_words_;
-  const pg::Workspace space_;
+  UpgradeHost& host_;
 };
 
 }  // namespace
 
-bool upgrade_holds_node(const ClusterView& view, const pg::Workspace& space) {
+bool upgrade_holds_node(const ClusterView& view, const UpgradeHost& host) {
   if (view.upgrade.is_null()) return false;
   const auto record = upgrade::parse_record(view.upgrade);
-  return record.holds_replicas() || record.disowns(id_of_data(space.data()));
+  return record.holds_replicas() || record.disowns(id_of_data(host.control()));
 }
 
 Async<void> pass_outage(UpgradeContext& context,

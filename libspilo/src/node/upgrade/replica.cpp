@@ -1,13 +1,5 @@
 // Gives a replica the new version's data without a copy of its tables.
-#include <fmt/format.h>
-
-#include "../parts.hpp"
 #include "context.hpp"
-#include "pg/base/files.hpp"
-#include "pg/base/long_disk_work.hpp"
-#include "pg/upgrade/offer.hpp"
-#include "spilo/net/http.hpp"
-#include "spilo/pg/control_file.hpp"
 
 namespace spilo::node {
 
@@ -19,8 +11,8 @@ namespace {
 // How long a replay may stand still, and how long the leader's agent may be away.
 constexpr Duration replica_patience = 15s;
 
-bool is_stopped_at(const std::string& data, const upgrade::Record& record) {
-  const auto control = pg::read_control_file(data);
+bool is_stopped_at(const UpgradeHost& host, const upgrade::Record& record) {
+  const auto control = host.control();
   return control.has_value() && control->clean() && control->system_id == record.old_id &&
          LogPosition{control->timeline, control->checkpoint} == record.old_checkpoint;
 }
@@ -28,20 +20,20 @@ bool is_stopped_at(const std::string& data, const upgrade::Record& record) {
 // A standby that stops after the primary's last checkpoint has the same tables as the primary.
 Async<void> stop_at_checkpoint(UpgradeContext& context, upgrade::Record record) {
   auto& clock = context.clock;
-  const auto data = context.space().data();
+  auto& host = *context.host;
   Lsn replayed{};
   auto limit = clock.now() + replica_patience;
   for (bool started = false; replayed <= record.old_checkpoint.lsn && clock.now() < limit;) {
-    const auto node = co_await context.host.postgres().observe(clock.now() + 2s);
+    const auto node = co_await host.postgres().observe(clock.now() + 2s);
     if (node.has_error()) co_return node.error();
-    if (node->down() && (started || is_stopped_at(data, record))) break;
+    if (node->down() && (started || is_stopped_at(host, record))) break;
     if (node->down()) {
       // The server may have received the checkpoint before its crash.
       started = true;
       ha::Task start;
       start.kind = ha::TaskKind::start;
       start.newest_timeline = record.old_checkpoint.timeline;
-      const auto done = co_await context.host.postgres().perform(start);
+      const auto done = co_await host.postgres().perform(start);
       if (done.has_error() && !done.error().is(errc::timed_out)) co_return done;
     }
     if (node->replayed > replayed) limit = clock.now() + replica_patience;
@@ -49,27 +41,21 @@ Async<void> stop_at_checkpoint(UpgradeContext& context, upgrade::Record record) 
     if (!co_await sleep_until(clock, clock.now() + 20ms)) co_return Error(errc::cancelled);
   }
   const auto stopped = co_await stop_server(context);
-  if (stopped.has_error() || is_stopped_at(data, record)) co_return stopped;
+  if (stopped.has_error() || is_stopped_at(host, record)) co_return stopped;
   co_return Error(errc::command_failed, "it has not replayed the old primary's last checkpoint");
 }
 
-Async<std::string> fetch_part(UpgradeContext& context,
-                              net::HttpClient& client,
-                              NodeName leader,
-                              std::uint64_t number) {
+Async<std::string> fetch_part(UpgradeContext& context, NodeName leader, std::uint64_t number) {
   auto& clock = context.clock;
   Error failure(errc::not_found, leader.str() + " is no member any more");
   for (const auto limit = clock.now() + replica_patience; clock.now() < limit;) {
     const auto* member = context.view().member(leader);
     if (member == nullptr) break;
-    const auto url = net::Url::parse(member->api_url);
-    if (url.has_error()) co_return url.error();
-    const net::HttpRequest request("GET", fmt::format("/upgrade/files/{}", number));
-    const auto answer = co_await client.request(*url, request, clock.now() + replica_patience);
-    if (answer.has_value() && answer->ok()) co_return answer->body();
-    if (answer.has_value() && answer->status() == 404)
-      co_return Error(errc::not_found, leader.str() + " does not offer its files");
-    failure = answer.has_error() ? answer.error() : Error(errc::protocol, answer->body());
+    auto part =
+        co_await context.host->fetch_part(member->api_url, number, clock.now() + replica_patience);
+    if (part.has_value()) co_return part;
+    failure = part.error();
+    if (failure.is(errc::not_found)) break;
     const bool cancelled = co_await is_cancelled();
     if (cancelled || !co_await sleep_until(clock, clock.now() + 100ms))
       co_return Error(errc::cancelled);
@@ -79,32 +65,22 @@ Async<std::string> fetch_part(UpgradeContext& context,
 
 Async<void> build_new_cluster(UpgradeContext& context) {
   auto record = context.record();
-  const auto space = context.space();
-  if (space.belongs_to(record.id) && pg::exists(space.path("linked"))) co_return Result<void>{};
+  auto& host = *context.host;
+  if (host.belongs_to(record.id) && host.is_linked()) co_return Result<void>{};
   auto done = co_await stop_at_checkpoint(context, record);
-  pg::LongDiskWork step = [space, run = record.id](const auto&) { return space.create(run); };
-  if (done.has_value()) done = co_await pg::run_disk_work(context.clock, step, TimePoint::max());
+  if (done.has_value()) done = co_await host.create(record.id);
   if (done.has_error()) co_return done;
 
   const UpgradeContext::Condition offered = [&] { return context.record().parts != 0; };
   if (!co_await context.until(offered)) co_return Error(errc::cancelled);
   record = context.record();
-  const auto secret = pg::offer_secret(record.secret, context.config.postgresql);
-  net::HttpClient client(context.executor, context.clock, peer_options(context.config).http);
   for (std::uint64_t number = 0; number < record.parts; ++number) {
-    auto part = co_await fetch_part(context, client, record.leader, number);
+    auto part = co_await fetch_part(context, record.leader, number);
     if (part.has_error()) co_return part.error();
-    step = [space, secret, number, sealed = std::move(*part)](const auto&) {
-      return pg::take_part(space, secret, number, sealed);
-    };
-    done = co_await pg::run_disk_work(context.clock, std::move(step), TimePoint::max());
+    done = co_await host.take_part(record, number, std::move(*part));
     if (done.has_error()) co_return done;
   }
-  step = [space](const auto&) {
-    const auto flushed = space.flush();
-    return flushed.has_error() ? flushed : space.mark("linked");
-  };
-  co_return co_await pg::run_disk_work(context.clock, step, TimePoint::max());
+  co_return co_await host.mark_linked();
 }
 
 }  // namespace
@@ -113,9 +89,9 @@ Async<void> stop_server(UpgradeContext& context) {
   ha::Task stop;
   stop.kind = ha::TaskKind::stop;
   stop.timeout = 10min;
-  auto done = co_await context.host.postgres().perform(stop);
+  auto done = co_await context.host->postgres().perform(stop);
   if (done.has_error() && !done.error().is(errc::cancelled))
-    done = context.host.postgres().kill_now();
+    done = context.host->postgres().kill_now();
   co_return done;
 }
 
