@@ -23,6 +23,8 @@ class UpgradeHost {
   virtual std::string home() const = 0;  // NodeView::home
   virtual Result<pg::ControlData> control() const = 0;
   virtual bool server_runs() const = 0;
+  // Terminates the sessions of clients.
+  virtual Async<void> end_sessions(TimePoint deadline) = 0;
 
   // ---- the workspace: see pg::Workspace
   virtual bool has_workspace() const = 0;

@@ -7,8 +7,10 @@
 #include "pg/base/long_disk_work.hpp"
 #include "pg/settings/settings.hpp"
 #include "pg/upgrade/offer.hpp"
+#include "pg/upgrade/sessions.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/net/http.hpp"
+#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::node {
 namespace {
@@ -22,6 +24,16 @@ class LocalUpgradeHost final : public UpgradeHost {
   Result<pg::ControlData> control() const override { return pg::read_control_file(space().data()); }
   bool server_runs() const override {
     return guard::server_processes_exist(space().data().c_str());
+  }
+
+  Async<void> end_sessions(TimePoint deadline) override {
+    const pg::Sessions server(node_.clock, pg::with_dynamic(node_.options(), node_.dynamic()));
+    auto question = server.ask(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+        "WHERE backend_type = 'client backend' AND state <> 'idle' AND pid <> pg_backend_pid()");
+    const auto ended = co_await with_deadline(node_.clock, deadline, std::move(question));
+    if (ended.has_error()) co_return ended.error();
+    co_return Result<void>{};
   }
 
   bool has_workspace() const override { return pg::exists(space().path("spilo.run")); }

@@ -36,6 +36,10 @@ Async<void> stop_at_checkpoint(UpgradeContext& context, upgrade::Record record) 
       const auto done = co_await host.postgres().perform(start);
       if (done.has_error() && !done.error().is(errc::timed_out)) co_return done;
     }
+
+    // A query can hold the replay back for max_standby_streaming_delay. The stop ends it anyway.
+    if (node->running() && node->replayed == replayed && node->received > replayed)
+      (void)co_await host.end_sessions(clock.now() + 5s);
     if (node->replayed > replayed) limit = clock.now() + replica_patience;
     replayed = node->replayed;
     if (!co_await sleep_until(clock, clock.now() + 20ms)) co_return Error(errc::cancelled);
