@@ -90,12 +90,19 @@ Async<void> build_new_cluster(UpgradeContext& context) {
 }  // namespace
 
 Async<void> stop_server(UpgradeContext& context) {
+  auto& postgres = context.host->postgres();
+  const bool ran = context.host->server_runs();
+  const auto control = context.host->control();
+
   ha::Task stop;
   stop.kind = ha::TaskKind::stop;
   stop.timeout = 10min;
-  auto done = co_await context.host->postgres().perform(stop);
-  if (done.has_error() && !done.error().is(errc::cancelled))
-    done = context.host->postgres().kill_now();
+  auto done = co_await postgres.perform(stop);
+  if (done.has_error() && !done.error().is(errc::cancelled)) done = postgres.kill_now();
+
+  const bool was_primary = control.has_value() && !control->was_in_recovery();
+  if (ran && done.has_value())
+    postgres.run_callback("on_stop", was_primary ? "primary" : "replica");
   co_return done;
 }
 
