@@ -32,10 +32,16 @@ namespace {
 constexpr std::size_t longest_socket_directory = 80;
 
 // Whether the entry of a data directory is a user's, such as a certificate or an included file.
-bool is_users_entry(const std::string& name) {
-  for (const char* own : {"postmaster.", "backup_", "tablespace_map", "spilo", "lost+found"})
-    if (name.starts_with(own)) return false;
-  return !name.ends_with(".signal") && std::ranges::count(cluster_entries, name) == 0;
+bool is_users_entry(const std::string& data, const std::string& name) {
+  for (const char* own : {"postmaster.pid",
+                          "postmaster.opts",
+                          "backup_label",
+                          "tablespace_map",
+                          "standby.signal",
+                          "recovery.signal",
+                          "lost+found"})
+    if (name == own) return false;
+  return !is_own_entry(data, name) && std::ranges::count(cluster_entries, name) == 0;
 }
 
 // `database` is the row of template0. The names of its columns depend on the version.
@@ -192,7 +198,8 @@ Result<void> NewServer::configure(Access access) {
   const auto fresh = work_.space.fresh();
   // Relative paths in the configuration must lead to the same files as in the data directory.
   for (const auto& name : names_in(data))
-    if (const auto link = fmt::format("{}/{}", fresh, name); is_users_entry(name) && !exists(link))
+    if (const auto link = fmt::format("{}/{}", fresh, name);
+        is_users_entry(data, name) && !exists(link))
       if (::symlink(fmt::format("{}/{}", data, name).c_str(), link.c_str()) != 0 && errno != EEXIST)
         return file_error("create", link);
   const std::filesystem::path directory(options_.config_dir.empty() ? data : options_.config_dir);
