@@ -278,4 +278,15 @@ TEST_CASE_FIXTURE(OfferedCluster, "offer: no replica links if the leader's table
   CHECK(failure_in(take(offer(before))).find("written during") != std::string::npos);
 }
 
+TEST_CASE_FIXTURE(OfferedCluster, "offer: without a password only the cluster's data open it") {
+  const auto sealed = net::seal(pg::with_secret_of_data(secret, leader.space()), 0, "").value();
+  CHECK(net::unseal(secret, 0, sealed).has_error());
+  CHECK(failure_in(take({sealed})) == "");
+
+  auto control = pg::read_file(replica.data + "/global/pg_control").value();
+  control[270] = 'x';
+  put_file(replica.data + "/global/pg_control", control);
+  CHECK(is_refused_part(take({sealed})));
+}
+
 }  // namespace spilo::test

@@ -136,6 +136,12 @@ Async<void> begin_timeline(const UpgradeWork& work, NewServer& server, TimelineI
   co_return done;
 }
 
+std::string key_of_offer(const UpgradeWork& work, const std::string& in_store) {
+  const auto secret = offer_secret(in_store, work.options);
+  return work.options.replication.password.empty() ? with_secret_of_data(secret, work.space)
+                                                   : secret;
+}
+
 }  // namespace
 
 Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
@@ -163,7 +169,7 @@ Async<Converted> convert(const UpgradeWork& work, TimelineId timeline) {
 
   const auto offered = std::make_shared<Offer>();
   LongDiskWork offer =
-      [space = work.space, key = offer_secret(*secret, work.options), stamps, offered, timeline](
+      [space = work.space, key = key_of_offer(work, *secret), stamps, offered, timeline](
           const std::atomic<bool>& called_off) -> Result<void> {
     const auto written = write_offer(space, key, **stamps, called_off);
     if (written.has_error()) return written.error();

@@ -243,6 +243,15 @@ std::string offer_secret(const std::string& in_store, const PgOptions& options) 
   return net::with_password(in_store, options.replication.password);
 }
 
+std::string with_secret_of_data(const std::string& secret, const Workspace& space) {
+  // The 32 bytes of mock_authentication_nonce begin at offset 256, and since version 18 at 257.
+  constexpr std::size_t begin = 257;
+  constexpr std::size_t end = 288;
+  const auto control = read_file(space.data() + "/global/pg_control");
+  if (control.has_error() || control->size() < end) return {};  // seal() refuses this
+  return net::with_password(secret, control->substr(begin, end - begin));
+}
+
 Result<FileStamps> stamp_relations(const Workspace& space) {
   FileStamps out;
   const FileVisitor stamp = [&out](const std::string&, const struct stat& info) {
@@ -270,7 +279,8 @@ Result<void> take_part(const Workspace& space,
                        const std::string& secret,
                        std::uint64_t number,
                        const std::string& sealed) {
-  const auto part = net::unseal(secret, number, sealed);
+  auto part = net::unseal(secret, number, sealed);
+  if (part.has_error()) part = net::unseal(with_secret_of_data(secret, space), number, sealed);
   if (part.has_error()) return part.error().in("all nodes need the same replication password");
   if (number == 0 && ::mkdir(space.fresh().c_str(), 0700) != 0)
     return file_error("create", space.fresh());

@@ -18,6 +18,9 @@ namespace spilo::pg {
 
 // Returns the secret of the parts. The right to read the store must not give access to the catalogs.
 std::string offer_secret(const std::string& in_store, const PgOptions& options);
+// For a leader without a replication password: mixes in the random bytes that initdb has written to
+// pg_control, which only the members have. take_part() accepts a secret with and without them.
+std::string with_secret_of_data(const std::string& secret, const Workspace& space);
 
 // The size and the time of the last write, in nanoseconds, by the file's device and inode.
 using FileStamps = std::map<std::pair<dev_t, ino_t>, std::pair<off_t, std::int64_t>>;
