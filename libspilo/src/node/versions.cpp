@@ -22,9 +22,12 @@ pg::PgOptions Node::Impl::pg_options() const {
 // After an upgrade, bin_dir may still name the old version, whose programs can't copy the cluster.
 // Once the node has data, the controller uses the programs that fit them.
 awaitable<void> Node::Impl::choose_programs(ClusterView view) {
-  const int major = upgrade::parse_record(view.upgrade).major;
-  if (major == 0 || !view.config) co_return;
-  const auto options = pg::with_dynamic(config.postgresql, *view.config);
+  const auto options = pg::with_dynamic(config.postgresql, view.config.value_or(DynamicConfig{}));
+  int major = view.config ? upgrade::parse_record(view.upgrade).major : 0;
+  // `spiloctl remove` deletes the record of the upgrade.
+  if (major == 0) major = pg::major_after_removed_programs(options);
+  if (major == 0) co_return;
+
   const auto found = co_await pg::find_programs(options, major, clock);
   pg::warn_of(logger, found);
   other_programs = found.has_error() || *found == options.bin_dir ? std::string() : *found;

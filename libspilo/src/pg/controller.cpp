@@ -84,15 +84,14 @@ Async<void> PgController::Impl::ensure_programs() {
   const auto found = co_await programs.look();
   if (found.has_error()) co_return found;
   // If no programs fit the data, the observation says so.
-  (void)co_await use_programs_of_data();
+  (void)co_await use_programs_of(major_of_data(options.data_dir));
   if (programs.major() == 0) co_return Error(errc::unavailable, "the programs have just changed");
   apply_settings();
   co_return Result<void>{};
 }
 
 // An upgrade, a copy or a restore can bring data of another version than bin_dir has.
-Async<void> PgController::Impl::use_programs_of_data() {
-  const int major = major_of_data(options.data_dir);
+Async<void> PgController::Impl::use_programs_of(int major) {
   if (major == 0 || major == programs.major()) co_return Result<void>{};
   const auto configured = with_dynamic(local, dynamic);
   const auto place = co_await find_programs(configured, major, clock);

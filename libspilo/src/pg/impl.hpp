@@ -94,7 +94,7 @@ struct PgController::Impl {
   void close();
   // Finds out the version of PostgreSQL's programs, unless it is known already.
   Async<void> ensure_programs();
-  Async<void> use_programs_of_data();
+  Async<void> use_programs_of(int major);
   void say(std::string text) { progress = std::move(text); }
   TimePoint answer_due(Duration least = {}) const { return pg::answer_due(clock, options, least); }
 

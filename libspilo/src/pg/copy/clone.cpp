@@ -9,6 +9,7 @@
 #include "base/files.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "impl.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -131,6 +132,11 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
+  // After a major upgrade, bin_dir may still name a pg_basebackup that refuses the upstream.
+  if (has_no_data() && !task.upstream.conn_url.empty()) {
+    const auto version = co_await others.setting_of(task.upstream, "server_version_num");
+    if (version.has_value()) (void)co_await use_programs_of(std::atoi(version->c_str()) / 10000);
+  }
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   auto methods = co_await choose_copy_methods(task);
   if (methods.has_error()) co_return methods.error();
@@ -155,7 +161,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (installed.has_error()) co_return installed.error();
   }
   data.note_new_files();
-  const auto fitting = co_await use_programs_of_data();
+  const auto fitting = co_await use_programs_of(major_of_data(options.data_dir));
   if (fitting.has_error()) co_return fitting.error();
   std::optional<Following> after = wanted;
   Result<void> started;

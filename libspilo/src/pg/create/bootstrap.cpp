@@ -13,6 +13,7 @@
 #include "base/warn_of.hpp"
 #include "datadir/creation_tag.hpp"
 #include "impl.hpp"
+#include "upgrade/versions.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -219,7 +220,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     if (swapped.has_error()) co_return swapped.error();
   }
   data.note_new_files();
-  const auto fitting = co_await use_programs_of_data();
+  const auto fitting = co_await use_programs_of(major_of_data(options.data_dir));
   if (fitting.has_error()) co_return fitting.error();
   if (restored) {
     auto recovered = co_await recover_restored(std::move(method), true);

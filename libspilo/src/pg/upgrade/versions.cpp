@@ -46,6 +46,13 @@ std::vector<std::string> places_of_programs(const std::string& configured, int m
   return out;
 }
 
+int major_after_removed_programs(const PgOptions& options) {
+  if (options.bin_dir.empty() || exists(options.bin_dir + "/pg_ctl")) return 0;
+  const int major = major_of_data(options.data_dir);
+  const auto fitting = with_major(options.bin_dir, major);
+  return fitting.empty() || fitting == options.bin_dir ? 0 : major;
+}
+
 Async<std::string> find_programs(PgOptions options, int major, Clock& clock) {
   const auto places = places_of_programs(options.bin_dir, major);
   const Programs programs(options, clock);

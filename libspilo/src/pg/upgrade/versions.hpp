@@ -17,6 +17,9 @@ int major_of_data(const std::string& directory);
 // that number, and the places of Debian and Red Hat. `configured` is empty for programs in PATH.
 std::vector<std::string> places_of_programs(const std::string& configured, int major);
 
+// The version of the data, if bin_dir names another version that is no longer installed. Otherwise 0.
+int major_after_removed_programs(const PgOptions& options);
+
 // Returns the first of these directories whose `postgres` has that version. It is options.bin_dir
 // if the configured programs fit.
 //   not_found   the text names the cure
