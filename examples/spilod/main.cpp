@@ -128,6 +128,7 @@ class Daemon {
         notifier_(environment_.contains("NOTIFY_SOCKET") ? environment_.at("NOTIFY_SOCKET") : "") {}
 
   int run() {
+    keep_heap_small();
     if (!make_nodes()) return 1;
     signals_.add(SIGTERM);
     signals_.add(SIGINT);
@@ -137,6 +138,7 @@ class Daemon {
     starting_.assign(nodes_.size(), 1);
     for (std::size_t n = 0; n < nodes_.size(); ++n) {
       nodes_[n]->on_ready([this, n] { settled(n); });
+      trim_after_upgrades(nodes_[n]->board());
       nodes_[n]->on_reload_asked([this] { reload(); });
       boost::asio::co_spawn(
           io_, nodes_[n]->run(), [this, n](std::exception_ptr failure, Result<int> status) {
@@ -181,8 +183,21 @@ class Daemon {
 
   void started() {
     notifier_.ready();
-    // After 30 s, PostgreSQL is running or being copied. Then free the memory that only the start
-    // needed.
+    trim_soon();
+  }
+
+  void trim_after_upgrades(StatusBoard& board) {
+    // The board calls a copy of this function.
+    board.subscribe([this, &board, seen = std::make_shared<dcs::Version>()] {
+      const auto& cluster = board.get()->cluster;
+      if (cluster && std::exchange(*seen, cluster->upgrade_version) != cluster->upgrade_version)
+        trim_soon();
+    });
+  }
+
+  // After 30 s, PostgreSQL is running or being copied. Then free the memory that only the start or
+  // a major upgrade needed.
+  void trim_soon() {
     trim_.expires_after(std::chrono::seconds(30));
     trim_.async_wait([](boost::system::error_code ec) {
       if (!ec) give_back_startup_memory();

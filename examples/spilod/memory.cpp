@@ -49,4 +49,8 @@ void give_back_startup_memory() noexcept {
   ::dl_iterate_phdr(drop_clean_pages, nullptr);
 }
 
+void keep_heap_small() noexcept {
+  ::mallopt(M_TRIM_THRESHOLD, 128 << 10);
+}
+
 }  // namespace spilo

@@ -8,4 +8,8 @@ namespace spilo {
 // seems to use.
 void give_back_startup_memory() noexcept;
 
+// Makes malloc return large free blocks to the system. By default it keeps more of them after each
+// large allocation, such as those of a major upgrade. Call this before a second thread starts.
+void keep_heap_small() noexcept;
+
 }  // namespace spilo

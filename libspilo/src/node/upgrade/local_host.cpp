@@ -1,5 +1,6 @@
 // The host of a major upgrade with real files, programs and connections.
 #include <fmt/format.h>
+#include <malloc.h>
 
 #include "../parts.hpp"
 #include "host.hpp"
@@ -58,6 +59,9 @@ class LocalUpgradeHost final : public UpgradeHost {
     const auto files = space();
     const Step step = &pg::Workspace::discard;
     const auto done = co_await on_disk(step);
+#ifdef __GLIBC__
+    ::malloc_trim(0);  // the lists of files have needed megabytes
+#endif
 
     if (pg::exists(files.rescued_wal()))
       node_.logger.warning(
@@ -113,12 +117,16 @@ class LocalUpgradeHost final : public UpgradeHost {
       return flushed.has_error() ? flushed : files.mark("linked");
     });
   }
-  bool is_linked() const override { return pg::exists(space().path("linked")); }
+  bool is_linked() const override {
+    return pg::exists(space().path("linked"));
+  }
 
  private:
   using Step = std::function<Result<void>(const pg::Workspace&)>;
 
-  pg::Workspace space() const { return {node_.config.postgresql, node_.clock.wall_now()}; }
+  pg::Workspace space() const {
+    return {node_.config.postgresql, node_.clock.wall_now()};
+  }
 
   Async<void> on_disk(Step step) const {
     return pg::run_disk_work(
