@@ -11,6 +11,10 @@ endif()
 spilo_test(conformance_sim SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/../conformance/conformance_sim.cpp
            LIBS spilo_testing LABELS conformance sanitized TIMEOUT 300)
 
+# Major upgrades. A killed agent leaves its waiting coroutines behind, so LeakSanitizer can't run this.
+spilo_test(sim_upgrade SOURCES upgrade/schedules_test.cpp LIBS spilo_testing spilo_member spilo_rest LABELS sim TIMEOUT 600)
+target_include_directories(sim_upgrade PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
+
 # spilo-sim simulates clusters with random faults; see --help.
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
