@@ -150,7 +150,9 @@ TEST_CASE(
   REQUIRE_OK(node.rescue());
   CHECK(node.is_archived(segment(4)));
   CHECK_FALSE(fs::exists(node.archive + "/" + segment(2)));
-  CHECK(node.archives_later([&] { return !fs::exists(kept); }));
+  write_text(kept + "/notes.txt", "a person's");
+  CHECK(node.archives_later([&] { return !fs::exists(kept + "/pg_wal"); }));
+  CHECK(fs::exists(kept + "/notes.txt"));
   for (int number = 2; number <= 3; ++number)
     CHECK(slurp(node.archive + "/" + segment(number)) == "WAL of " + segment(number));
 }

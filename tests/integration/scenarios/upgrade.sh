@@ -158,6 +158,65 @@ scenario_upgrade_refused() {
   still_as_before "$server"
 }
 
+# A cluster with all that could cost data, a base backup or a warning. Needs FROM=17.
+scenario_upgrade_hazards() {
+  local node segment
+  WAL_SEGMENT_MB=1 upgrade_cluster
+  need "a login trigger, an index that depends on Unicode, and hostile settings" shop "$OLD" -c "
+    create table logins (id uuid primary key default gen_random_uuid());
+    create function note_login() returns event_trigger language plpgsql as
+      'begin if not pg_is_in_recovery() then insert into public.logins default values; end if; end';
+    create event trigger note_login on login execute function note_login();
+    alter database shop set event_triggers = on;
+    create index upper_customer on orders (upper(customer::text collate pg_c_utf8));
+    create index on stock ((amount::text) collate \"de-x-icu\");
+    create role guest;
+    alter database template1 set role = guest;
+    alter database template1 set statement_timeout = 1"
+  write_script "$WORK/on_stop" <<<"echo \$2 >>$WORK/stops"
+  set_config "{\"postgresql\": {\"callbacks\": {\"on_stop\": \"$WORK/on_stop\"}}}" on_stop
+  as_user touch "$WORK/$OTHER/data/spilo_more.conf"
+  sql "$OTHER" "alter system set max_standby_streaming_delay = -1"
+  echo "include 'spilo_more.conf'" >>"$WORK/$OTHER/data/postgresql.auto.conf"
+  sql "$OTHER" "select from pg_reload_conf()"
+
+  sql "$OLD" "alter role guest set session_preload_libraries = absent_library"
+  sql "$OLD" "alter system set shared_preload_libraries = absent_module"
+  upgrade_fails --check
+  check "no finding hides another one" eval 'ctl_named absent_module && ctl_named absent_library && ctl_named upper_customer'
+  sql "$OLD" "alter role guest reset all"
+  sql "$OLD" "alter system reset shared_preload_libraries"
+
+  # The archive fails only during the shutdown, so no check can notice it.
+  cp -p "$WORK/archive.sh" "$WORK/archive.good"
+  write_script "$WORK/archive.sh" <<<"! grep -q stopping postmaster.pid && exec $WORK/archive.good \"\$@\""
+  upgrade_fails --force
+  mv "$WORK/archive.good" "$WORK/archive.sh"
+  segment=$(grep -oE 'WAL from [0-9A-F]{24}' <<<"$CTL")
+  check "the old version archives its last segment" soon test -f "$WORK/archive/${segment##* }"
+  settle
+  need "the store shows that the replicas stream" soon gives 2 eval "ctl list | grep -c streaming"
+
+  shop "$OTHER" -c "select count(*), pg_sleep(600) from stock" >/dev/null 2>&1 &
+  need "a query runs" soon gives 1 sql "$OTHER" "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+  need "it holds the replay back" shop "$OLD" -c "begin; lock stock; commit"
+  rm -f "$WORK/stops"
+  upgrade_succeeds --force
+  check "it notes the index" ctl_named upper_customer
+  check "each node has run on_stop" gives $'primary\nreplica\nreplica' sort "$WORK/stops"
+  is_whole "$TO"
+  for node in "${NODES[@]}"; do kept_its_files "$node"; done
+
+  # Without the record of the upgrade, an empty node learns the version from the leader.
+  for node in "$OTHER" "$REPLICA" "$OLD"; do stop_agent "$node"; done
+  need "remove" as_user "$BIN/spiloctl" -c "$WORK/$OLD.yml" remove "${SCOPE:-demo}" <<<"${SCOPE:-demo}"$'\nYes I am aware'
+  node_create n4 && configure_for_upgrade n4
+  for node in "$OLD" "$REPLICA" "$OTHER"; do node_start "$node"; done
+  need "a leader" soon find_leader
+  node_start n4
+  check "a new node runs PostgreSQL $TO" soon runs_version n4 "$TO"
+}
+
 # A cluster of one node, whose operator answers the question.
 scenario_upgrade_alone() {
   WAL_SEGMENT_MB=1 upgrade_cluster
