@@ -72,11 +72,13 @@ Async<Record> apply(ClusterStore& store, Change change, TimePoint deadline) {
     const auto view = co_await store.load(dcs::Freshness::linearizable, deadline);
     if (view.has_error()) co_return view.error();
     auto record = parse_record(view->upgrade);
-    const auto before = record.phase();
+    const auto before = record;
     if (const auto changed = change(record, *view); changed.has_error()) co_return changed.error();
+    if (record == before) co_return record;  // an attempt whose answer was lost has written it
+
     if (record.steps.back().began == WallTime{})
       record.steps.back().began = store.clock().wall_now();
-    auto transaction = transaction_for(record, before, *view);
+    auto transaction = transaction_for(record, before.phase(), *view);
     const auto committed = co_await store.store().commit(std::move(transaction), deadline);
     if (committed.has_value()) co_return record;
     if (!committed.error().is(errc::conflict)) co_return committed.error().in("writing upgrade");
