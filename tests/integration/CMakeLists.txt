@@ -121,7 +121,7 @@ major_upgrade(upgrade_from_17_asynchronous etcd "FROM=17;REPLICATION=asynchronou
 major_upgrade(upgrade_hazards etcd "FROM=17;REPLICATION=asynchronous" upgrade_hazards)
 major_upgrade(upgrade_debian etcd "FROM=15;LAYOUT=debian" upgrade upgrade_back)
 major_upgrade(upgrade_from_13 etcd "FROM=13;TO=14" upgrade)
-foreach(name alone refused command_killed leader_lost aborted member_absent)
+foreach(name alone refused command_killed leader_lost aborted member_absent table_written)
   major_upgrade(upgrade_${name} etcd FROM=15 upgrade_${name})
 endforeach()
 major_upgrade(upgrade_speed etcd "FROM=15;TMPDIR=/var/tmp" upgrade_speed)  # needs about 10 GB

@@ -101,6 +101,17 @@ command_tells_result() {
 
 # ---- scenarios ----------------------------------------------------------------------------------
 
+# A table of the leader is written during pg_upgrade, as by a preloaded library.
+scenario_upgrade_table_written() {
+  local file
+  failing_cluster
+  file=$WORK/$OLD/data/$(shop "$OLD" -c "select pg_relation_filepath('orders')")
+  wrap pg_upgrade convert "$OLD" "$(after_linking "head -c 8192 /dev/zero >>$file; exit")"
+  upgrade_succeeds --force
+  check "no replica has linked its tables" ctl_named "full copy: $REPLICA, $OTHER"
+  is_whole "$TO"
+}
+
 # With ONCE=1, only pg_upgrade fails.
 scenario_upgrade_back() {
   local node
