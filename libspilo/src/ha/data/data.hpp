@@ -17,6 +17,7 @@ enum class Doubt {
   backup,           // they may be from a backup, and a member has not reported
   unheard_members,  // the store was emptied or restored, and a member has not reported
   behind,           // they lack too much of the last leader's log
+  count,            // the number of doubts; stays last
 };
 
 // The proof that this node has the commits that a leader must have.

@@ -248,6 +248,8 @@ bool waits_for(Doubt doubt, Inquiry& s) {
       return misses_members(s);
     case Doubt::behind:
       return lags_behind(s);
+    case Doubt::count:
+      break;
   }
   return true;
 }
@@ -263,7 +265,7 @@ Verdict<Complete> prove_complete(const Situation& situation,
                                  const Probes& probes,
                                  const Probes& of_keyless) {
   Inquiry s(situation);
-  for (int one = 0; one <= static_cast<int>(Doubt::behind); ++one)
+  for (int one = 0; one < static_cast<int>(Doubt::count); ++one)
     if (waits_for(Doubt{one}, s)) return {s.conclude(true), std::nullopt};
   if (lacks_votes(s, probes, of_keyless)) return {s.conclude(true), std::nullopt};
   return {s.conclude(false), Complete()};

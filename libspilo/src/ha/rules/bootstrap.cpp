@@ -194,7 +194,7 @@ bool claim_cluster(Plan& plan) {
         "not creating a cluster: the store was emptied, but this agent still has the configuration "
         "of the earlier cluster. Start a node with that cluster's data. For a new cluster, {}",
         new_cluster_advice(plan));
-  if (plan.heeds(writers::judge(Danger::creator, plan))) return true;
+  if (plan.heeds(writers::judge_creator(plan))) return true;
   if (plan.mem.claim_failed_at != TimePoint{} && plan.waits_until(plan.mem.claim_failed_at + 200ms))
     return plan.ask("waiting before claiming the cluster again");
   // The claim is bound to our session, so that a creator that dies does not block the other nodes.

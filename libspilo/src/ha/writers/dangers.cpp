@@ -24,8 +24,8 @@ bool waits_for(Danger danger, Inquiry& s) {
       return member_was_promoted(s);
     case Danger::unanswered:
       return last_primary_may_answer(s);
-    case Danger::creator:
-      return creator_may_write(s);
+    case Danger::count:
+      break;
   }
   return true;
 }
@@ -39,9 +39,14 @@ Finding judge(Danger danger, const Situation& situation) {
 
 Verdict<NoOtherWriter> rule_out(const Situation& situation) {
   Inquiry s(situation);
-  for (int one = 0; one <= static_cast<int>(Danger::unanswered); ++one)
+  for (int one = 0; one < static_cast<int>(Danger::count); ++one)
     if (waits_for(Danger{one}, s)) return {s.conclude(true), std::nullopt};
   return {s.conclude(false), NoOtherWriter()};
+}
+
+Finding judge_creator(const Situation& situation) {
+  Inquiry s(situation);
+  return s.conclude(creator_may_write(s));
 }
 
 void note_possible_writer(Memory& memory) {

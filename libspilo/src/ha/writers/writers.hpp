@@ -10,8 +10,8 @@
 
 namespace spilo::ha::writers {
 
+// Why another server may still accept writes. rule_out() judges all of them, in this order.
 enum class Danger {
-  // rule_out() judges these, in this order.
   promised,             // this node has promised a leader not to take the lock
   unknown_promise,      // it may have forgotten a promise, or was never asked for one
   outlived,             // the last leader's server runs without its agent
@@ -21,8 +21,7 @@ enum class Danger {
   unasked_after_pause,  // a member's server has not told its role since the pause
   promoted_by_hand,     // a member's server may have been promoted during the pause
   unanswered,           // the question to the last leader's server is still open
-  // This one concerns the creation of a cluster.
-  creator,  // the server of an unfinished creation may have outlived its agent
+  count,                // the number of dangers; stays last
 };
 
 // The proof that no other server can acknowledge commits.
@@ -42,9 +41,10 @@ void recall_servers_of_pause(Update& u, const ClusterMemory& notes);
 // ---- dangers.cpp
 // Finds out whether this node must wait because of one danger.
 Finding judge(Danger danger, const Situation& situation);
-// Judges all dangers that concern every candidate. Returns the first finding that blocks, or the
-// proof.
+// Judges all dangers. Returns the first finding that blocks, or the proof.
 Verdict<NoOtherWriter> rule_out(const Situation& situation);
+// Finds out whether the server of another node's unfinished creation forbids a new cluster.
+Finding judge_creator(const Situation& situation);
 // The last leader may still acknowledge commits, so no WAL position counts yet.
 void note_possible_writer(Memory& memory);
 // The paused leader's server runs beside this primary.
