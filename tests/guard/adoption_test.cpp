@@ -309,3 +309,21 @@ TEST_CASE_FIXTURE(Fixture, "a guard in another container is left alone, whatever
   CHECK(on_time(overrun(deadline)));
   CHECK(container.running());
 }
+
+TEST_CASE_FIXTURE(Fixture, "only the server that the agent has seen listening outlives the agent") {
+  auto guard = make_guard();
+  REQUIRE(ok(guard->hold_until(clock.now() + 3 * patience)));
+  guard->note_listener(guard::postmaster_pid(server.data_dir().c_str()));
+  guard.reset();
+  CHECK_FALSE(server.ended(300ms));
+
+  guard = make_guard();
+  REQUIRE(guard::end_server(server.data_dir().c_str()).complete());
+  server.start();
+  guard.reset();
+  CHECK(server.ended(patience));
+
+  server.launch();  // as a wrapper script does, some time after the agent has started it
+  CHECK(server.ended(patience));
+  CHECK(ok(make_guard()->stand_down()));
+}

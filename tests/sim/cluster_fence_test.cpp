@@ -154,3 +154,27 @@ TEST_CASE("fence: a standby that has voted gives no promise, and does not follow
   CHECK_FALSE(gives_in());
   check_clean(cluster);
 }
+
+TEST_CASE("fence: a server that did not listen when its agent died never opens as a primary") {
+  const auto has_two_primaries = [](bool no_guard, bool crashes) {
+    auto chosen = fenced_options("quorum");
+    chosen.no_guard = no_guard;
+    SettledCluster cluster(chosen);
+    auto& server = cluster.server(cluster.first);
+    server.faults.listen_delay = 3s;
+    if (crashes) server.kill("kill -9");
+    if (!crashes) cluster.ask(cluster.first, {.kind = ha::OperatorRequest::Kind::restart});
+    REQUIRE(cluster.world().run_until(
+        [&] { return server.process() == NodeView::Process::starting; }, 5s));
+
+    cluster.crash_agent(cluster.first);
+    REQUIRE(new_leader(cluster, cluster.first, 3s));
+    return cluster.world().run_until([&] { return server.writable(); }, 5s);
+  };
+
+  for (const bool crashes : {true, false}) {
+    CAPTURE(crashes);
+    CHECK_FALSE(has_two_primaries(false, crashes));
+    CHECK(has_two_primaries(true, crashes));
+  }
+}

@@ -14,7 +14,7 @@ constexpr std::uint32_t page_layout = 1;
 // Raise this number when the guard program learns something that the agent relies on. Agent and
 // program can be of different versions during an upgrade, so this does not change the layout: each
 // program accepts the page of each agent.
-constexpr std::uint32_t program_revision = 2;
+constexpr std::uint32_t program_revision = 3;
 // The number of the page's descriptor in the guard process. An agent that takes over the guard
 // opens the page through it.
 constexpr int page_fd = 3;
@@ -25,6 +25,10 @@ constexpr std::int64_t deadline_none = 0;     // nothing to guard
 constexpr std::int64_t deadline_passed = -1;  // the guard is ending the server, or has ended it
 constexpr std::int64_t deadline_at_once = 1;  // the deadline has passed at an unknown time
 constexpr std::int64_t wake_never = INT64_MAX;
+
+// Special values of `listener`. Any other value is a process id.
+constexpr std::int32_t listener_untold = 0;  // agents before version 0.3.0 never tell it
+constexpr std::int32_t listener_none = -1;
 
 // Bits of `protection`: what the system has granted to the guard, so that it can act in time.
 constexpr std::uint32_t has_locked_memory = 1;
@@ -83,6 +87,9 @@ struct GuardPage {
 
   // program_revision of the guard that runs. The first release leaves it 0.
   std::atomic<std::uint32_t> revision;
+
+  // The postmaster that the agent has last seen listening: see Guard::note_listener().
+  std::atomic<std::int32_t> listener;
 };
 static_assert(sizeof(GuardPage) <= page_bytes);
 static_assert(std::atomic<std::int64_t>::is_always_lock_free);

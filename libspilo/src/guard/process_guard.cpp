@@ -387,6 +387,11 @@ void ProcessGuard::watch_server(int postmaster_pid) {
   impl_->end_closed();
 }
 
+void ProcessGuard::note_listener(int postmaster_pid) {
+  if (auto* page = impl_->link.page)
+    page->listener.store(postmaster_pid != 0 ? postmaster_pid : guard::listener_none);
+}
+
 bool ProcessGuard::alive() const noexcept {
   return impl_->alive();
 }

@@ -4,7 +4,7 @@
 // guard/process_guard.cpp starts one guard for each data directory. The guard holds no lease and
 // decides nothing. It only knows a deadline on the boot-time clock, which a running agent keeps
 // moving. It outlives the agent on purpose, and ends by itself once there is neither an agent nor a
-// deadline.
+// deadline. A server that does not listen yet must not outlive the agent: the guard kills it at once.
 //
 // It allocates no memory after its start, and everything it runs is locked into memory. So it works
 // when the machine is out of memory, which is one way for an agent to get stuck.
@@ -24,6 +24,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <initializer_list>
@@ -148,8 +149,8 @@ void learn_directory(Guard& guard) noexcept {
   guard.directory_known = true;
 }
 
-// The deadline has passed: ends every process of the server.
-bool end_now(Guard& guard, std::int64_t deadline) noexcept {
+// Kills every process of the server.
+EndResult kill_server(Guard& guard) noexcept {
   EndResult result;
   learn_directory(guard);
   // End the server in the known directory first. This needs no access to the disk, which might
@@ -167,6 +168,20 @@ bool end_now(Guard& guard, std::int64_t deadline) noexcept {
     result.remaining += present.remaining;
     if (result.error == 0) result.error = present.error;
   }
+  return result;
+}
+
+bool finds_server(Guard& guard) noexcept {
+  learn_directory(guard);
+  DirectoryId id;
+  return (guard.directory_known && server_processes_exist(guard.directory)) ||
+         (directory_id(guard.data_dir, id) == 0 &&
+          !(guard.directory_known && id == guard.directory) && server_processes_exist(id));
+}
+
+// The deadline has passed: kills the server, and records the result.
+bool end_now(Guard& guard, std::int64_t deadline) noexcept {
+  const auto result = kill_server(guard);
   if (result.killed == 0 && deadline == deadline_passed) return result.complete();
 
   auto& page = *guard.page;
@@ -199,14 +214,27 @@ bool end_now(Guard& guard, std::int64_t deadline) noexcept {
 // that server, too. So read the deadline again after the search, and end the server only if there
 // is no new deadline.
 bool end_again(Guard& guard) noexcept {
-  learn_directory(guard);
-  DirectoryId id;
-  const bool found =
-      (guard.directory_known && server_processes_exist(guard.directory)) ||
-      (directory_id(guard.data_dir, id) == 0 && !(guard.directory_known && id == guard.directory) &&
-       server_processes_exist(id));
-  if (!found) return true;
+  if (!finds_server(guard)) return true;
   return guard.page->deadline_ns.load() == deadline_passed && end_now(guard, deadline_passed);
+}
+
+// Whether the server's port may refuse connections, because no postmaster that the agent has seen
+// listening is left.
+bool lacks_listener(const Guard& guard) noexcept {
+  const int listener = guard.page->listener.load();
+  return listener != listener_untold && !can_act(listener);
+}
+
+// Kills a server that the agent has started just before its own end. A new agent may start another
+// server, so check the owner again after the search.
+void end_abandoned_start(Guard& guard) noexcept {
+  if (!finds_server(guard) || guard.page->owner.load() != guard.agent) return;
+  if (kill_server(guard).killed == 0) return;
+
+  Line line;
+  line.add("killed PostgreSQL in ").add(guard.data_dir);
+  line.add(": the agent has ended while the server did not listen, so another node may lead");
+  report(guard, line);
 }
 
 void sleep_until(Guard& guard, std::int64_t wake, std::int64_t seen_deadline) noexcept {
@@ -250,9 +278,13 @@ int watch(Guard& guard) noexcept {
       if (leave(guard)) return exit_ok;
       continue;
     }
-    const auto wake = deadline > 0                  ? deadline
-                      : deadline == deadline_passed ? now + look_again_ns
-                                                    : wake_never;
+
+    // A wrapper script can become the postmaster later, so the search is repeated.
+    const bool abandoned = orphan && deadline > 0 && lacks_listener(guard);
+    if (abandoned) end_abandoned_start(guard);
+
+    auto wake = deadline > 0 ? deadline : wake_never;
+    if (abandoned || deadline == deadline_passed) wake = std::min(wake, now + look_again_ns);
     sleep_until(guard, wake, deadline);
   }
 }

@@ -28,7 +28,16 @@ void Fencing::tell_margin() {
   if (margin != machine.facts().watchdog_margin) post(ha::WatchdogSet{margin});
 }
 
+void Fencing::tell_listener() {
+  const auto& node = machine.facts().node;
+  // An observation of a hanging disk shows neither a postmaster nor that the server is down.
+  if (!node || (node->alive() && node->postmaster_pid == 0)) return;
+  ports.guard.note_listener(node->listens || node->has_started() ? node->postmaster_pid : 0);
+}
+
 void Fencing::update() {
+  tell_listener();
+
   const auto& node = machine.facts().node;
   // Tell the guard about a server only when the server runs. The guard recognises it by its data
   // directory, and a starting postmaster might not have changed to that directory yet.
@@ -84,6 +93,7 @@ void Fencing::limit_guard() {
 
 void Fencing::perform(const ha::EnsureGuard&) {
   auto result = ports.guard.ensure();
+  tell_listener();
   if (watched_ == TimePoint{} && ports.guard.deadline() != TimePoint{}) inherits_watchdog_ = true;
   if (result.has_value() && ports.watchdog.required()) {
     // Test a required watchdog now, because a node without a working watchdog must not become a

@@ -22,6 +22,7 @@ class Fencing : SupervisorContext {
   Timing watched_timing() const;
   Result<void> activate_watchdog();
   void tell_margin();
+  void tell_listener();
   void keep_watchdog(TimePoint deadline);
   void limit_guard();
 

@@ -494,7 +494,8 @@ void Nemesis::note_unreachable_orphans() {
   auto& truth = cluster_.truth();
   for (std::size_t host = 0; host < cluster_.size(); ++host) {
     const auto& server = cluster_.server(host);
-    const bool answers = cluster_.network().whole() && !cluster_.suspended(host) &&
+    const bool opens_later = !server.down() && !server.listens();
+    const bool answers = cluster_.network().whole() && !cluster_.suspended(host) && !opens_later &&
                          server.process() != NodeView::Process::hung;
     if (truth.orphans.contains(server.name()) && !answers) truth.unfenced.insert(server.name());
   }

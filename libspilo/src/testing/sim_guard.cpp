@@ -49,6 +49,7 @@ bool SimGuard::server_lives() const {
 
 void SimGuard::arm() {
   if (absent_ || suspended_ || frozen_) return;
+  end_abandoned_start();
   // Killing the server takes up to `kill_max`, counted from the deadline.
   const auto due = std::max(world_.now(), world_.clock(agent_).to_world(*deadline_));
   timer_ = world_.at(due + rng_.between(Duration(0), kill_max), [this] {
@@ -93,6 +94,21 @@ void SimGuard::forget_agent() {
   } else if (!deadline_) {
     alive_ = frozen_ = false;
   }
+  end_abandoned_start();
+}
+
+// See Guard::note_listener().
+void SimGuard::end_abandoned_start() {
+  const auto is_due = [this] {
+    const bool acts = alive_ && !absent_ && !frozen_ && !suspended_;
+    const bool unseen = listener_ && *listener_ != server_.pid() && !server_.down();
+    return acts && orphan_ && deadline_ && unseen;
+  };
+  if (!is_due()) return;
+
+  world_.after(wake_up_max, [this, is_due] {
+    if (is_due()) server_.fence("by its guard, because the agent has ended during the start");
+  });
 }
 
 void SimGuard::die() {

@@ -143,7 +143,9 @@ void SimServer::launch(bool as_primary, Done done) {
   answer_at_end(done, false);
   data_.standby = !as_primary;
   data_.from_backup = false;
+  listens_at_ = world_.now() + faults.listen_delay + milliseconds(30);
   const auto takes =
+      faults.listen_delay +
       rng_.between(milliseconds(50), crashed ? faults.recovery_max : Duration(milliseconds(400)));
   if (rng_.chance(faults.start_fails_permille) || faults.disk_full) {
     later(takes, [this, done] {

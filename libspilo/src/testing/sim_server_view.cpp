@@ -20,8 +20,12 @@ std::optional<bool> SimServer::tells_if_primary(const SimServer& asker) const no
   return running() && !in_recovery_ && (!is_valid(cluster) || cluster == data_.system_id);
 }
 
+bool SimServer::listens() const noexcept {
+  return !down() && world_.now() >= listens_at_;
+}
+
 bool SimServer::refuses_to_tell(const SimServer& asker) const noexcept {
-  if (!network_.connected(host_, asker.host_) || down()) return false;
+  if (!network_.connected(host_, asker.host_) || !listens()) return false;
   if (suspended_ || hung_) return hung_;  // the kernel accepts connections for a hung server
   return faults.refuses_replication || process_ == Process::starting;
 }
@@ -38,7 +42,8 @@ NodeView SimServer::view() const {
   const auto& data = directory();
   v.data_dir = data.initialized ? NodeView::DataDir::initialized : NodeView::DataDir::empty;
   v.process = !out_of_sight() ? process() : data.shut_down() ? Process::stopped : Process::crashed;
-  v.postmaster_pid = seen_down() ? 0 : static_cast<int>(pid_);
+  v.postmaster_pid = seen_down() ? 0 : pid();
+  v.listens = !out_of_sight() && listens();
   v.can_rewind = true;
   v.disk_full = v.disk_low = faults.disk_full;
   if (!data.initialized) return v;

@@ -81,6 +81,7 @@ class ProcessGuard final : public Guard {
   // Also succeeds if there is no guard process.
   Result<void> stand_down() override;
   void watch_server(int postmaster_pid) override;
+  void note_listener(int postmaster_pid) override;
   bool alive() const noexcept;
   // Sets the function that is called once for each guard process that has died. It replaces the
   // function that was set before.

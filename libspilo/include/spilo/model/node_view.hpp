@@ -174,6 +174,7 @@ struct NodeView {
   // Task::fences of the last fence that was begun. It outlasts a restart of the agent and a loss of
   // power. Zero: there was none, or a later task has named an upstream or promoted the server.
   std::uint64_t fenced_in = 0;
+  bool listens = false;  // the postmaster has opened its port, even if it still starts
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

@@ -35,6 +35,10 @@ class Guard {
   virtual TimePoint deadline() const noexcept { return {}; }
   // Registers the function to call when the guard process has died.
   virtual void on_death(std::function<void()> wake) = 0;
+  // Tells the guard which postmaster has opened its port. 0: none. If the agent ends while the
+  // guard has a deadline, the guard kills any other server at once. The standbys revoke the lock
+  // of a leader whose two ports refuse them, so that server could open beside the next primary.
+  virtual void note_listener(int /*postmaster_pid*/) {}
 };
 
 // For `guard: off`: does nothing and always succeeds.

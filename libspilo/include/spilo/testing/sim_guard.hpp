@@ -28,6 +28,7 @@ class SimGuard final : public Guard {
   Result<void> hold_no_longer_than(TimePoint limit) override;
   Result<void> stand_down() override;
   void watch_server(int postmaster_pid) override { watches_ = postmaster_pid != 0; }
+  void note_listener(int postmaster_pid) override { listener_ = postmaster_pid; }
   bool alive() const noexcept { return alive_; }
   void on_death(std::function<void()> wake) override { wake_ = std::move(wake); }
 
@@ -65,6 +66,7 @@ class SimGuard final : public Guard {
   void arm();
   void fire();
   void end_left_behind();
+  void end_abandoned_start();
 
   SimWorld& world_;
   NodeId agent_;
@@ -81,6 +83,7 @@ class SimGuard final : public Guard {
   std::optional<SimWorld::WaitId> timer_;
   std::uint64_t fired_ = 0;
   std::function<void()> wake_;
+  std::optional<int> listener_;
 };
 
 }  // namespace spilo::testing

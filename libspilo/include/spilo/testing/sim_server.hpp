@@ -135,6 +135,7 @@ struct ServerFaults {
   // start of the server brings back the upstream from before the fence.
   bool fence_ends_early = false;
   bool forgets_fence = false;
+  Duration listen_delay{};  // a start takes this much longer before the server opens its port
 };
 
 class SimServer {
@@ -163,6 +164,8 @@ class SimServer {
     return process_ == NodeView::Process::stopped || process_ == NodeView::Process::crashed;
   }
   bool running() const noexcept { return process_ == NodeView::Process::running; }
+  bool listens() const noexcept;  // false: its port refuses connections
+  int pid() const noexcept { return static_cast<int>(pid_); }
   bool streaming() const noexcept { return streaming_; }
   const SimServer* upstream() const noexcept { return upstream_; }
   bool in_recovery() const noexcept { return in_recovery_; }
@@ -347,6 +350,7 @@ class SimServer {
   std::vector<Waiting> unacknowledged_;
   // The upstream that a fence has removed from the settings. A stream from it may still run.
   SimServer* dropped_upstream_ = nullptr;
+  TimePoint listens_at_{};
 };
 
 // All servers of one SimWorld. They find each other here. This class also gives unique numbers to

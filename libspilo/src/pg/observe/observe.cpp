@@ -295,6 +295,8 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
   // status.
   if (!file->single_user || !task_running) postmaster.adopt(file->pid);
   view.postmaster_pid = file->pid;
+  // PostgreSQL writes its first status after it has opened all sockets.
+  view.listens = !file->single_user && !file->status.empty();
   // A single-user server that recovers from a crash is not a primary, even if its data directory
   // looks like one: no client can connect to it.
   if (file->single_user) view.role = NodeView::Role::unknown;
