@@ -21,7 +21,7 @@ endforeach()
 scenarios(patroni_timing sqlite quiet_log)
 set_tests_properties(integration_patroni_timing_sqlite PROPERTIES ENVIRONMENT "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10")
 
-scenarios(lost etcd agent_killed agent_frozen agent_restarted agent_and_guard_killed node_killed diverged)
+scenarios(lost etcd agent_killed agent_frozen agent_restarted agent_and_guard_killed node_killed diverged shutdown_with_archive)
 scenarios(lost sqlite agent_killed agent_frozen agent_restarted node_killed)
 scenarios(lost consul agent_killed node_killed)
 scenarios(lost zookeeper agent_killed agent_restarted node_killed)

@@ -359,6 +359,18 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   REQUIRE(write_file(wal + "000000010000000000000003", tail, 0600).has_value());
   CHECK(log_end(directory.path(), control) == Lsn{0x302028});
 
+  // Only a switch makes the rest of a segment padding.
+  const auto padding = [&] {
+    return padding_begin(directory.path(), control, {TimelineId{1}, Lsn{0x300000}});
+  };
+  CHECK(padding() == Lsn{});
+  tail[page_size + 40] = 24;    // the length
+  tail[page_size + 56] = 0x40;  // the type
+  REQUIRE(write_file(wal + "000000010000000000000003", tail, 0600).has_value());
+  CHECK(padding() == Lsn{0x302040});
+  put("000000010000000000000003", 0x300000, 128);
+  CHECK(padding() == Lsn{});
+
   // Timeline 2 begins on page 5 of this segment, and a standby has received only two of its pages.
   auto shared = put("000000010000000000000003", 0x300000, 8).substr(0, 0xA400);
   shared.resize(segment_size);

@@ -9,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "../model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::control {
@@ -154,12 +155,13 @@ std::string lost_with_leader(Caller& caller,
                             member->replay_lsn,
                             member->xlog_location,
                             positions.own ? positions.own->end : Lsn{}});
-  if (has == Lsn{} || has >= view.status.optime) return {};
+  const auto lacks = wal_between(has, view.status.optime, view.status.padding);
+  if (has == Lsn{} || lacks == 0) return {};
   return fmt::format(
       "{} lacks at least {} bytes of WAL that the last leader had written, and the commits in them "
       "would be lost",
       candidate.str(),
-      to_int(view.status.optime) - to_int(has));
+      lacks);
 }
 
 // Whether the member keeps its server down until an operator names it.

@@ -8,6 +8,7 @@
 #include "../core/comma_list.hpp"
 #include "../core/percent_encoding.hpp"
 #include "codec_fields.hpp"
+#include "wal_padding.hpp"
 
 namespace spilo::codec {
 namespace {
@@ -306,6 +307,7 @@ ClusterStatus parse_status(std::string_view text) {
     return out;
   }
   out.optime = lsn_of(data.find("optime"));
+  out.padding = padding_in(data);
   const auto slots = unwrapped(data.find("slots"));
   if (const auto* items = slots.as_object()) {
     for (const auto& [name, position] : *items)
@@ -356,6 +358,7 @@ std::string dump_status(const ClusterStatus& status) {
     for (const auto& [name, timeline] : status.lost_slots) lost.set(name, number(timeline));
     out.set("lost_slots", std::move(lost));
   }
+  add_padding(out, status.padding);
   return json::dump(out);
 }
 

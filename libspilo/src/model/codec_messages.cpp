@@ -5,6 +5,7 @@
 
 #include "codec_fields.hpp"
 #include "spilo/model/codec.hpp"
+#include "wal_padding.hpp"
 
 namespace spilo::codec {
 namespace {
@@ -58,6 +59,7 @@ FailsafeQuestion parse_failsafe_question(const json::Value& body) {
   out.conn_url = body.get_string("conn_url");
   out.ttl = parse_promise_ttl(body);
   out.optime = lsn_of(body.find("optime"));
+  out.padding = padding_in(body);
   out.unrecorded = unrecorded_in(body);
   out.term =
       static_cast<std::uint64_t>(std::max<std::int64_t>(0, body.get_int("term").value_or(0)));

@@ -57,6 +57,7 @@
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/own_log.hpp"
+#include "wal/recent_padding.hpp"
 #include "wal/restore_calls.hpp"
 #include "wal/timeline_marks.hpp"
 #include "wal/timelines.hpp"
@@ -459,6 +460,7 @@ struct PgController::Impl {
   UnarchivedWal unarchived_wal{places, programs, configuration, clock, background, log, tell};
   NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
   Subscriptions subscriptions{session, clock, background, log};
+  RecentPadding recent_padding{places, clock, background};
   ReplayWatch replay;
   PendingRestart pending;
 

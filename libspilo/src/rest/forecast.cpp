@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "../model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 #include "status_facts.hpp"
 
@@ -50,7 +51,8 @@ std::string obstacle_of_data(const ClusterView& view,
   if ((config.check_timeline || synchronous) && peer.timeline < view.newest_timeline())
     return "old timeline";
   if (synchronous) return obstacle_of_commits(view.sync, peer, running);
-  const auto lag = bytes_behind(view.status.optime, std::max(peer.lsn, peer.wal_end));
+  const auto lag =
+      wal_between(std::max(peer.lsn, peer.wal_end), view.status.optime, view.status.padding);
   if (lag > 0 && static_cast<std::int64_t>(lag) > config.maximum_lag_on_failover)
     return "lag above maximum_lag_on_failover";
   return {};

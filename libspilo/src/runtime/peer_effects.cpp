@@ -4,6 +4,7 @@
 #include <string>
 #include <utility>
 
+#include "../model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo {
@@ -41,8 +42,10 @@ void PeerEffects::perform(const ha::AskFailsafe& e) {
   body.set("ttl", codec::dump_promise_ttl(e.ttl));
   body.set("term", json::Value(static_cast<std::int64_t>(e.term)));
   // The leader can't write its position to `status` now. Patroni's nodes ignore this field, too.
-  if (const auto& server = machine.facts().node)
+  if (const auto& server = machine.facts().node) {
     body.set("optime", json::Value(to_int(server->last_lsn())));
+    add_padding(body, server->padding);
+  }
   const auto text = json::dump(body, json::Style::spaced);
   // The leader may accept writes only until a certain time, and needs the answers before that. So
   // wait until that time, but at least 0.5 s and at most 2 s. A fixed short limit could demote the

@@ -279,6 +279,26 @@ scenario_agent_stopped() {
   waited_for_no_lease
 }
 
+# All processes of the leader get SIGTERM, as at the shutdown of a machine. The WAL senders end first, so no replica gets the segment switch
+# that PostgreSQL then makes for its archive.
+scenario_shutdown_with_archive() {
+  shared_cluster
+  local server children
+  archive_pending() { [ "$(value_of "$OLD" pending_restart)" = true ]; }
+  need "archiving is configured" ctl_says 0 edit-config --force -p archive_mode=on -p archive_command=/bin/true
+  need "the leader needs a restart" soon archive_pending
+  need "the leader restarts" ctl_says 0 restart "${SCOPE:-demo}" "$OLD" --force
+  settle
+
+  server=$(postmaster "$OLD")
+  mapfile -t children < <(pgrep -P "$server")
+  kill "${SPILOD[$OLD]}" "$server" "${children[@]}"
+  need "the agent ends" node_gone "$OLD"
+  need "another node leads" soon new_leader "$OLD"
+  node_start "$OLD"
+  settle
+}
+
 # The servers of both replicas crash. Then the primary writes more rows and fails. When it comes back, it must remove these rows with pg_rewind,
 # because a full copy of a real database would take hours. Until the primary has failed, the agents of the replicas are frozen, because they would
 # start their servers again.

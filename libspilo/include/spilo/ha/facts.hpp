@@ -741,6 +741,7 @@ class Hidden {
   bool (*equal_)(const T&, const T&) = nullptr;
 };
 
+struct HeardPadding;
 struct Overlap;
 struct Suspicion;
 
@@ -767,6 +768,7 @@ struct Memory : LockMemory,
   TaskId last_task_id{};
   Hidden<Suspicion> suspicion{};
   Hidden<Overlap> overlap{};
+  Hidden<HeardPadding> padding_heard{};
 
   bool operator==(const Memory&) const = default;
 };

@@ -163,6 +163,7 @@ struct ClusterStatus {  // key `status`
   TimelineId timeline{};
   // The leader's logical slots that have `two_phase`. A subscription sets this option at its start. libspilo only.
   std::vector<std::string> two_phase_slots;
+  std::map<Lsn, Lsn> padding{};  // the leader's NodeView::padding. libspilo only.
   bool operator==(const ClusterStatus&) const = default;
 };
 

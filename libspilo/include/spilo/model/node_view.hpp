@@ -175,6 +175,9 @@ struct NodeView {
   // power. Zero: there was none, or a later task has named an upstream or promoted the server.
   std::uint64_t fenced_in = 0;
   bool listens = false;  // the postmaster has opened its port, even if it still starts
+  // The unused rest of each recent WAL segment that ends with a switch, as begin and end. Only for
+  // a primary, and for the servers of a standby cluster.
+  std::map<Lsn, Lsn> padding{};
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

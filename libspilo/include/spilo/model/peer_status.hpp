@@ -99,6 +99,7 @@ struct FailsafeQuestion {
   std::string conn_url;       // address of the leader's server; empty: not given
   Lsn optime{};               // end of the leader's log; zero: not given
   UnrecordedPositions unrecorded{};  // Deprecated: unused.
+  std::map<Lsn, Lsn> padding{};      // the leader's NodeView::padding
   bool operator==(const FailsafeQuestion&) const = default;
 };
 

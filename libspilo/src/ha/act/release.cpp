@@ -6,6 +6,7 @@ namespace {
 
 ClusterStatus status_after(const Situation& s) {
   auto status = s.cluster->status;
+  if (s.node->checkpoint_end > status.optime) status.padding = s.node->padding;
   status.optime = std::max(status.optime, s.node->checkpoint_end);
   // In pause a person can start this server as a primary again, and nothing ends it. So `status`
   // goes on naming this node, unless the agent has stopped the server for a handover or it is a

@@ -159,12 +159,13 @@ struct Situation {
     return fmt::format("commits wait: the disk has not finished a write for {:.0f}s",
                        in_seconds(times::hung_disk));
   }
-  // If the leader's log ends at `end`, a candidate must have reached the returned position. It lies
-  // maximum_lag_on_failover bytes before `end`.
+  std::uint64_t maximum_lag() const {
+    return static_cast<std::uint64_t>(std::max<std::int64_t>(config.maximum_lag_on_failover, 0));
+  }
+  // The position maximum_lag_on_failover bytes before `end`, in any history. For a candidate, see
+  // data::least_to_lead().
   Lsn within_lag_of(Lsn end) const {
-    const auto lag =
-        static_cast<std::uint64_t>(std::max<std::int64_t>(config.maximum_lag_on_failover, 0));
-    return Lsn{to_int(end) > lag ? to_int(end) - lag : 0};
+    return Lsn{to_int(end) - std::min(to_int(end), maximum_lag())};
   }
   // Whether the next write to the store may be sent. It needs a read that began after the previous
   // write had ended. Without such a read, a write that failed would fail again.

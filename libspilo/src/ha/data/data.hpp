@@ -107,6 +107,11 @@ bool owes_fence(const Situation& s);
 // follow that leader again before a later grant.
 bool has_left_grant(const Situation& s, std::uint64_t number);
 
+// ---- lag.cpp
+// The position that a candidate must have reached if the leader's WAL ends at `end`. It lacks
+// maximum_lag_on_failover bytes of WAL.
+Lsn least_to_lead(const Situation& s, Lsn end);
+
 // ---- lineage.cpp
 // The highest timeline on which a primary has run, as far as the store and the member keys tell.
 TimelineId cluster_timeline(const Situation& s);

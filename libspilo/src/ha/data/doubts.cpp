@@ -85,7 +85,7 @@ bool leaves_lock_to_whole_log(Inquiry& s, Lsn leader_end) {
       s.mem.unlocked_since + (incomplete ? s.t.ttl : times::candidate(s.t.loop_wait));
   return (incomplete || handed_over) && leader_end > mine && s.waits_until(patience) &&
          s.say("leaving the lock to a member that has every commit; this node lacks {} bytes",
-               to_int(leader_end) - to_int(mine));
+               lag_of(s, mine, leader_end));
 }
 
 // The external server may lack the last commits of this cluster. A leader without them would follow
@@ -113,20 +113,17 @@ bool may_lack_commits_of_site(Inquiry& s, Lsn leader_end) {
 }
 
 bool exceeds_maximum_lag(Inquiry& s, Lsn leader_end) {
-  const auto last = to_int(leader_end);
   // A query or a delay can hold up the replay of our own log for hours. A promotion ends both.
-  const auto end = to_int(s.node->end_of_wal_files());
-  const bool too_far =
-      last > end && static_cast<std::int64_t>(last - end) > s.config.maximum_lag_on_failover;
+  const auto lag = lag_of(s, s.node->end_of_wal_files(), leader_end);
   // A synchronous standby may lead in spite of its lag, because commits that it lacks were never
   // acknowledged. With quorum commit, the race later asks the other voters, which shows whether
   // this node has every acknowledged commit.
   const bool votes_decide = s.synchronous && s.cluster->sync.quorum > 0;
-  if (!too_far || votes_decide || confirmed_every_commit(s)) return false;
+  if (lag <= s.maximum_lag() || votes_decide || confirmed_every_commit(s)) return false;
   return s.advise(
       "not taking the lock: {} bytes behind the last leader, maximum_lag_on_failover is {}. If no "
       "member with newer data comes back, let this node lead: `spiloctl failover --candidate {}`",
-      last - end,
+      lag,
       s.config.maximum_lag_on_failover,
       s.id.node.str());
 }

@@ -29,6 +29,11 @@ bool may_vote(const Situation& s, const PeerStatus& peer);
 // Whether `peer` may still confirm commits of the last leader, so that its position is no vote yet.
 bool lacks_fence(const Situation& s, const PeerStatus& peer);
 
+// ---- lag.cpp
+// The bytes of the leader's WAL from `position` to `end`.
+std::uint64_t lag_of(const Situation& s, Lsn position, Lsn end);
+void note_heard_padding(Update& u, const FailsafeQuestion& question);
+
 // ---- lineage.cpp
 // Whether this replica has missed the promotion of its site, and has followed the external server
 // to a newer timeline.

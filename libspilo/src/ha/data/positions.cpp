@@ -73,6 +73,7 @@ void note_task(Update& u, const FinishedTask& done) {
 }
 
 void note_heard_position(Update& u, const FailsafeQuestion& question) {
+  note_heard_padding(u, question);
   u.memory.optime_heard = std::max(u.mem.optime_heard, question.optime);
   u.memory.optime_heard_in = question.term;
 }

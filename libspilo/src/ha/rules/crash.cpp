@@ -60,7 +60,7 @@ bool fail_over_after_crash(Plan& plan) {
                      : stuck && attempt ? attempt->finished
                                         : plan.mem.crashed_at;
   if (unguarded) plan.wake_at(since + plan.t.loop_wait);
-  const auto candidates = data::find_candidate(plan, {}, plan.within_lag_of(last), since);
+  const auto candidates = data::find_candidate(plan, {}, data::least_to_lead(plan, last), since);
   if (candidates.best != nullptr) {
     release_with_status(plan);
     return plan.say(

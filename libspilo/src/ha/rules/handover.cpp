@@ -47,7 +47,7 @@ bool finds_nobody(Plan& plan, TimePoint since) {
   // A round of questions is longer than the time limit of one question. Otherwise an unreachable
   // member would always seem about to answer.
   const auto round = times::round_start(since, times::least_round, plan.now);
-  const auto required = plan.within_lag_of(plan.node->checkpoint_end);
+  const auto required = data::least_to_lead(plan, plan.node->checkpoint_end);
   const auto candidates = data::find_candidate(plan, plan.mem.handover->candidate, required, round);
   return candidates.best == nullptr && candidates.waiting_for.empty();
 }
@@ -71,7 +71,7 @@ bool release_after_crash(Plan& plan, TimePoint since) {
   const auto end = plan.node->flushed;
   if (!handover.disk_full || plan.paused || end == Lsn{}) return false;
   // The election finds a synchronous standby with every acknowledged commit.
-  const auto required = plan.synchronous ? plan.within_lag_of(end) : end;
+  const auto required = plan.synchronous ? data::least_to_lead(plan, end) : end;
   const auto candidates = data::find_candidate(plan, handover.candidate, required, since);
   if (candidates.best == nullptr)
     return !candidates.waiting_for.empty() &&
@@ -144,7 +144,7 @@ bool handover_release(Plan& plan) {
   const auto& request = plan.request;
   if (request.requested() && request.leader.empty() && request.candidate == handover.candidate) {
     candidates =
-        data::find_candidate(plan, handover.candidate, plan.within_lag_of(required), since);
+        data::find_candidate(plan, handover.candidate, data::least_to_lead(plan, required), since);
     if (candidates.best != nullptr) {
       release_with_status(plan);
       return plan.say("handing the lock over, as requested: {} lacks {} bytes",

@@ -70,7 +70,7 @@ Lsn handed_over_at(const Situation& s) {
       !s.mem.last_leader.empty() && s.mem.request_seen_at <= s.mem.unlocked_since;
   const bool led_then = !s.request.led_by.empty() || seen_then;
   // A leader that leads on failsafe promises can't write `status`, and tells its position itself.
-  return led_then ? s.within_lag_of(std::max({end, term.end, s.mem.optime_heard})) : Lsn{};
+  return led_then ? data::least_to_lead(s, std::max({end, term.end, s.mem.optime_heard})) : Lsn{};
 }
 
 // Applies maximum_lag_on_failover to a candidate that was named while a leader held the lock. A
@@ -83,7 +83,7 @@ bool may_lag_behind_others(Plan& plan) {
   plan.wake_at(round_began(plan) + round_of(plan));
   for (const auto* peer : probes.answers) {
     if (!peer->reachable || peer->timeline != plan.node->timeline ||
-        plan.node->last_lsn() >= plan.within_lag_of(peer->lsn))
+        plan.node->last_lsn() >= data::least_to_lead(plan, peer->lsn))
       continue;
     // Delete the request, or it would take effect as soon as that member stops answering.
     plan.withdraws_request = true;

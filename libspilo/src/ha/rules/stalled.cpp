@@ -90,8 +90,8 @@ bool makes_room(Plan& plan) {
   // At each heartbeat, repeat the question to members that could not lead before.
   const auto round = times::round_start(since, plan.t.loop_wait, plan.now);
   plan.wake_at(round + plan.t.loop_wait);
-  const auto required = plan.within_lag_of(
-      std::max({plan.node->flushed, plan.cluster->status.optime, plan.mem.optime_heard}));
+  const auto required = data::least_to_lead(
+      plan, std::max({plan.node->flushed, plan.cluster->status.optime, plan.mem.optime_heard}));
   auto found =
       data::find_candidate(plan, asked ? plan.request.candidate : NodeName(), required, round);
   if (asked && found.best == nullptr && plan.now >= over)

@@ -147,7 +147,7 @@ bool switchover(Plan& plan) {
   // The candidate can fail while the switchover waits, so ask it again in each round.
   const auto round = times::round_start(since, times::least_round, plan.now);
   const auto candidates = data::find_candidate(
-      plan, request.candidate, plan.within_lag_of(plan.node->last_lsn()), round);
+      plan, request.candidate, data::least_to_lead(plan, plan.node->last_lsn()), round);
   const auto& name = candidates.best != nullptr ? candidates.best->node : candidates.waiting_for;
   if (name.empty()) return refuse(plan, candidates.problems, Outcome::lacks_candidate);
   // While the store fails or hangs, do not log the steps of each round.

@@ -245,6 +245,8 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
         view->wal_timeline = std::max(seen->timeline, seen->wal_timeline);
       seen = *view;
       seen->flushed = std::max(seen->flushed, told);
+      if (view->role == NodeView::Role::primary || dynamic.standby_cluster)
+        co_await recent_padding.add_to(&*view, deadline);
     }
     co_return view;
   }

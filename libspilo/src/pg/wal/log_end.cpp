@@ -58,6 +58,15 @@ struct Segment {
     return !header.empty() && at<std::uint16_t>(header, 0) != 0 &&
            at<std::uint64_t>(header, 8) == begin + page * page_size;
   }
+  // The last page that was written. The segment must have its first page.
+  std::uint64_t last_page(std::uint64_t size) const {
+    std::uint64_t page = 0;
+    for (auto behind = size / page_size; behind - page > 1;) {
+      const auto middle = page + (behind - page) / 2;
+      (has_page(middle) ? page : behind) = middle;
+    }
+    return page;
+  }
 };
 
 // `newer`: also the segments of timelines that are newer than the last one in pg_control.
@@ -193,13 +202,27 @@ Lsn log_end(const std::string& data_dir, const ControlData& control) {
       segments, [](const Segment& segment) { return segment.has_page(0); });
   if (unwritten == segments.begin()) return Lsn{};
   const auto& last = *std::prev(unwritten);
-  std::uint64_t page = 0;  // the last page that is known to be written
-  std::uint64_t behind = control.wal_segment_size / last.page_size;
-  while (behind - page > 1) {
-    const auto middle = page + (behind - page) / 2;
-    (last.has_page(middle) ? page : behind) = middle;
-  }
+  const auto page = last.last_page(control.wal_segment_size);
   return Lsn{end_on_page(last, page, last.begin + control.wal_segment_size)};
+}
+
+Lsn padding_begin(const std::string& data_dir, const ControlData& control, LogPosition start) {
+  const std::uint64_t size = control.wal_segment_size;
+  const Segment segment{
+      fmt::format(
+          "{}/pg_wal/{:08X}{}", data_dir, to_int(start.timeline), segment_with(start.lsn, size)),
+      to_int(start.lsn),
+      control.wal_block_size};
+  if (segment.has_page(size / segment.page_size - 1) || !segment.has_page(0)) return Lsn{};
+
+  const auto page = segment.last_page(size);
+  const auto end = segment.begin + size;
+  if (end_on_page(segment, page, end) != end) return Lsn{};
+
+  // The switch record ends with its checksum, and only zeros follow.
+  const auto last = segment.read(page, segment.page_size).find_last_not_of('\0');
+  if (last == std::string::npos) return Lsn{};
+  return Lsn{segment.begin + page * segment.page_size + aligned(last + 1)};
 }
 
 bool log_goes_on(const std::string& data_dir, const ControlData& control, Lsn position) {

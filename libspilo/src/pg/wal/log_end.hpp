@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "spilo/core/ids.hpp"
+#include "spilo/model/cluster_view.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/pg/rejoin.hpp"
 
@@ -14,6 +15,9 @@ namespace spilo::pg {
 // For a crashed primary: returns the end of the flushed log, or a higher position if the log ends
 // with unflushed or incomplete records. 0: there is no log of the last timeline.
 Lsn log_end(const std::string& data_dir, const ControlData& control);
+// Returns the end of the switch record in the complete segment that begins at `start`. 0: the segment
+// is used up to its last page, or can't be read.
+Lsn padding_begin(const std::string& data_dir, const ControlData& control, LogPosition start);
 // For a standby: returns the newest timeline that has WAL after the last checkpoint. 0: there is none.
 // pg_control can lack that timeline until the next restartpoint.
 TimelineId newest_wal_timeline(const std::string& data_dir, const ControlData& control);
