@@ -100,3 +100,45 @@ TEST_CASE("cluster: a replica that has waited for a better member in vain report
   CHECK(reports("leaving the lock to a member that has every commit") == 1);
   CHECK(reports("not taking the lock: ") == 1);
 }
+
+TEST_CASE("cluster: the best replica that can lead is elected") {
+  auto chosen = options(1);
+  chosen.nodes = 4;
+  HealthyCluster cluster(chosen);
+  auto& world = cluster.world();
+  world.run_for(chosen.timing.ttl);
+  const auto leader = cluster.leader().value();
+  const auto third = (leader + 1) % 4, second = (leader + 2) % 4, best = (leader + 3) % 4;
+  for (const auto host : {third, second}) {
+    cluster.network().cut_both(host, leader);
+    world.run_for(500ms);
+  }
+  cluster.restart_after = 0s;
+  cluster.kill_host(leader);
+  const auto refuse_writes = [&](std::size_t host, bool refuses) {
+    cluster.dcs().link(cluster.node(host)).read_only = refuses;
+  };
+
+  auto expected = best;
+  SUBCASE("the store refuses the writes of the best one") {
+    refuse_writes(best, true);
+    expected = second;
+  }
+  SUBCASE("the promotions of two better ones fail in turns") {
+    for (const auto host : {best, second})
+      cluster.server(host).faults.promote_fails_permille = 1000;
+    expected = third;
+  }
+  SUBCASE("the store refuses all writes for a minute") {
+    for (const auto host : {best, second, third}) refuse_writes(host, true);
+    world.run_for(1min);
+    for (const auto host : {third, second, best}) {
+      refuse_writes(host, false);
+      world.run_for(2s);
+    }
+  }
+
+  REQUIRE(new_leader(cluster, leader, 90s));
+  CHECK(cluster.leader().value() == expected);
+  check_clean(cluster);
+}

@@ -178,3 +178,28 @@ TEST_CASE("fence: a server that did not listen when its agent died never opens a
     CHECK(has_two_primaries(true, crashes));
   }
 }
+
+TEST_CASE("fence: a voter that is ahead but can't fence itself delays the election only") {
+  auto chosen = fenced_options("quorum");
+  SUBCASE("the other voter has confirmed every commit") {
+    chosen.synchronous_node_count = 2;
+  }
+  SUBCASE("unless the other voter lacks commits") {
+    chosen.synchronous_node_count = 1;
+  }
+  SettledCluster cluster(chosen);
+  const auto behind = (cluster.first + 1) % 3;
+  const auto ahead = (cluster.first + 2) % 3;
+  cluster.network().cut_both(behind, cluster.first);
+  cluster.world().run_for(500ms);
+  cluster.server(ahead).faults.disk_full = true;
+  cluster.kill_host(cluster.first);
+  REQUIRE(cluster.server(ahead).data().end() > cluster.server(behind).data().end());
+
+  const bool complete = chosen.synchronous_node_count == 2;
+  CHECK(new_leader(cluster, cluster.first, 40s) == complete);
+  if (!complete)
+    CHECK(
+        cluster.world().run_until([&] { return cluster.board(behind).get()->needs_operator; }, 5s));
+  check_clean(cluster);
+}

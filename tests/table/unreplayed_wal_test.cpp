@@ -88,3 +88,28 @@ TEST_CASE("decide: a replica that still replays waits only 20 s for a member wit
   c.memory.compared_since = t0 - 20s;
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
+
+TEST_CASE("decide: a replica passes a better candidate only within maximum_lag_on_failover") {
+  const auto after_head_start = [](std::uint64_t other) {
+    auto c = healthy();
+    c.nobody_leads();
+    c.unreachable("n2");
+    c.answered("n3", other);
+    const auto first = ha::decide(c.id, c.facts, c.memory);
+    CHECK(effect_of<ha::AcquireLock>(first) == nullptr);
+
+    c.memory = first.memory;
+    const auto later = c.facts.now = t0 + 1min;
+    c.facts.session_valid_until = later + 9s;
+    c.node().observed_at = c.facts.last_primary_asked_at = c.facts.store_answered_at = later;
+    c.unreachable("n2", later);
+    c.answered("n3", other, later);
+    return ha::decide(c.id, c.facts, c.memory);
+  };
+
+  const auto close = after_head_start(2000);
+  CHECK_MESSAGE(effect_of<ha::AcquireLock>(close) != nullptr, close.summary);
+  const auto distant = after_head_start(20'000'000);
+  CHECK(effect_of<ha::AcquireLock>(distant) == nullptr);
+  CHECK(distant.needs_operator);
+}

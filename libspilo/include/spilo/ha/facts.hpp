@@ -741,6 +741,7 @@ class Hidden {
   bool (*equal_)(const T&, const T&) = nullptr;
 };
 
+struct HeadStart;
 struct HeardPadding;
 struct Overlap;
 struct Suspicion;
@@ -769,6 +770,7 @@ struct Memory : LockMemory,
   Hidden<Suspicion> suspicion{};
   Hidden<Overlap> overlap{};
   Hidden<HeardPadding> padding_heard{};
+  Hidden<HeadStart> head_start{};
 
   bool operator==(const Memory&) const = default;
 };

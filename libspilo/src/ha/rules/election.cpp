@@ -152,6 +152,10 @@ bool has_more_of_our_log(const Situation& s, const PeerStatus& peer) {
   return !keeps_other_history(s, peer) && data::has_our_log(s, peer) && data::is_ahead(s, peer);
 }
 
+bool is_barred(const PeerStatus& peer) {
+  return peer.nofailover || peer.watchdog_failed;
+}
+
 // Waits for the data of `peer`, although that member must not lead.
 bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
   if (!keeps_other_history(plan, peer) && data::has_our_log(plan, peer) &&
@@ -201,30 +205,65 @@ bool is_out_of_election(const Situation& s, const PeerStatus& peer) {
   return s.synchronous && !counts;
 }
 
-bool leaves_lock_to_newer_timeline(Plan& plan, const PeerStatus& peer) {
-  if (peer.timeline <= plan.node->timeline || !data::timelines_count(plan)) return false;
-  return plan.say(
-      "following a different leader because i am not the healthiest node: {} is on timeline "
-      "{}, we on {}",
-      peer.node.str(),
-      to_int(peer.timeline),
-      to_int(plan.node->timeline));
+bool is_on_newer_timeline(const Situation& s, const PeerStatus& peer) {
+  return peer.timeline > s.node->timeline && data::timelines_count(s);
 }
 
-bool leaves_lock_to_longer_log(Plan& plan, const PeerStatus& peer) {
+// Whether `peer` takes part in the election, and has more WAL than this node.
+bool is_better_candidate(const Situation& s, const PeerStatus& peer) {
+  if (!peer.reachable || is_barred(peer) || is_out_of_election(s, peer)) return false;
+  if (is_on_newer_timeline(s, peer)) return true;
+
   // A query or a delay can hold up the replay of our own log for hours, and `peer` may lag too much
   // to be elected. A promotion replays all our WAL files. But a standby leader is not promoted, and
   // a member that also replays may have more WAL. In these cases `peer` gets time to take the lock,
   // after its own wait for this node.
-  const bool goes_first = (plan.standby != nullptr || peer.has_more) &&
-                          plan.now < plan.mem.compared_since + 2 * times::own_log;
-  const bool has_less =
-      !plan.synchronous && !goes_first && peer.lsn < plan.node->end_of_wal_files();
-  if (!data::is_ahead(plan, peer) || has_less) return false;
+  const bool goes_first =
+      (s.standby != nullptr || peer.has_more) && s.now < s.mem.compared_since + 2 * times::own_log;
+  const bool has_less = !s.synchronous && !goes_first && peer.lsn < s.node->end_of_wal_files();
+  return data::is_ahead(s, peer) && !has_less;
+}
+
+// Whether the WAL of a better candidate shows a loss that only an operator may accept. The proof of
+// completeness does not find this loss, because the store's records are too old for that.
+bool shows_loss(const Situation& s, const PeerStatus& peer) {
+  if (s.restored || store::store_is_blank(s) || has_more_of_our_log(s, peer)) return true;
+  if (s.synchronous) return data::is_forgotten(s, peer.timeline);
+  return is_on_newer_timeline(s, peer) ||
+         s.node->end_of_wal_files() < data::least_to_lead(s, std::max(peer.lsn, peer.wal_end));
+}
+
+bool names_better_candidate(Plan& plan, const PeerStatus& peer) {
+  if (is_on_newer_timeline(plan, peer))
+    return plan.say(
+        "following a different leader because i am not the healthiest node: {} is on timeline "
+        "{}, we on {}",
+        peer.node.str(),
+        to_int(peer.timeline),
+        to_int(plan.node->timeline));
   return plan.say(
       "following a different leader because i am not the healthiest node: Wal position of {} is "
       "ahead of my wal position",
       peer.node.str());
+}
+
+bool leaves_lock_to_better(Plan& plan, const Probes& probes) {
+  auto better = probes.answers;
+  std::erase_if(better, [&](const PeerStatus* peer) { return !is_better_candidate(plan, *peer); });
+  if (better.empty()) return false;
+  if (gives_head_start(plan, std::ssize(better)))
+    return names_better_candidate(plan, *better.front());
+
+  for (const auto* peer : better)
+    if (shows_loss(plan, *peer))
+      return plan.advise(
+          "not taking the lock: {0} has commits that this node lacks, but does not take the lock. "
+          "`spiloctl why` shows what {0} waits for. To give these commits up, stop the agent of "
+          "{0}, and run "
+          "`spiloctl failover --candidate {1}`",
+          peer->node.str(),
+          plan.id.node.str());
+  return false;
 }
 
 // A higher failover_priority counts only for a limited time: `peer` might never get its votes.
@@ -241,14 +280,12 @@ bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
       plan.id.tags.failover_priority);
 }
 
-// Waits if `peer` has more data than this node, may have more, or is preferred with the same data.
+// Waits if `peer` may have more data than it has reported, or is preferred with the same data.
 bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (!peer.reachable) return waits_for_own_log(plan, peer);
-  if (peer.nofailover || peer.watchdog_failed) return waits_for_barred_member(plan, peer);
+  if (is_barred(peer)) return waits_for_barred_member(plan, peer);
   if (is_out_of_election(plan, peer)) return false;
-  if (waits_for_own_log(plan, peer)) return true;
-  return leaves_lock_to_newer_timeline(plan, peer) || leaves_lock_to_longer_log(plan, peer) ||
-         leaves_lock_to_preferred(plan, peer);
+  return waits_for_own_log(plan, peer) || leaves_lock_to_preferred(plan, peer);
 }
 
 }  // namespace
@@ -284,6 +321,8 @@ bool acquire_lock(Plan& plan) {
   if (waits_for_unelected(plan, of_keyless)) return true;
   for (const auto* peer : probes.answers)
     if (waits_for_writer(plan, *peer) || leaves_lock_to(plan, *peer)) return true;
+  if (leaves_lock_to_better(plan, probes)) return true;
+
   // An agent that has just started hears all members: a newer timeline can show a restored store.
   if (!probes.waiting_for.empty() && !(saw_leader(plan) && needs_no_answer(plan)))
     return plan.ask("no node leads; asking {} for its WAL position", probes.waiting_for.str());

@@ -25,16 +25,22 @@ bool fence_standby(Plan& plan) {
   if (plan.heeds(writers::rule_out(plan))) return false;
   const auto& term = plan.cluster->term;
   const auto* last = plan.last_task(TaskKind::follow);
-  if (last && last->task.fences == term.number && plan.waits_until(last->finished + 1s))
-    return last->failure && !plan.named_in_failover() &&
-           plan.say("this standby gives no vote, because it can't stop receiving WAL: {}",
-                    last->failure->text());
-  plan.start(Task{.kind = TaskKind::follow,
-                  .reason = "a standby stops receiving WAL before it votes",
-                  .fences = term.number});
-  return plan.say("fencing: this standby confirms no further commit of {}, the leader of term {}",
-                  term.holder.str(),
-                  term.number);
+  const bool tried = last != nullptr && last->task.fences == term.number;
+  const bool pauses = tried && plan.waits_until(last->finished + 1s);
+  if (pauses && (!last->failure || plan.named_in_failover())) return false;
+
+  if (!pauses)
+    plan.start(Task{.kind = TaskKind::follow,
+                    .reason = "a standby stops receiving WAL before it votes",
+                    .fences = term.number});
+  if (tried && last->failure)
+    return plan.decline("this standby gives no vote, because it can't stop receiving WAL: {}",
+                        last->failure->text());
+  return plan.say(
+      "fencing: stopping the WAL receiver, to confirm no further commit of {}, the leader of term "
+      "{}",
+      term.holder.str(),
+      term.number);
 }
 
 // A standby whose vote was not needed can still stream from the old primary. It could then get WAL

@@ -50,9 +50,12 @@ bool race_evidence(Plan& plan) {
   else if (plan.f.session.empty() ||
            plan.now + times::least_for_race(plan.lease_length) >= plan.f.session_valid_until)
     why = "; waiting for a session with the store";
+  if (why.empty()) return false;
+
+  restart_head_start(plan);
   // A slow store gives both reasons in turns. The log repeats no sentence with the same format
   // string, so both reasons share one.
-  return !why.empty() && plan.say("no node leads{}", why);
+  return plan.say("no node leads{}", why);
 }
 
 // Without a guard this node would not be promoted, so it does not take the lock.
@@ -103,6 +106,7 @@ bool race_unknown(Plan& plan) {
 bool race_promised(Plan& plan) {
   if (!while_it_may_write<Danger::promised>(plan)) return false;
   plan.memory.compared_since = TimePoint{};  // the election begins after the promise
+  restart_head_start(plan);
   const auto& leader = *writers::promised_leader(plan);
   follow_without_lock(plan, leader, plan.mem.promises.at(leader));
   return true;

@@ -68,6 +68,12 @@ bool release_shut_down(Plan& plan);
 // The lock is no longer ours, so the handover is complete.
 void end_handover(Update& u);
 
+// ---- head_start.cpp
+// Whether this node still leaves the free lock to `rivals` members that have more WAL.
+bool gives_head_start(Plan& plan, std::ptrdiff_t rivals);
+// Call this while no member may be able to take the lock. That time does not count.
+void restart_head_start(Plan& plan);
+
 // ---- lock.cpp
 std::span<const RuleEntry> lease_rules() noexcept;
 std::span<const RuleEntry> stop_rules() noexcept;
