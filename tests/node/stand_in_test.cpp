@@ -1,5 +1,5 @@
 // A node whose store has not answered since its agent started.
-#include "../../libspilo/src/node/stand_in.hpp"
+#include "../../libspilo/src/runtime/stand_in.hpp"
 
 #include <doctest/doctest.h>
 
@@ -67,6 +67,9 @@ TEST_CASE("without a store only a stopped replica of the leader that asks is sta
       {"a replica of another server waits for the store",
        [](auto&, auto& question) { question.conn_url = "postgres://10.0.0.3:5432/postgres"; },
        false},
+      {"a standby that has voted against this leader waits for the store",
+       [](auto& node, auto& question) { node.fenced_in = question.term = 3; },
+       false},
       {"without a question the replica waits for the store",
        [](auto&, auto& question) { question.leader = NodeName(); },
        false},
@@ -84,14 +87,14 @@ TEST_CASE("without a store only a stopped replica of the leader that asks is sta
       testing::SimWorld world(1);
       const auto node = world.add_node("n2");
       StatusBoard board;
-      node::StandIn stand_in(world.executor(node),
-                             world.clock(node),
-                             postgres,
-                             board,
-                             ha::Identity(),
-                             std::nullopt,
-                             "10.0.0.1:5432",
-                             Logger());
+      StandIn stand_in(world.executor(node),
+                       world.clock(node),
+                       postgres,
+                       board,
+                       ha::Identity(),
+                       std::nullopt,
+                       "10.0.0.1:5432",
+                       Logger());
       boost::asio::co_spawn(world.executor(node), stand_in.run(), boost::asio::detached);
       world.run_for(3s);
       CHECK(postgres.tasks.empty());
@@ -129,7 +132,7 @@ TEST_CASE("without a store a primary that certainly has no lease is ended, unles
   testing::SimWorld world(1);
   const auto node = world.add_node("n2");
   StatusBoard board;
-  node::StandIn stand_in(
+  StandIn stand_in(
       world.executor(node), world.clock(node), postgres, board, ha::Identity(), last, "", Logger());
   boost::asio::co_spawn(world.executor(node), stand_in.run(), boost::asio::detached);
   world.run_for(100ms);

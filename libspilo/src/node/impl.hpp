@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "../page/status_page.hpp"
+#include "../runtime/stand_in.hpp"
 #include "own_question.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/guard/earlier_guard.hpp"
@@ -19,7 +20,6 @@
 #include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/operations.hpp"
 #include "spilo/runtime/signal.hpp"
-#include "stand_in.hpp"
 #include "upgrade/context.hpp"
 #include "upgrade/offered_files.hpp"
 
@@ -60,7 +60,6 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<std::string> node_elsewhere(ClusterView view);
   bool rest_may_block() const;
   boost::asio::awaitable<bool> speak_without_store();
-  void end_leaderless_primary();
   Async<bool> stop_wait();
   boost::asio::awaitable<void> wait_or_stop(TimePoint until);
   boost::asio::awaitable<bool> agent_answers(std::string api_url, bool old);
@@ -120,7 +119,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<net::HttpPeers> peers;
   StatusBoard board;
   std::unique_ptr<Operations> operations;
-  std::unique_ptr<node::StandIn> stand_in;  // none: the store answered at once
+  std::unique_ptr<StandIn> stand_in;  // none: the store answered at once
   std::unique_ptr<Supervisor> supervisor;
   std::vector<std::unique_ptr<Supervisor>> former_supervisors;
   std::unique_ptr<node::UpgradeContext> upgrades;

@@ -93,7 +93,8 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     const bool overdue = clock.now() >= leases_over;
     // end_leaderless_primary() needs an observation. Do not wait for one without a limit.
     const bool checked = overdue && (board.get()->node || clock.now() >= leases_over + 2min);
-    if (overdue && !(last_config && last_config->pause)) end_leaderless_primary();
+    if (overdue && stand_in && !(last_config && last_config->pause))
+      stand_in->end_leaderless_primary(store_name);
     auto deadline = clock.now() + patience;
     // A store that does not answer must not delay end_leaderless_primary().
     if (!overdue) deadline = std::min(deadline, leases_over + pause);
@@ -240,22 +241,12 @@ awaitable<bool> Node::Impl::speak_without_store() {
     identity.timing = last->timing;
     if (alone) upstream = postgres->last_upstream();
   }
-  stand_in = std::make_unique<node::StandIn>(
+  stand_in = std::make_unique<StandIn>(
       executor, clock, *postgres, board, std::move(identity), last, std::move(upstream), logger);
   background->start(stand_in->run());
   // After its first observation, the stand-in ends a primary that never had a lease.
   if (rest_may_block()) co_await stand_in->refresh(5s, clock.now() + 3s);
   co_return open_rest();
-}
-
-void Node::Impl::end_leaderless_primary() {
-  const auto view = board.get()->node;
-  if (!view || !view->alive() || view->role != NodeView::Role::primary) return;
-  logger.error(
-      "ending PostgreSQL: it is a primary, no lease is known, and {} has not answered for a ttl",
-      store_name);
-  const auto ended = postgres->kill_now();
-  if (ended.has_error()) logger.error("{}", ended.error().text());
 }
 
 Async<bool> Node::Impl::stop_wait() {

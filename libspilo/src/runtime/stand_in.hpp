@@ -1,4 +1,4 @@
-// Answers requests to this node until its store has answered for the first time. Private to node/.
+// Answers requests to this node until its store has answered for the first time.
 #pragma once
 
 #include <map>
@@ -14,7 +14,7 @@
 #include "spilo/runtime/signal.hpp"
 #include "spilo/runtime/status_board.hpp"
 
-namespace spilo::node {
+namespace spilo {
 
 // Answers for the node until its supervisor exists. It shows PostgreSQL's state on the board. If a
 // leader has lost the store, too, this class promises that leader not to take the lock. Without this
@@ -47,14 +47,12 @@ class StandIn {
   // Returns the last question of each leader. The supervisor gets these questions when it starts, so
   // that it keeps the promises, and knows how far the leader's log reached.
   std::vector<ha::FailsafeHeard> heard() const;
+  // Kills a primary. Call this once each lease of an earlier agent has expired. `store` is for the log.
+  void end_leaderless_primary(std::string_view store);
   // During a pause, the stand-in does not end a primary that has never had a lease.
   void note_pause(bool paused) noexcept { paused_ = paused; }
 
  private:
-  struct Promise {
-    FailsafeQuestion question;
-    TimePoint until{};
-  };
   // Returns the questions of leaders whose promises have not expired.
   std::vector<FailsafeQuestion> promised() const;
   void show(NodeView view);
@@ -65,14 +63,15 @@ class StandIn {
   Postgres& postgres_;
   StatusBoard& board_;
   const ha::Identity identity_;
-  const bool failsafe_;
+  const DynamicConfig config_;
   bool paused_;
   const std::string upstream_;
   Logger logger_;
   Signal wake_;
   bool ended_ = false;
-  std::map<NodeName, Promise> promises_;
+  ha::Memory memory_;                              // has the promises
+  std::map<NodeName, FailsafeQuestion> accepted_;  // the last question of each leader
   TimePoint start_not_before_{};
 };
 
-}  // namespace spilo::node
+}  // namespace spilo

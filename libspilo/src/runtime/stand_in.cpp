@@ -5,11 +5,11 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
-#include "../pg/base/warn_of.hpp"
+#include "../ha/promise.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/pause.hpp"
 
-namespace spilo::node {
+namespace spilo {
 
 using namespace std::chrono_literals;
 
@@ -25,7 +25,7 @@ StandIn::StandIn(boost::asio::any_io_executor executor,
       postgres_(postgres),
       board_(board),
       identity_(std::move(identity)),
-      failsafe_(!last || last->failsafe_mode),
+      config_(last.value_or(DynamicConfig())),
       paused_(last && last->pause),
       upstream_(std::move(upstream)),
       logger_(std::move(logger)),
@@ -83,7 +83,7 @@ boost::asio::awaitable<void> StandIn::start_replica() {
     task.unchanged = true;
     task.timeout = 10s;  // a server that takes longer goes on starting
     const auto started = co_await postgres_.perform(std::move(task));
-    if (!ended_) pg::warn_of(logger_, started);
+    if (!ended_ && started.has_error()) logger_.warning("{}", started.error().text());
     start_not_before_ = clock_.now() + identity_.timing.loop_wait;
     break;
   }
@@ -96,6 +96,16 @@ void StandIn::end_without_lease() {
   logger_.error(
       "ending PostgreSQL: it was started or promoted without this agent, so it has no lease, and "
       "another node may lead. If a service of the system starts PostgreSQL, disable that service");
+  const auto ended = postgres_.kill_now();
+  if (ended.has_error()) logger_.error("{}", ended.error().text());
+}
+
+void StandIn::end_leaderless_primary(std::string_view store) {
+  const auto view = board_.get()->node;
+  if (!view || !view->alive() || view->role != NodeView::Role::primary) return;
+  logger_.error(
+      "ending PostgreSQL: it is a primary, no lease is known, and {} has not answered for a ttl",
+      store);
   const auto ended = postgres_.kill_now();
   if (ended.has_error()) logger_.error("{}", ended.error().text());
 }
@@ -123,33 +133,39 @@ void StandIn::show(NodeView view) {
 }
 
 std::pair<int, std::string> StandIn::hear_failsafe(const FailsafeQuestion& question) {
-  if (!failsafe_) return {502, "failsafe_mode is off"};
+  if (!config_.failsafe_mode) return {502, "failsafe_mode is off"};
   const auto status = board_.get();
   if (!status->node) return {503, "this agent has just started and is checking PostgreSQL"};
-  if (status->node->alive() && status->node->role != NodeView::Role::replica)
-    return {500, "Running as a leader"};
-  auto& promise = promises_[question.leader];
+
+  ha::Facts facts;
+  facts.now = clock_.now();
+  facts.node = status->node;
+  const auto refusal = ha::promise_without_store(identity_, facts, config_, memory_, question);
+  if (!refusal.empty()) return {500, refusal};
+
+  auto& last = accepted_[question.leader];
+  const auto before = std::exchange(last, question);
+  last.request = 0;  // this class answers the question itself
   // A leader whose server hangs knows only the position of its last checkpoint.
-  const auto before = promise.question.term == question.term ? promise.question.optime : Lsn{};
-  promise.question = question;
-  promise.question.optime = std::max(before, question.optime);
-  promise.question.request = 0;  // this class answers the question itself
-  promise.until = clock_.now() + std::max(identity_.timing.ttl, question.ttl);
+  if (before.term == question.term && before.optime > question.optime) {
+    last.optime = before.optime;
+    last.padding = before.padding;
+  }
   return {200, "Accepted"};
 }
 
 std::vector<ha::FailsafeHeard> StandIn::heard() const {
   std::vector<ha::FailsafeHeard> out;
-  for (const auto& [leader, promise] : promises_)
-    out.push_back(ha::FailsafeHeard{promise.question, clock_.now() >= promise.until});
+  for (const auto& [leader, promise] : memory_.promises)
+    out.push_back(ha::FailsafeHeard{accepted_.at(leader), clock_.now() >= promise.until});
   return out;
 }
 
 std::vector<FailsafeQuestion> StandIn::promised() const {
   std::vector<FailsafeQuestion> out;
-  for (const auto& [leader, promise] : promises_)
-    if (clock_.now() < promise.until) out.push_back(promise.question);
+  for (const auto& [leader, promise] : memory_.promises)
+    if (clock_.now() < promise.until) out.push_back(accepted_.at(leader));
   return out;
 }
 
-}  // namespace spilo::node
+}  // namespace spilo
