@@ -33,7 +33,7 @@ endfunction()
 spilo_seeds(sim_seeds 100 2000)
 set_tests_properties(sim_seeds sim_seeds_long PROPERTIES PROCESSORS 2 COST 200)
 # These faults happen only with the option --fault.
-foreach(fault replay noreads nowrites badkey)
+foreach(fault replay noreads nowrites badkey standin)
   spilo_seeds(sim_seeds_${fault} 10 200 --fault ${fault})
 endforeach()
 # These faults also need --fault. Their runs are longer, so there are fewer seeds.

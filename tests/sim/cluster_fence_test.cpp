@@ -203,3 +203,30 @@ TEST_CASE("fence: a voter that is ahead but can't fence itself delays the electi
         cluster.world().run_until([&] { return cluster.board(behind).get()->needs_operator; }, 5s));
   check_clean(cluster);
 }
+
+TEST_CASE(
+    "fence: a standby that reboots without the store supports its leader unless it has voted") {
+  for (const bool voted : {false, true}) {
+    CAPTURE(voted);
+    auto chosen = fenced_options("strict", 2);
+    chosen.stand_in = true;
+    SettledCluster cluster(chosen);
+    const auto voter = cluster.voter();
+    const auto term = codec::parse_term(cluster.dcs().peek(cluster.scope(), keys::term)->value);
+    const auto done =
+        std::make_shared<SimAnswer<Result<void>>>(cluster.world(), cluster.node(voter));
+    if (voted) cluster.server(voter).fence_standby(term.number, done);
+
+    cluster.dcs().set_down(SimDcs::Down::refusing);
+    cluster.kill_host(voter);
+    cluster.start_agent(voter);
+    cluster.world().run_for(2 * chosen.timing.ttl);
+    CHECK(cluster.board(voter).get()->rule == "waiting-for-store");
+    CHECK(cluster.server(cluster.first).writable() == !voted);
+    CHECK(cluster.acknowledges_within(1s) == !voted);
+
+    cluster.heal();
+    CHECK_MESSAGE(cluster.run_until_healthy(1min), cluster.unhealthy());
+    check_clean(cluster);
+  }
+}

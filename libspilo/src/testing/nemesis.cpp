@@ -67,6 +67,7 @@ Nemesis::Nemesis(SimCluster& cluster, const SwarmPlan& plan)
   add(w.promote_by_hand, &Nemesis::promote_by_hand);
   add(w.switch_by_hand, &Nemesis::switch_by_hand);
   add(w.spoil_key, &Nemesis::spoil_key);
+  add(w.start_without_store, &Nemesis::start_without_store);
 }
 
 std::uint64_t Nemesis::strike_until(TimePoint end) {

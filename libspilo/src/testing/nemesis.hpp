@@ -52,6 +52,7 @@ class Nemesis {
   void cut_hosts();
   void isolate();
   void store_down();
+  void start_without_store();
   void store_flaky();
   void lose_reads();
   void lose_writes();

@@ -21,6 +21,19 @@ void Nemesis::store_down() {
   });
 }
 
+// The agent is back so soon that a leader in failsafe mode can get its promise.
+void Nemesis::start_without_store() {
+  const auto host = rng_.below(cluster_.size());
+  if (cluster_.suspended(host)) return;
+
+  store_down();
+  cluster_.restart_after = rng_.between(milliseconds(50), seconds(1));
+  if (unguarded(host) || rng_.chance(500))
+    cluster_.kill_host(host);
+  else
+    cluster_.crash_agent(host);
+}
+
 void Nemesis::store_flaky() {
   const auto node = cluster_.node(victim());
   auto& link = cluster_.dcs().link(node);

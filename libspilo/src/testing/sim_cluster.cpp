@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "../runtime/election_facts.hpp"
+#include "sim_start.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
@@ -29,6 +30,10 @@ std::int64_t whole_seconds(Duration span) {
 
 void rethrow(std::exception_ptr failure) {
   if (failure) std::rethrow_exception(failure);
+}
+
+bool reaches_store(SimDcs& store, NodeId node) {
+  return store.down() == SimDcs::Down::no && !store.link(node).cut;
 }
 
 // Passes a status through the JSON of GET /patroni, so that a simulated node learns only what a
@@ -64,34 +69,6 @@ PeerStatus peer_status(const PublicStatus& status) {
   return peer;
 }
 
-boost::asio::awaitable<PeerStatus> answer_probe(Supervisor& supervisor,
-                                                StatusBoard& board,
-                                                Clock& clock) {
-  co_await supervisor.refresh(milliseconds(20), clock.now() + milliseconds(500));
-  co_return peer_status(*board.get());
-}
-
-boost::asio::awaitable<FailsafeAnswer> answer_failsafe(Supervisor& supervisor,
-                                                       StatusBoard& board,
-                                                       std::string body) {
-  const auto parsed = json::parse(body);
-  FailsafeAnswer given;
-  if (!parsed.has_value()) {
-    given.problem = "malformed body";
-    co_return given;
-  }
-  auto question = codec::parse_failsafe_question(*parsed);
-  const auto reply = co_await supervisor.hear_failsafe(std::move(question));
-  given.accepted = reply.has_value() && reply->first == 200;
-  if (!reply.has_value()) {
-    given.problem = reply.error().text();
-  } else if (!given.accepted) {
-    given.problem = reply->second;
-  }
-  if (const auto status = board.get(); status->node) given.lsn = status->node->last_lsn();
-  co_return given;
-}
-
 boost::asio::awaitable<void> ask_one(Supervisor& supervisor,
                                      ha::OperatorRequest request,
                                      RequestChecker& checker,
@@ -109,19 +86,74 @@ struct SimCluster::Agent {
       : store(cluster.dcs_, cluster.node(host), cluster.scope()),
         postgres(cluster.world_, cluster.node(host), cluster.servers_, cluster.server(host)),
         peers(cluster.world_, cluster.network_, cluster.book_, cluster.node(host), host),
-        supervisor(Ports{.clock = cluster.world_.clock(cluster.node(host)),
-                         .store = store,
-                         .postgres = postgres,
-                         .peers = peers,
-                         .guard = cluster.guard(host),
-                         .watchdog = cluster.watchdog != nullptr ? *cluster.watchdog : none,
-                         .board = board},
-                   cluster.identity(host),
-                   Logger(LogLevel::info, [&cluster, host](LogLevel level, std::string_view line) {
-                     cluster.world_.trace(cluster.name(host),
-                                          fmt::format("{} {}", to_text(level), line));
-                   })) {
+        ports{.clock = cluster.world_.clock(cluster.node(host)),
+              .store = store,
+              .postgres = postgres,
+              .peers = peers,
+              .guard = cluster.guard(host),
+              .watchdog = cluster.watchdog != nullptr ? *cluster.watchdog : none,
+              .board = board},
+        logger(LogLevel::info,
+               [&cluster, host](LogLevel level, std::string_view line) {
+                 cluster.world_.trace(cluster.name(host),
+                                      fmt::format("{} {}", to_text(level), line));
+               }),
+        supervisor(ports, cluster.identity(host), logger) {
     cluster.rng_.next();  // unused, but keeps the schedules of old seeds
+    if (cluster.options_.stand_in && !reaches_store(cluster.dcs_, cluster.node(host)))
+      start.emplace(
+          cluster.world_.executor(cluster.node(host)), ports, cluster.identity(host), logger);
+  }
+
+  Async<int> run() { return start ? start->run(&supervisor) : supervisor.run(); }
+  StandIn* stand_in() { return start ? start->stand_in() : nullptr; }
+
+  boost::asio::awaitable<PeerStatus> answer_probe() {
+    const auto deadline = ports.clock.now() + milliseconds(500);
+    if (stand_in() != nullptr)
+      co_await stand_in()->refresh(milliseconds(20), deadline);
+    else
+      co_await supervisor.refresh(milliseconds(20), deadline);
+    co_return peer_status(*board.get());
+  }
+
+  boost::asio::awaitable<FailsafeAnswer> answer_failsafe(SimCluster* cluster,
+                                                         std::size_t host,
+                                                         std::string body) {
+    const auto parsed = json::parse(body);
+    FailsafeAnswer given;
+    if (!parsed.has_value()) {
+      given.problem = "malformed body";
+      co_return given;
+    }
+
+    auto question = codec::parse_failsafe_question(*parsed);
+    Result<std::pair<int, std::string>> reply;
+    if (stand_in() != nullptr)
+      reply = ask_stand_in(*cluster, host, question);
+    else
+      reply = co_await supervisor.hear_failsafe(std::move(question));
+
+    given.accepted = reply.has_value() && reply->first == 200;
+    if (!given.accepted) given.problem = reply.has_value() ? reply->second : reply.error().text();
+    if (const auto status = board.get(); status->node) given.lsn = status->node->last_lsn();
+    co_return given;
+  }
+
+  std::pair<int, std::string> ask_stand_in(SimCluster& cluster,
+                                           std::size_t host,
+                                           const FailsafeQuestion& question) {
+    auto reply = stand_in()->hear_failsafe(question);
+    logger.info("the stand-in answers {}: {}", question.leader.str(), reply.second);
+    if (reply.first != 200) return reply;
+
+    // A supervisor starts only later, and must then wait for a ttl.
+    cluster.failsafe_.agent_started(NodeName(cluster.name(host)));
+    if (question.term != 0 && question.term <= cluster.server(host).directory().fenced_in)
+      cluster.world_.violation(fmt::format("fence: {} gives a promise to {} after its vote",
+                                           cluster.name(host),
+                                           question.leader.str()));
+    return reply;
   }
 
   SimStore store;
@@ -129,7 +161,10 @@ struct SimCluster::Agent {
   SimPeers peers;
   NoWatchdog none;
   StatusBoard board;
+  Ports ports;
+  Logger logger;
   Supervisor supervisor;
+  std::optional<SimStart> start;
 };
 
 SimCluster::SimCluster(Options options)
@@ -255,7 +290,6 @@ void SimCluster::start_agent(std::size_t host) {
   world_.trace(name(host), "agent starts");
   failsafe_.agent_started(NodeName(name(host)));
   auto& agent = *at.agent;
-  auto& clock = world_.clock(at.node);
   agent.supervisor.observe(
       [this, host](const ha::Machine& machine,
                    std::string_view event,
@@ -263,14 +297,14 @@ void SimCluster::start_agent(std::size_t host) {
   SimPhoneBook::Line line;
   line.node = at.node;
   line.host = host;
-  line.status = [&agent, &clock] { return answer_probe(agent.supervisor, agent.board, clock); };
-  line.failsafe = [&agent](std::string body) {
-    return answer_failsafe(agent.supervisor, agent.board, std::move(body));
+  line.status = [&agent] { return agent.answer_probe(); };
+  line.failsafe = [this, &agent, host](std::string body) {
+    return agent.answer_failsafe(this, host, std::move(body));
   };
   book_.enter(name(host), std::move(line));
   boost::asio::co_spawn(
       world_.executor(at.node),
-      agent.supervisor.run(),
+      agent.run(),
       [this, host, life](std::exception_ptr failure, Result<int> status) {
         rethrow(failure);
         const int code = status.has_value() ? *status : -1;
@@ -287,8 +321,7 @@ void SimCluster::start_agent(std::size_t host) {
 bool SimCluster::may_use_name(std::size_t host) {
   const auto& at = *hosts_.at(host);
   const auto home = at.server->view().home;
-  if (dcs_.down() != SimDcs::Down::no || dcs_.link(at.node).cut)
-    return !home.empty() && home == at.home;
+  if (!reaches_store(dcs_, at.node)) return !home.empty() && home == at.home;
   const auto view = parse_cluster(dcs_.snapshot(truth_.scope), TimePoint{});
   const auto use = ha::name_in_use(identity(host), view, home);
   const auto* agent = use.api_url.empty() ? nullptr : book_.find(machine_in(use.api_url));

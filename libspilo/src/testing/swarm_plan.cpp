@@ -152,6 +152,7 @@ constexpr std::pair<std::string_view, unsigned SwarmWeights::*> weight_names[] =
     {"promote", &SwarmWeights::promote_by_hand},
     {"handover", &SwarmWeights::switch_by_hand},
     {"badkey", &SwarmWeights::spoil_key},
+    {"standin", &SwarmWeights::start_without_store},
 };
 
 // Each of these kinds of faults is drawn with its own random numbers. So a new kind changes only
@@ -233,6 +234,7 @@ bool give_fault(SwarmPlan& plan, std::string_view name) {
   if (!set_weight(plan.weights, name, highest_weight)) return false;
   auto& cluster = plan.cluster;
   if (name == "ttl") cluster.ttl_factor_max = 4;
+  if (name == "standin") cluster.stand_in = true;
   if (may_have(cluster, name)) return true;
   cluster.wait_for_all_standbys = false;
   if (name == "stranger" || name == "sync") cluster.synchronous_mode = "on";

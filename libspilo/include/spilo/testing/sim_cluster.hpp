@@ -56,6 +56,9 @@ class SimCluster {
     // False: the checkers do not rely on leases. They accept two primaries, and clocks of any rate.
     bool checks_leases = true;
     bool records_decisions = true;  // false: the record of the run lacks them, which saves time
+    // True: an agent that starts without the store runs the stand-in of a real node until the store
+    // answers. False: its supervisor runs at once.
+    bool stand_in = false;
   };
 
   explicit SimCluster(Options options);

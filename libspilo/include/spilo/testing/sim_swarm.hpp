@@ -99,13 +99,14 @@ struct SwarmWeights {
   unsigned insist = 0;       // an operator repeats a request until the candidate leads
   // Standbys that start need a primary before they accept connections.
   unsigned open_transaction = 0;
-  unsigned lose_reads = 0;       // a host can renew its session, but can't read the store
-  unsigned lose_writes = 0;      // the store refuses the writes of a host, or of all hosts
-  unsigned restore_cold = 0;     // a backup replaces the data of the store while no agent runs
-  unsigned mount_late = 0;       // an agent starts before its volume is mounted
-  unsigned promote_by_hand = 0;  // a person promotes a replica while another node leads
-  unsigned switch_by_hand = 0;   // a person switches over by hand during a pause
-  unsigned spoil_key = 0;        // a person deletes or damages one of the cluster's keys
+  unsigned lose_reads = 0;           // a host can renew its session, but can't read the store
+  unsigned lose_writes = 0;          // the store refuses the writes of a host, or of all hosts
+  unsigned restore_cold = 0;         // a backup replaces the data of the store while no agent runs
+  unsigned mount_late = 0;           // an agent starts before its volume is mounted
+  unsigned promote_by_hand = 0;      // a person promotes a replica while another node leads
+  unsigned switch_by_hand = 0;       // a person switches over by hand during a pause
+  unsigned spoil_key = 0;            // a person deletes or damages one of the cluster's keys
+  unsigned start_without_store = 0;  // agents or machines restart while the store is away
 };
 
 // Sets the weight of the fault `name`, which is a name in SwarmPlan::text(). Returns false if there
