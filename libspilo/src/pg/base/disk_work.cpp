@@ -1,5 +1,6 @@
 #include "base/disk_work.hpp"
 
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -30,9 +31,13 @@ DiskWork start_disk_work(const asio::any_io_executor& executor, std::function<vo
 }
 
 Async<void> wait_for(DiskWork work) {
-  const auto waited = co_await work->async_wait(asio::posix::stream_descriptor::wait_read,
-                                                asio::as_tuple(asio::use_awaitable));
-  if (std::get<0>(waited)) co_return Error(errc::cancelled, "wait for the disk");
+  // The executor can report a descriptor as ready although it is not, so ask the pipe itself.
+  pollfd ended{work->native_handle(), POLLIN, 0};
+  do {
+    const auto waited = co_await work->async_wait(asio::posix::stream_descriptor::wait_read,
+                                                  asio::as_tuple(asio::use_awaitable));
+    if (std::get<0>(waited)) co_return Error(errc::cancelled, "wait for the disk");
+  } while (::poll(&ended, 1, 0) <= 0);
   co_return Result<void>{};
 }
 
