@@ -180,7 +180,6 @@ TEST_CASE("the recovery of a backup ends although archive_command hangs") {
   std::ofstream(dir + "/postgresql.auto.conf", std::ios::app) << "restore_command = 'false'\n";
   a.options.parameters.set("archive_mode", "on")
       .set("archive_command", "echo $$ >call; while test -d " + dir + "; do sleep 1; done; false");
-  a.options.pg_ctl_timeout = std::chrono::seconds(2);
   a.agent();
   ha::Task recovery;
   recovery.kind = ha::TaskKind::start;

@@ -1,5 +1,7 @@
 // Tests how a primary is stopped, and completes a checkpoint, while one of its replicas hangs.
 #include <csignal>
+#include <filesystem>
+#include <fstream>
 
 #include "node.hpp"
 #include "support/process.hpp"
@@ -130,6 +132,27 @@ TEST_CASE("a logical reader that confirms nothing does not delay the stop") {
   REQUIRE_OK(node.sql("CREATE TABLE t (i int)"));
   REQUIRE_OK(node.stop());
   CHECK(node.observe().control_state == "shut down");
+}
+
+TEST_CASE("a restart does not wait for an archive_command that hangs") {
+  Bench bench;
+  Node node(bench, "n1");
+  const auto hang = bench.directory / "hang";
+  std::ofstream(hang).close();
+  node.options.parameters.set("archive_mode", "on");
+  node.options.parameters.set("archive_command", "while test -e " + hang + "; do sleep 1; done");
+  node.options.pg_ctl_timeout = 24h;
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  REQUIRE_OK(node.sql("SELECT pg_switch_wal()"));
+
+  REQUIRE_OK(node.perform(ha::TaskKind::restart));
+  CHECK(slurp(node.options.log_file).find("was interrupted") == std::string::npos);
+
+  std::filesystem::remove(hang);
+  CHECK(node.observe_until([&](const NodeView&) {
+    return node.value("SELECT archived_count > 0 FROM pg_stat_archiver") == "t";
+  }));
 }
 
 TEST_CASE("a checkpoint does not wait for a replica that hangs and needs too much WAL") {

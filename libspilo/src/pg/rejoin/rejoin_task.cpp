@@ -151,7 +151,7 @@ Async<void> PgController::Impl::rejoin_unchanged(ha::Task task) {
 }
 
 Async<void> PgController::Impl::stop_for_rejoin(Duration timeout) {
-  auto stopped = co_await stop_server(ha::StopMode::fast, false, timeout);
+  auto stopped = co_await stop_server(ha::StopMode::fast, false, timeout, true);
   if (stopped.has_error() && stopped.error().is(errc::timed_out))
     stopped = co_await stop_server(ha::StopMode::immediate, false, timeout);
   co_return stopped;

@@ -34,7 +34,7 @@ Async<void> PgController::Impl::recover_standby() {
   const auto started = co_await start_server(false, nobody, limit, more, true);
   const bool called_off = co_await is_cancelled();
   if (started.has_value() && !called_off)
-    co_return co_await stop_server(ha::StopMode::fast, false, 10min);
+    co_return co_await stop_server(ha::StopMode::fast, false, 10min, true);
   const auto killed = postmaster.kill_now();
   if (killed.has_error()) co_return killed.error();
   if (started.has_error()) co_return started.error();

@@ -313,12 +313,21 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   bool ended = false;
   if (!fast)
     ended = co_await wait_for_end(clock, file->pid, std::min(deadline, clock.now() + 300ms));
+
+  auto shut_down_at = TimePoint::max();  // when the shutdown checkpoint was first seen
   while (fast) {
-    const auto next = std::min<TimePoint>(deadline, clock.now() + options.pg_ctl_timeout);
+    const auto next = starts_again ? std::min<TimePoint>(deadline, clock.now() + 500ms) : deadline;
     ended = co_await silent_readers.wait_for_end(file->pid, next);
     if (ended) break;
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+
     if (starts_again && only_read_from()) {
+      // After SIGTERM the archiver completes its present file, and begins no other one. So a backlog
+      // does not delay the start, and a working archive_command leaves no partial file.
+      postmaster.signal(archiver_of(file->pid).pid, SIGTERM);
+      shut_down_at = std::min(shut_down_at, clock.now());
+      if (clock.now() < std::min<TimePoint>(deadline, shut_down_at + 3s)) continue;
+
       log.warning(
           "killing PostgreSQL: its shutdown only waits for archive_command or for a replica. "
           "Archiving and replication continue after the next start");
