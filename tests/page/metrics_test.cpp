@@ -50,6 +50,12 @@ TEST_CASE_FIXTURE(Replica, "metrics: each problem sets its own metric") {
   CHECK(problems() == "11111");
 }
 
+TEST_CASE_FIXTURE(Replica, "metrics: a failing archive is shown without backup_status") {
+  CHECK(metric("archive_problem") == "0");
+  status.node->archive_problem = "WAL archiving fails";
+  CHECK(metric("archive_problem") == "1");
+}
+
 TEST_CASE_FIXTURE(Replica, "metrics: lag and free space are left out while they are unknown") {
   CHECK(metric("replay_lag_bytes") == "1000");
   CHECK(metric("wal_disk_free_bytes") == "absent");

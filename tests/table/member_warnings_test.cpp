@@ -43,3 +43,9 @@ TEST_CASE("warnings: a server whose commits would wait for no standby") {
   c.node().synchronous_commit = "on";
   CHECK_FALSE(warns_of(c, "synchronous_commit"));
 }
+
+TEST_CASE("warnings: a server that can't archive its WAL") {
+  auto c = healthy();
+  c.node().archive_problem = "WAL archiving fails";
+  CHECK(warns_of(c, "WAL archiving fails"));
+}

@@ -56,6 +56,7 @@
 #include "spilo/pg/rejoin.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
+#include "wal/archive_health.hpp"
 #include "wal/own_log.hpp"
 #include "wal/recent_padding.hpp"
 #include "wal/restore_calls.hpp"
@@ -461,6 +462,7 @@ struct PgController::Impl {
   NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
   Subscriptions subscriptions{session, clock, background, log};
   RecentPadding recent_padding{places, clock, background};
+  ArchiveHealth archive_health{session, clock, background, log};
   ReplayWatch replay;
   PendingRestart pending;
 

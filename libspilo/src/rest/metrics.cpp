@@ -238,6 +238,9 @@ void add_risks(Page& page, const PublicStatus& status, Instant at) {
                fmt::to_string(bytes_behind(leader_lsn(status), node.replayed)));
   page.gauge(
       "spilo_disk_low", "1 if the disk of the data or of the WAL is almost full.", node.disk_low);
+  page.gauge("spilo_archive_problem",
+             "1 if the archiving of WAL fails, or has made no progress for a minute.",
+             !node.archive_problem.empty());
   if (node.wal_room != std::numeric_limits<std::uint64_t>::max())
     page.gauge("spilo_wal_disk_free_bytes",
                "Free space on the disk of the WAL.",

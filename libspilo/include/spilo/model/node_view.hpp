@@ -178,6 +178,7 @@ struct NodeView {
   // The unused rest of each recent WAL segment that ends with a switch, as begin and end. Only for
   // a primary, and for the servers of a standby cluster.
   std::map<Lsn, Lsn> padding{};
+  std::string archive_problem;  // why WAL does not reach the archive; empty: it does, or need not
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

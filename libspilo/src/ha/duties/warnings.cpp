@@ -39,6 +39,7 @@ std::string member_warnings(const Situation& s) {
   warnings.push_back(store::old_config_problem(s));
   warnings.push_back(s.id.certificate_problem);
   if (s.node != nullptr && s.server_answers()) {
+    warnings.push_back(s.node->archive_problem);
     warnings.push_back(missing_copies(s));
     warnings.push_back(unprotected_commits(s));
   }

@@ -61,6 +61,7 @@ SELECT r.rec,
   w.written_lsn, w.latest_end_lsn, w.received_tli,
   current_setting('primary_conninfo'), current_setting('primary_slot_name'),
   current_setting('restore_command'),
+  CASE current_setting('archive_mode') WHEN 'always' THEN true WHEN 'on' THEN NOT r.rec END,
   current_setting('synchronous_standby_names'),
   (SELECT json_agg(json_build_object('a', application_name, 'u', usename, 'c', client_addr,
       's', state, 'y', sync_state, 'p', sync_priority, 'w', write_lsn, 'f', flush_lsn,
@@ -118,6 +119,7 @@ enum Column : std::size_t {
   conninfo,
   slot,
   restore_command,
+  archives,
   sync_names,
   senders,
   slots,
@@ -325,6 +327,8 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   // A primary that has just opened needs the kept connection to set its synchronous standbys.
   if (dynamic.synchronous_mode && !replica && !view.just_opened)
     add_problem(view, subscriptions.warning());
+  if (rows.is_true(0, Column::archives) && !view.just_opened)
+    view.archive_problem = archive_health.problem(view.postmaster_pid);
 }
 
 void PgController::Impl::take_sync_names(const Rows& rows, NodeView& view, bool with_settings) {
