@@ -79,7 +79,9 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"standby_cluster",
      "",
      "the cluster follows another one: `host`, `port`, `primary_slot_name`, `restore_command`, "
-     "`archive_cleanup_command`, `recovery_min_apply_delay`, `create_replica_methods`"},
+     "`archive_cleanup_command`, `recovery_min_apply_delay`, `create_replica_methods`, "
+     "`application_name` (the leader's name on the external server; default SCOPE/NAME, and NAME "
+     "gives the node's name, as in Patroni)"},
     {"pause", "`false`", "no automatic failover and no fencing; set by `spiloctl pause`"},
     {"postgresql",
      "",

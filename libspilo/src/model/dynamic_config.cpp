@@ -56,6 +56,7 @@ std::optional<StandbyCluster> standby_cluster_of(const json::Value& document) {
   out.archive_cleanup_command = text("archive_cleanup_command");
   out.recovery_min_apply_delay = text("recovery_min_apply_delay");
   out.discard = text("discard");
+  out.application_name = text("application_name");
   return out;
 }
 

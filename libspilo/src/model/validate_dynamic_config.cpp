@@ -26,9 +26,10 @@ constexpr auto known_keys = [] {
   for (std::size_t i = 0; i < out.size(); ++i) out[i] = cluster_settings[i].name;
   return out;
 }();
-constexpr std::array<std::string_view, 8> standby_keys = {"host",
+constexpr std::array<std::string_view, 9> standby_keys = {"host",
                                                           "port",
                                                           "primary_slot_name",
+                                                          "application_name",
                                                           "create_replica_methods",
                                                           "restore_command",
                                                           "archive_cleanup_command",
@@ -192,6 +193,16 @@ void check_standby_cluster(Checker& check) {
   if (!slot.empty() && !codec::is_slot_name(slot))
     check.say("standby_cluster.primary_slot_name",
               "is no slot name: only lower-case letters, digits and underscores, at most 63");
+
+  // PostgreSQL would shorten or rewrite any other name.
+  const auto* name = section->find("application_name");
+  const auto printable = [](char letter) { return letter >= ' ' && letter <= '~'; };
+  if (name != nullptr &&
+      (name->is_object() || name->is_array() || name->scalar_text().size() > 63 ||
+       !std::ranges::all_of(name->scalar_text(), printable)))
+    check.say(
+        "standby_cluster.application_name",
+        "must be a text of at most 63 printable ASCII characters, such as NAME or SCOPE/NAME");
 }
 
 void check_parameters(Checker& check, const json::Value& parameters) {

@@ -132,10 +132,15 @@ Async<void> PgController::Impl::reload(bool asked) {
       wanted->slot == codec::slot_name(options.name))
     wanted->slot.clear();
   // The new configuration may name another slot on the external server.
-  if (wanted && role_of(false, wanted) == "standby_leader")
-    wanted->slot = configuration.settings().use_slots && !without_remote_slot
-                       ? dynamic.standby_cluster->primary_slot_name
-                       : "";
+  if (wanted && role_of(false, wanted) == "standby_leader") {
+    const auto& site = *dynamic.standby_cluster;
+    wanted->slot =
+        configuration.settings().use_slots && !without_remote_slot ? site.primary_slot_name : "";
+    // Without the setting, a running stream keeps its name: commits there may wait for that name.
+    if (!site.application_name.empty() && !wanted->conninfo.empty())
+      wanted->conninfo =
+          with_application_name(wanted->conninfo, external_name(site.application_name, options));
+  }
   auto valid = co_await configuration.validate(wanted);
   if (valid.has_error()) co_return valid.error();
   reload_changed = asked || own_files() != before;

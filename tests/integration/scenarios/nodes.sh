@@ -188,12 +188,17 @@ scenario_standby_cluster() {
   check "no node there says it is a primary" test "$(value_of "$first" role)" = standby_leader
   sql main1 "create table precious as select generate_series(1, 1000) as n"
   check "rows of the main site reach the whole spare site" soon rows_on "$second" 1000
+  streams_as() { [ "$(sql main1 "select application_name from pg_stat_replication")" = "$1" ]; }
+  check "the standby leader streams as SCOPE/NAME" soon streams_as "spare/$first"
+  ctl_of "$first" edit-config -q --force -s standby_cluster.application_name=NAME
+  check "or with the configured name" soon streams_as "$first"
 
   node_kill "$first" KILL
   server_kill "$first"
   need "another standby leader" soon site_leader standby-leader "$second"
   sql main1 "insert into precious select generate_series(1, 500)"
   check "which has what comes now" soon rows_on "$second" 1500
+  check "and streams with its own name" soon streams_as "$second"
   node_start "$first"
   need "the old one follows it" soon streams "$first"
 

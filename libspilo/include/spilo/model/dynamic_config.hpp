@@ -47,6 +47,9 @@ struct StandbyCluster {
   // the external server. "2@0/5000148" means all commits after that position of timeline 2. Empty:
   // none. The leader removes this setting once it streams from the external server.
   std::string discard;
+  // The standby leader's name on the external server. Between slashes, the words SCOPE and NAME stand
+  // for the cluster and the node. Empty: SCOPE/NAME.
+  std::string application_name = {};
   // "host:port" of the external server, as in NodeView::upstream. Empty without a host.
   std::string endpoint() const;
   std::string conninfo() const;  // for libpq; empty without a host

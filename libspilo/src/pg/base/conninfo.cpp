@@ -113,6 +113,27 @@ std::string application_name_in(const std::string& conninfo) {
   return name != nullptr ? *name : std::string();
 }
 
+std::string external_name(std::string_view pattern, const PgOptions& options) {
+  // A member of the other cluster might have the same name as this node. So the default has the scope.
+  if (pattern.empty()) pattern = "SCOPE/NAME";
+
+  for (std::string out;; out += '/') {
+    const std::string part(pattern.substr(0, pattern.find('/')));
+    out += part == "SCOPE" ? options.scope.str() : part == "NAME" ? options.name.str() : part;
+    if (part.size() == pattern.size()) return out;
+    pattern.remove_prefix(part.size() + 1);
+  }
+}
+
+std::string with_application_name(const std::string& conninfo, const std::string& name) {
+  if (application_name_in(conninfo) == name) return conninfo;
+
+  auto pairs = conninfo_pairs(conninfo);
+  std::erase_if(pairs, [](const Assignment& pair) { return pair.first == "application_name"; });
+  pairs.emplace_back("application_name", name);
+  return conninfo_text(pairs);
+}
+
 void add_account(ConnectParams& params, const Credentials& account) {
   const auto add = [&](const char* key, const std::string& value) {
     if (!value.empty()) params.set(key, value);

@@ -27,6 +27,10 @@ std::string host_and_port(const std::string& conninfo);
 // Whether the connection string names several hosts, and also accepts a standby among them.
 bool accepts_standby(const std::string& conninfo);
 std::string application_name_in(const std::string& conninfo);  // empty without one
+// Returns the name of this node on an external server. `pattern`: StandbyCluster::application_name.
+std::string external_name(std::string_view pattern, const PgOptions& options);
+// Returns the connection string with this application_name.
+std::string with_application_name(const std::string& conninfo, const std::string& name);
 void add_account(ConnectParams& params, const Credentials& account);
 
 // A machine that is gone never answers, and by default a program waits for hours. With these

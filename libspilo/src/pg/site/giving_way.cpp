@@ -113,7 +113,7 @@ Async<GiveWay> GivingWay::decide(ha::Upstream upstream, GiveWayFacts facts) {
 }
 
 // A member of this cluster streams through a slot that has the member's name. The leader of another
-// site streams through a slot from its configuration, and its application_name contains a slash.
+// site streams through a slot from its configuration, and its default application_name contains a slash.
 Async<bool> GivingWay::is_member(ha::Upstream upstream) {
   const auto scope = co_await others_.setting_of(upstream, "cluster_name");
   const auto slot = co_await others_.setting_of(upstream, "primary_slot_name");

@@ -21,9 +21,9 @@ Async<Following> PgController::Impl::following(ha::Upstream upstream, bool answe
         fmt::format(
             "the address of {} can't be understood: {}", upstream.name.str(), upstream.conn_url));
   auto params = others.params_for(upstream, options.replication);
-  // A member of the other cluster might have the same name as this node. So add the scope.
-  const auto& name = options.name.str();
-  params.set("application_name", upstream.remote ? options.scope.str() + "/" + name : name);
+  const auto pattern = dynamic.standby_cluster.value_or(StandbyCluster()).application_name;
+  params.set("application_name",
+             upstream.remote ? external_name(pattern, options) : options.name.str());
   // If several hosts are configured for the external server, follow the one that is a primary. If
   // none is, follow a standby: that site may have been demoted, and have commits that only its
   // members have.
