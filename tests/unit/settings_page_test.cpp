@@ -219,6 +219,20 @@ TEST_CASE("settings: the sample configuration loads, also with all defaults that
   CHECK(same.config->identity.timing == usual.config->identity.timing);
 }
 
+TEST_CASE("settings: each sample has its own passwords, and those of old samples get a warning") {
+  const auto one = test::loaded(config::sample_config("node1", "/usr/bin"));
+  const auto other = test::loaded(config::sample_config("node1", "/usr/bin"));
+  CHECK(one.restapi.password != other.restapi.password);
+  CHECK(one.postgresql.superuser.password != other.postgresql.superuser.password);
+  CHECK(one.postgresql.replication.password != other.postgresql.replication.password);
+
+  const auto old = test::load_text(
+      test::replaced("username: postgres", "username: postgres, password: change-me-too"));
+  CHECK(old.config.has_value());
+  REQUIRE(old.problems.size() == 1);
+  CHECK(old.problems.front().path == "postgresql.authentication.superuser.password");
+}
+
 TEST_CASE("settings: each variable that Patroni reads sets its key") {
   const std::string account =
       "USERNAME PASSWORD PASSWORD_FILE SSLMODE SSLCERT SSLKEY SSLPASSWORD SSLPASSWORD_FILE "

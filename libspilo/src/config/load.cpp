@@ -21,6 +21,20 @@ void check_ports(const Config& config, Reporter& report) {
                              config.postgresql.port));
 }
 
+// The examples in the manual have such passwords, and so had the sample file up to version 0.2.
+void check_passwords(const Config& config, Reporter& report) {
+  for (const char* path : {"restapi.authentication.password",
+                           "postgresql.authentication.superuser.password",
+                           "postgresql.authentication.replication.password",
+                           "postgresql.authentication.rewind.password"}) {
+    const auto* password = config.document.find_path(path);
+    if (password != nullptr && password->scalar_text().starts_with("change-me"))
+      report.warning(path,
+                     "is the publicly known password of an example; replace it on all nodes. If "
+                     "PostgreSQL has the role already, change its password there first");
+  }
+}
+
 // Without ctl.certfile, this node uses its REST interface's certificate for requests to other
 // nodes. They accept the certificate only if it is valid for clients, too.
 void check_node_certificate(const Config& config, Reporter& report) {
@@ -93,6 +107,7 @@ Loaded load(const std::vector<std::string>& paths,
     config.log = read_log(config.document, report);
     config.ctl = read_ctl(config.document);
     check_ports(config, report);
+    check_passwords(config, report);
     check_node_certificate(config, report);
   }
   Loaded out;

@@ -4,12 +4,24 @@
 
 #include <algorithm>
 #include <map>
+#include <random>
 
 #include "../model/cluster_settings.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {
 namespace {
+
+// Returns an account with a password of 128 random bits.
+std::string sample_account(std::string_view user) {
+  std::random_device source("/dev/urandom");
+  return fmt::format("{{username: {}, password: '{:08x}{:08x}{:08x}{:08x}'}}",
+                     user,
+                     source(),
+                     source(),
+                     source(),
+                     source());
+}
 
 class Sample {
  public:
@@ -19,24 +31,28 @@ class Sample {
             {"name", host},
             {"restapi.listen", "0.0.0.0:8008"},
             {"restapi.connect_address", host + ":8008"},
-            {"restapi.authentication", "{username: spilo, password: change-me}"},
+            {"restapi.authentication", sample_account("spilo")},
             {"postgresql.listen", "0.0.0.0:5432"},
             {"postgresql.connect_address", host + ":5432"},
             {"postgresql.data_dir", "/var/lib/postgresql/demo"},
             {"postgresql.bin_dir", bin_dir},
             {"postgresql.authentication",
-             "\n    superuser: {username: postgres, password: change-me-too}"
-             "\n    replication: {username: replicator, password: change-me-as-well}"},
+             "\n    superuser: " + sample_account("postgres") +
+                 "\n    replication: " + sample_account("replicator")},
             {"postgresql.pg_hba",
              "\n  - local all all scram-sha-256"
-             "\n  - host all all all scram-sha-256"
-             "\n  - host replication replicator all scram-sha-256"},
+             "\n  # samenet: this machine's subnets. Add lines for nodes and clients in other ones."
+             "\n  - host all all samenet scram-sha-256"
+             "\n  - host replication replicator samenet scram-sha-256"},
             {"bootstrap.dcs.postgresql", "{parameters: {max_connections: 100}}"},
             {"bootstrap.initdb", "[{encoding: UTF8}, data-checksums]"},
         } {}
 
   std::string text() {
     comment("", "A line such as \"#guard: true\" shows a default. Remove the # to set the key.");
+    comment("",
+            "The passwords are random. All nodes need the same ones, so copy this file to the "
+            "other nodes.");
     out_ += "\n";
     section("");
     stores();
