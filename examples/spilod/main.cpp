@@ -13,9 +13,13 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/signal_set.hpp>
 #include <boost/asio/steady_timer.hpp>
+#include <cerrno>
 #include <chrono>
+#include <csignal>
 #include <cstdio>
+#include <cstring>
 #include <exception>
+#include <limits>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -46,6 +50,7 @@ struct Arguments {
   bool ignore_listen_port = false;
   bool print = false;
   bool sample = false;
+  pid_t reload = 0;
 };
 
 // Reads the environment, and removes our own variables from it. So the programs that we start do
@@ -117,6 +122,24 @@ int validate(const Arguments& arguments, const config::Environment& environment)
     good = good && loaded.config && !has_errors(problems);
   }
   return good ? 0 : 1;
+}
+
+// Sends SIGHUP to a running spilod, unless it would refuse its files. This leaves out the checks of the
+// machine that validate() makes, because a reload does not depend on them.
+int request_reload(const Arguments& arguments, const config::Environment& environment) {
+  bool good = true;
+  for (const auto& paths : clusters_of(arguments)) {
+    const auto loaded = config::load(paths, environment);
+    print_problems(loaded.problems);
+    good = good && loaded.config;
+  }
+  if (good && ::kill(arguments.reload, SIGHUP) == 0) return 0;
+
+  std::fprintf(stderr,
+               "spilod: process %d was not reloaded: %s\n",
+               arguments.reload,
+               good ? std::strerror(errno) : "correct the errors above first");
+  return 1;
 }
 
 // All nodes that run in this process.
@@ -286,6 +309,14 @@ int main(int argc, char** argv) {
                arguments.sample,
                "Write a configuration to begin with, to that file or to standard output")
       ->excludes(check);
+  app.add_option(
+         "--reload",
+         arguments.reload,
+         "Send SIGHUP to this running spilod; if the files have errors, exit with 1 instead")
+      ->option_text("PID")
+      ->check(CLI::Range(1, std::numeric_limits<pid_t>::max()))
+      ->excludes(check)
+      ->excludes("--generate-sample-config");
   app.footer(
       "Run it as the user that owns the data directory, never as root. Patroni's YAML works "
       "too.\n\n"
@@ -312,6 +343,7 @@ int main(int argc, char** argv) {
   }
   if (arguments.sample)
     return spilod::write_sample_config(arguments.files.empty() ? "" : arguments.files.front());
+  if (arguments.reload != 0) return request_reload(arguments, capture_environment());
   if (!arguments.validate) spilod::become_init_if_first();
   ::signal(SIGPIPE, SIG_IGN);
   auto environment = capture_environment();
