@@ -89,6 +89,14 @@ TEST_CASE("kubernetes: changes of other programs become new versions, also a cha
   CHECK(w.value(store, "failover") == R"({"leader":"n1","member":"n2"})");
 }
 
+TEST_CASE("kubernetes: a node sees a Citus group as in the other stores") {
+  KubeWorld w;
+  w.options.pod = "n1";
+  w.create("-2-config", "{}");
+  w.server.ask("PATCH", w.path("-2-config"), R"({"metadata":{"labels":{"citus-group":"2"}}})");
+  CHECK(w.read(w.client()).under("2/").size() == 1);
+}
+
 TEST_CASE("kubernetes: a deleted copy is written again, and takes no key with it") {
   KubeWorld w;
   auto& store = w.client();

@@ -528,3 +528,14 @@ TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools"
   options.search_path = directory.path();
   CHECK(says("cat, cmp, grep, head, tail, tr: not found in PATH"));
 }
+
+TEST_CASE("config: a node of a Citus group is refused") {
+  const auto in_file = load_text(std::string(least) + "citus: {group: 0, database: citus}\n");
+  const auto in_variable = load_text(least, {{"PATRONI_CITUS_GROUP", "1"}});
+  for (const auto& refused : {in_file, in_variable}) {
+    CHECK_FALSE(refused.config.has_value());
+    REQUIRE(refused.problems.size() == 1);
+    CHECK(refused.problems.front().message.starts_with("Citus is not supported"));
+  }
+  CHECK(load_text(std::string(least) + "citus: {database: citus}\n").config.has_value());
+}

@@ -32,6 +32,8 @@ struct Objects {
   std::array<Object, place_count> at;
   State state;                 // that of at[lock_place]
   std::uint64_t position = 0;  // the newest resourceVersion that is included
+  std::string
+      citus_group;  // one of the Citus groups that Patroni keeps under this scope; empty: none
 
   Result<void> set(Place place, Object object);
   // The state with the number of the next write. This number is at least the resourceVersion, so it

@@ -101,6 +101,9 @@ Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
       if (object == found.end()) continue;
       if (const auto set = objects->set(place, *object); !set) co_return set.error();
     }
+    for (const auto& object : found)
+      if (const auto& group = value_of(object.labels, "citus-group"); !group.empty())
+        objects->citus_group = group;
     // The versions go back if Kubernetes' etcd is restored.
     accept(objects, asked, known == known_before);
     co_return Known(std::move(objects));

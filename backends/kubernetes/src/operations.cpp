@@ -65,6 +65,9 @@ Async<dcs::Snapshot> KubernetesStore::Impl::read(TimePoint deadline) {
   std::vector<dcs::Entry> entries;
   for (auto& [name, key] : state.keys)
     entries.emplace_back(name, std::move(key.value), key.version, SessionId(key.owner));
+  // A node recognises Citus by the keys that a group has in the other stores.
+  if (const auto& group = (*objects)->citus_group; !group.empty() && !options.pod.empty())
+    entries.emplace_back(group + "/" + keys::config, "", dcs::Version{1, 1});
   const auto added = co_await add_patronis_members(entries, deadline);
   if (!added) co_return added.error();
   // A commit may have failed to write the copies. If a node of libspilo leads, it alone does that.

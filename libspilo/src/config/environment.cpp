@@ -177,7 +177,8 @@ void report_unknown(const Environment& environment,
                                                                    : "";
     if (prefix.empty()) continue;
     const auto rest = std::string_view(name).substr(prefix.size());
-    if (rest == "VERSION") continue;  // container images set it for their own use
+    if (rest == "VERSION") continue;      // container images set it for their own use
+    if (rest == "CITUS_GROUP") continue;  // see check_citus()
     if (std::ranges::any_of(not_supported, [&](auto begin) { return rest.starts_with(begin); })) {
       report.warning(name, "is not supported and has no effect");
       continue;

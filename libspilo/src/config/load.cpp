@@ -21,6 +21,22 @@ void check_ports(const Config& config, Reporter& report) {
                              config.postgresql.port));
 }
 
+// Patroni, too, ignores a section `citus` without a group.
+void check_citus(const json::Value& document, const Environment& environment, Reporter& report) {
+  constexpr auto refusal =
+      "Citus is not supported: all its groups share one scope, so their nodes would form one "
+      "cluster here. Keep Patroni for Citus, or remove this setting and give each group its own "
+      "scope";
+  const Section citus(document, "citus");
+  if (citus.find("group") != nullptr)
+    report.error("citus.group", refusal);
+  else if (citus.present())
+    report.warning("citus", "is not supported and has no effect");
+
+  for (const char* name : {"PATRONI_CITUS_GROUP", "SPILO_CITUS_GROUP"})
+    if (environment.contains(name) && !environment.at(name).empty()) report.error(name, refusal);
+}
+
 // The examples in the manual have such passwords, and so had the sample file up to version 0.2.
 void check_passwords(const Config& config, Reporter& report) {
   for (const char* path : {"restapi.authentication.password",
@@ -96,6 +112,7 @@ Loaded load(const std::vector<std::string>& paths,
   if (!empty) {
     check_schema(config.document, report, own_stores);
     check_texts(config.document, report);
+    check_citus(config.document, environment, report);
     config.store = read_store(config.document, true, report, own_stores);
     config.restapi = read_rest(config.document, report);
     config.postgresql = read_postgresql(config.document, report);

@@ -266,7 +266,7 @@ constexpr Key other_keys[] = {{"restapi", Kind::object, "", "", Use::unlisted, r
                               {"log", Kind::object, "", "", Use::unlisted, log},
                               {"exhibitor", Kind::object, "", "", Use::unlisted},
                               {"raft", Kind::object, "", "", Use::unlisted},
-                              {"citus", Kind::object, "", "", Use::not_yet},
+                              {"citus", Kind::object, "", "", Use::ignored},  // see check_citus()
                               {"thread_pool_size", Kind::integer, "", "", Use::ignored},
                               {"thread_stack_size", Kind::any, "", "", Use::ignored},
                               {"ttl", Kind::any, "", "", Use::cluster_wide},

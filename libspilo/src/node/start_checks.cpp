@@ -18,6 +18,20 @@ namespace spilo {
 using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
+namespace {
+
+// Patroni keeps the keys of a Citus group below SCOPE/NUMBER/. Returns one such number, or an empty text.
+std::string citus_group_in(const dcs::Snapshot& snapshot) {
+  for (const auto& entry : snapshot.all()) {
+    const auto end = entry.key.find_first_not_of("0123456789");
+    if (end > 0 && end != std::string::npos && entry.key[end] == '/')
+      return entry.key.substr(0, end);
+  }
+  return {};
+}
+
+}  // namespace
+
 // Makes sure that no other agent works in our data directory. An agent that was just killed may
 // need a moment to end, so this tries for 5 s. False if the node can't start; the log gives the
 // reason.
@@ -75,7 +89,7 @@ std::optional<DynamicConfig> Node::Impl::saved_config() const {
 }
 
 // Waits for the store, and returns the first view of the cluster. Returns nothing if the node is
-// to stop, or if the store refuses access.
+// to stop, if the store refuses access, or if the scope belongs to Citus.
 awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
   // Ask often: after the store has come back, the lock that this node held before expires within
   // one ttl. The first request has a short deadline, because a store that accepts connections but
@@ -98,8 +112,21 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     auto deadline = clock.now() + patience;
     // A store that does not answer must not delay end_leaderless_primary().
     if (!overdue) deadline = std::min(deadline, leases_over + pause);
-    auto view = co_await cluster_store->load(dcs::Freshness::linearizable, deadline);
-    if (view.has_value()) co_return std::move(*view);
+    const auto asked = clock.now();
+    const auto snapshot = co_await store->read(dcs::Freshness::linearizable, deadline);
+    if (snapshot.has_value()) {
+      const auto group = citus_group_in(*snapshot);
+      if (group.empty()) co_return parse_cluster(*snapshot, asked);
+      logger.log(LogLevel::critical,
+                 "the scope {} in {} holds the Citus group {}, and Citus is not supported. Keep "
+                 "Patroni for that cluster, or give this node another scope",
+                 config.identity.scope.str(),
+                 store_name,
+                 group);
+      refused = true;
+      break;
+    }
+
     // A pause that this agent has only read may end unnoticed now.
     if (stand_in) stand_in->note_pause(last_config && last_config->pause);
     patience = clock.now() < deadline ? Duration(2s) : std::min<Duration>(patience * 2, 10s);
@@ -110,7 +137,8 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     const bool may_write = !node || (node->alive() && node->role == NodeView::Role::primary);
     refused = lacks_rest && (!may_write || checked);
     if (refused) break;
-    const auto problem = view.error().text();
+    const auto error = snapshot.error().in("reading the cluster");
+    const auto problem = error.text();
     if (problem != told) logger.warning("waiting on {}: {}", store_name, problem);
     if (told.empty() && last_config && last_config->pause)
       logger.warning(
@@ -119,7 +147,6 @@ awaitable<std::optional<ClusterView>> Node::Impl::wait_for_store() {
     told = problem;
     // Give up only 1 s after leases_over, for two reasons. A permission that was just granted may
     // not have reached all members of the store yet. And end_leaderless_primary() must run first.
-    const auto& error = view.error();
     refused = (error.is(errc::denied) || error.is(errc::unsupported)) && checked &&
               clock.now() >= leases_over + 1s;
     if (refused) {
