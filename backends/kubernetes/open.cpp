@@ -57,6 +57,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   options.pod = request.client;
   options.seed = request.seed;
   options.logger = request.log;
+  options.passive_reads = request.must_exist;
   read_labels(section, options);
   read_endpoints(section, options);
   if (options.use_endpoints && !options.pod.empty() && options.pod_ip.empty())

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <filesystem>
 #include <fstream>
 #include <string>
 #include <string_view>
@@ -52,6 +53,12 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     return Error(errc::not_found,
                  fmt::format("sqlite: there is no file {}. The first node of the cluster creates "
                              "it when it starts; is the path right?",
+                             section.path));
+  std::error_code unknown_size;
+  if (request.must_exist && std::filesystem::file_size(section.path, unknown_size) == 0)
+    return Error(errc::not_found,
+                 fmt::format("sqlite: the file {} is empty. The first node of the cluster fills it "
+                             "when it starts; is the path right?",
                              section.path));
   if (clock_is_shifted())
     request.log.warning(

@@ -169,6 +169,10 @@ TEST_CASE("an unreachable store exits with 1, and the error has its address") {
   CHECK(typo.code == 1);
   CHECK(has(typo.err, "there is no file /nowhere/store.db"));
   CHECK_FALSE(std::filesystem::exists("/nowhere/store.db"));
+  const auto blank = world.directory / "blank.db";
+  std::ofstream(blank).close();
+  CHECK(has(world.bare({"-d", "sqlite://" + blank, "list", "demo"}).err, "is empty"));
+  CHECK(std::filesystem::file_size(blank) == 0);
   const auto dead =
       world.bare({"-d", "etcd3://127.0.0.1:" + std::to_string(free_port()), "list", "demo"});
   CHECK(dead.code == 1);

@@ -97,6 +97,45 @@ TEST_CASE("kubernetes: a node sees a Citus group as in the other stores") {
   CHECK(w.read(w.client()).under("2/").size() == 1);
 }
 
+TEST_CASE("kubernetes: passive reads create nothing, and their versions protect a write") {
+  KubeWorld w;
+  w.options.passive_reads = true;
+  w.create("-config", R"({"config":"first"})");
+  auto& store = w.client();
+  const auto first = w.read(store);
+  w.annotate("-config", R"({"config":"second"})");
+  CHECK(w.wait(store.changed_since(first.index(), w.soon())).has_value());
+  const auto second = w.read(store);
+  CHECK(second.find("config")->value == "second");
+  CHECK_THROWS(w.annotations("-leader"));
+
+  const auto edit = [&](const dcs::Snapshot& base) {
+    dcs::Transaction change;
+    change.require("config", dcs::Condition::at(base.find("config")->version));
+    change.put("config", "third");
+    return w.wait(store.commit(std::move(change), w.soon()));
+  };
+  CHECK(edit(first).error().is(errc::conflict));
+  CHECK(edit(second).has_value());
+  CHECK(w.annotations("-config").get_string("config") == "third");
+}
+
+TEST_CASE("kubernetes: passive reads hide an expired lock, but leave it in the store") {
+  KubeWorld w;
+  w.create("-leader", R"({"leader":"p1","ttl":"2"})");
+  w.read(w.client());
+  const auto stored = w.annotations("-leader");
+
+  w.options.passive_reads = true;
+  auto& store = w.client();
+  const auto before = w.read(store);
+  CHECK(before.find("leader") != nullptr);
+  CHECK(w.wait(store.changed_since(before.index(), w.soon())).has_value());
+  CHECK(run_until(
+      w.io, [&] { return w.value(store, "leader") == "(none)"; }, 60s));
+  CHECK(json::dump(w.annotations("-leader")) == json::dump(stored));
+}
+
 TEST_CASE("kubernetes: a deleted copy is written again, and takes no key with it") {
   KubeWorld w;
   auto& store = w.client();

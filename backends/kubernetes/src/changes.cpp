@@ -63,17 +63,20 @@ Result<void> KubernetesStore::Impl::take_event(const std::string& line) {
 Async<void> KubernetesStore::Impl::follow(TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   const auto request_deadline = std::min(deadline, clock.now() + watch_request_limit);
-  if (clock.now() >= expiry.next()) {
+  // A passive client leaves expired sessions in the store, so it waits only for the other ones.
+  const auto now = clock.now();
+  const auto expires = expiry.next(options.passive_reads ? now : TimePoint::min());
+  if (now >= expires) {
     const auto settled = co_await settle(request_deadline);
     if (!settled) co_return settled.error();
     co_return Result<void>();
   }
   if (!watch.stream) {
-    const auto soon = std::min(request_deadline, std::max(expiry.next(), clock.now() + 2s));
+    const auto soon = std::min(request_deadline, std::max(expires, clock.now() + 2s));
     co_return co_await open_watch(soon);
   }
   const auto silent_at = watch.heard_at + silence_limit(known->state);
-  const auto wake = std::min({deadline, silent_at, expiry.next(), pods_outdated_at()});
+  const auto wake = std::min({deadline, silent_at, expires, pods_outdated_at()});
   const auto line = co_await watch.stream->next_line(wake);
   Result<void> taken;
   if (line) {
@@ -93,8 +96,7 @@ Async<dcs::Index> KubernetesStore::Impl::changed_since(dcs::Index seen, TimePoin
   for (auto failed_at = clock.now();;) {
     if (known) {
       // The caller's read stores the changes of other programs.
-      auto draft = known->draft();
-      take_over_changes(*known, draft);
+      const auto draft = unstored_state(*known);
       if (draft.changed != seen.value) co_return dcs::Index{draft.changed};
       if (clock.now() >= pods_outdated_at()) {
         pods_asked_at = clock.now();

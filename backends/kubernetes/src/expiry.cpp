@@ -34,9 +34,10 @@ void Expiry::end_expired(State& draft, const std::string& spared, TimePoint now)
   }
 }
 
-TimePoint Expiry::next() const {
+TimePoint Expiry::next(TimePoint after) const {
   auto first = TimePoint::max();
-  for (const auto& one : seen_) first = std::min(first, one.second.expires());
+  for (const auto& one : seen_)
+    if (one.second.expires() > after) first = std::min(first, one.second.expires());
   return first;
 }
 

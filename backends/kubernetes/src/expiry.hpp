@@ -23,7 +23,7 @@ class Expiry {
 
   // Ends the expired sessions in `draft`, except `spared`.
   void end_expired(State& draft, const std::string& spared, TimePoint now) const;
-  TimePoint next() const;  // when the next session expires
+  TimePoint next(TimePoint after = TimePoint::min()) const;  // when the next session expires
 
  private:
   struct Seen {

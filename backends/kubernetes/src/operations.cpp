@@ -5,6 +5,7 @@
 #include <random>
 #include <utility>
 
+#include "passive_view.hpp"
 #include "spilo/model/keys.hpp"
 #include "store_impl.hpp"
 
@@ -24,7 +25,7 @@ bool binds(const dcs::Transaction::Change& change) {
 bool holds(const dcs::Transaction::Requirement& requirement, const State& state) {
   const auto* key = state.find(requirement.key);
   if (requirement.condition.kind() == dcs::Condition::Kind::absent) return key == nullptr;
-  return key != nullptr && key->version == requirement.condition.version();
+  return key != nullptr && has_version(*key, requirement.condition.version());
 }
 
 }  // namespace
@@ -50,17 +51,28 @@ bool KubernetesStore::Impl::holds_lock() const {
          clock.now() < session.valid_until;
 }
 
+State KubernetesStore::Impl::unstored_state(const Objects& objects) const {
+  auto draft = objects.draft();
+  take_over_changes(objects, draft);
+  if (options.passive_reads) {
+    expiry.end_expired(draft, {}, clock.now());
+    use_provisional_versions(objects.state, draft);
+  }
+  return draft;
+}
+
 Async<dcs::Snapshot> KubernetesStore::Impl::read(TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
-  auto objects = co_await settle(deadline);
+  Result<Known> objects = Known();
+  if (!options.passive_reads) objects = co_await settle(deadline);
   // A client that may only read shows the changes of other programs without storing them.
-  const bool read_only = !objects && objects.error().is(errc::denied) && session.name.empty();
+  const bool read_only = options.passive_reads ||
+                         (!objects && objects.error().is(errc::denied) && session.name.empty());
   if (read_only) objects = co_await list(deadline);
   if (!objects && objects.error().is(errc::ambiguous))
     co_return Error(errc::unavailable, objects.error().detail());
   if (!objects) co_return objects.error();
-  auto state = (*objects)->draft();
-  if (read_only) take_over_changes(**objects, state);
+  auto state = read_only ? unstored_state(**objects) : (*objects)->draft();
 
   std::vector<dcs::Entry> entries;
   for (auto& [name, key] : state.keys)

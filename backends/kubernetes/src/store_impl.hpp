@@ -54,6 +54,8 @@ struct KubernetesStore::Impl {
   void warn_rarely(const std::string& topic, const std::string& text);
 
   // ---- operations.cpp ----
+  // The state that a read shows if it stores nothing.
+  State unstored_state(const Objects& objects) const;
   Async<dcs::Snapshot> read(TimePoint deadline);
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);
   Async<Known> commit_in_turn(Edit edit, bool has_copies, TimePoint deadline);

@@ -21,9 +21,11 @@ struct StoreRequest {
   // but leaves out the default name space "service".
   config::StoreOptions options;
   Logger log;
-  std::uint64_t seed = 0;   // for the jitter of repeated attempts; different on every node
-  std::string client;       // name of the node, for people who look at the store's sessions
-  bool must_exist = false;  // sqlite: a missing file is an error and is not created
+  std::uint64_t seed = 0;  // for the jitter of repeated attempts; different on every node
+  std::string client;      // name of the node, for people who look at the store's sessions
+  // For an operator's tool, whose reads must create nothing. sqlite: a missing or empty file is an error.
+  // kubernetes: see Options::passive_reads.
+  bool must_exist = false;
 };
 
 struct OpenedStore {

@@ -52,6 +52,9 @@ struct Options {
   std::vector<EndpointPort> ports = {EndpointPort{}};
   std::uint64_t seed = 0;  // for the jitter of repeated attempts
   Logger logger;
+  // read() and changed_since() write nothing. They show changes of other programs and expired sessions
+  // without storing them, so a client that competes for a lock must not set this.
+  bool passive_reads = false;
 };
 
 // Does not connect before the first operation. Destroy it only after all operations have ended.
