@@ -183,12 +183,11 @@ class Daemon {
         print_problems(loaded.problems);
         continue;
       }
-      auto logger = make_logger(loaded.config->log,
-                                clusters_.size() > 1 ? loaded.config->identity.scope.str() : "");
-      log_problems(logger, loaded.problems);
-      loggers_.push_back(logger);
+      const auto& log = logs_.emplace_back(
+          loaded.config->log, clusters_.size() > 1 ? loaded.config->identity.scope.str() : "");
+      log_problems(log.logger(), loaded.problems);
       nodes_.push_back(std::make_unique<Node>(
-          io_.get_executor(), clock_, std::move(*loaded.config), std::move(logger)));
+          io_.get_executor(), clock_, std::move(*loaded.config), log.logger()));
     }
     return good;
   }
@@ -247,7 +246,8 @@ class Daemon {
     if (all_settled()) notifier_.reloading();
     for (std::size_t n = 0; n < nodes_.size(); ++n) {
       auto loaded = config::load(clusters_[n], environment_);
-      log_problems(loggers_[n], loaded.problems);
+      if (loaded.config) logs_[n].reload(loaded.config->log);
+      log_problems(logs_[n].logger(), loaded.problems);
       if (loaded.config) nodes_[n]->apply(std::move(*loaded.config));
     }
     if (all_settled()) notifier_.ready();
@@ -265,7 +265,7 @@ class Daemon {
   }
 
   std::vector<std::vector<std::string>> clusters_;
-  std::vector<Logger> loggers_;  // of each node
+  std::vector<ReloadableLog> logs_;  // of each node
   config::Environment environment_;
   SystemdNotifier notifier_;
   // Members are destroyed in reverse order. So `nodes_` must come after the members that the nodes

@@ -102,6 +102,26 @@ TEST_CASE("log files are rotated by size, and lines below the level are left out
         (std::filesystem::perms::owner_read | std::filesystem::perms::owner_write));
 }
 
+TEST_CASE("a reload changes the level, the format and the directory of existing loggers") {
+  TempDir first;
+  TempDir second;
+  config::LogOptions options;
+  options.dir = first.path();
+  {
+    ReloadableLog log(options);
+    const auto logger = log.logger();
+    logger.debug("before");
+
+    options.dir = second.path();
+    options.level = LogLevel::debug;
+    options.format = "<%(message)s>";
+    log.reload(options);
+    logger.debug("after");
+  }
+  CHECK(!std::filesystem::exists(first / "patroni.log"));
+  CHECK(read(second / "patroni.log") == "<after>\n");
+}
+
 TEST_CASE("a log without old files goes on in the same file") {
   TempDir dir;
   config::LogOptions options;

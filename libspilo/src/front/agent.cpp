@@ -52,6 +52,7 @@ struct Agent::Impl {
     make_node();
     const auto status = co_await node->run();
     node.reset();
+    log.reset();
     logger = Logger();  // this writes the last lines
     show(front::Standing());
     shown.change([&](State& state) {
@@ -61,10 +62,10 @@ struct Agent::Impl {
   }
 
   void make_node() {
-    logger = make_logger(loaded.config->log);
+    logger = log.emplace(loaded.config->log).logger();
     log_problems(loaded);
     // The node gives the reason for its end only to its log.
-    const Logger listening(loaded.config->log.level, [this](LogLevel level, std::string_view line) {
+    const Logger listening(log->threshold(), [this](LogLevel level, std::string_view line) {
       if (level == LogLevel::critical) reason.message = line;
       logger.write(level, line);
     });
@@ -106,6 +107,7 @@ struct Agent::Impl {
     log_problems(read);
     if (!read.config)
       return Error(errc::invalid_argument, front::failure_of(read.problems).message);
+    log->reload(read.config->log);
     node->apply(std::move(*read.config));
     return {};
   }
@@ -163,6 +165,7 @@ struct Agent::Impl {
   config::Environment environment;
   config::Loaded loaded;
   std::shared_ptr<const OnRole> on_role;
+  std::optional<ReloadableLog> log;
   Logger logger;
   Failure reason{Code::command_failed, "the node could not go on; its log has the reason"};
   std::optional<Node> node;

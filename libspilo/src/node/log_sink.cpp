@@ -14,6 +14,7 @@
 #include <cstdio>
 #include <cstring>
 #include <ctime>
+#include <optional>
 #include <system_error>
 #include <thread>
 #include <utility>
@@ -265,23 +266,43 @@ class LineWriter {
   int unwritten_ = 0;  // lines that the thread has not written yet
 };
 
-struct Sink {
-  Sink(const config::LogOptions& o, std::string l) : options(o), label(std::move(l)), writer(o) {}
+}  // namespace
+
+struct ReloadableLog::Sink {
+  Sink(const config::LogOptions& o, std::string l)
+      : options(o), label(std::move(l)), writer(std::in_place, o) {}
 
   void write(LogLevel level, std::string_view message) {
     const auto now = milliseconds_now();
     const auto line =
         label.empty() ? format_log_line(options, level, message, now)
                       : format_log_line(options, level, fmt::format("{}: {}", label, message), now);
-    writer.write(line);
+    writer->write(line);
   }
 
   config::LogOptions options;
   std::string label;
-  LineWriter writer;
+  std::optional<LineWriter> writer;  // never empty
 };
 
-}  // namespace
+ReloadableLog::ReloadableLog(const config::LogOptions& options, std::string label)
+    : sink_(std::make_shared<Sink>(options, std::move(label))) {}
+
+Logger ReloadableLog::logger() const {
+  return Logger(threshold(), [sink = sink_](LogLevel level, std::string_view message) {
+    sink->write(level, message);
+  });
+}
+
+std::shared_ptr<const LogLevel> ReloadableLog::threshold() const {
+  return {sink_, &sink_->options.level};
+}
+
+void ReloadableLog::reload(const config::LogOptions& options) {
+  if (options == sink_->options) return;
+  sink_->options = options;
+  sink_->writer.emplace(options);
+}
 
 std::string format_log_line(const config::LogOptions& options,
                             LogLevel level,
@@ -297,9 +318,7 @@ std::string format_log_line(const config::LogOptions& options,
 }
 
 Logger make_logger(const config::LogOptions& options, std::string label) {
-  const auto sink = std::make_shared<Sink>(options, std::move(label));
-  return Logger(options.level,
-                [sink](LogLevel level, std::string_view message) { sink->write(level, message); });
+  return ReloadableLog(options, std::move(label)).logger();
 }
 
 }  // namespace spilo

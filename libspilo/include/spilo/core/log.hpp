@@ -6,6 +6,7 @@
 #include <fmt/core.h>
 
 #include <functional>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -20,9 +21,13 @@ class Logger {
   using Sink = std::function<void(LogLevel, std::string_view message)>;
 
   Logger() = default;  // logs nothing
-  Logger(LogLevel threshold, Sink sink) : threshold_(threshold), sink_(std::move(sink)) {}
+  Logger(LogLevel threshold, Sink sink)
+      : Logger(std::make_shared<LogLevel>(threshold), std::move(sink)) {}
+  // All copies follow later changes of `threshold`, which must not be null.
+  Logger(std::shared_ptr<const LogLevel> threshold, Sink sink)
+      : threshold_(std::move(threshold)), sink_(std::move(sink)) {}
 
-  bool enabled(LogLevel level) const noexcept { return sink_ && level >= threshold_; }
+  bool enabled(LogLevel level) const noexcept { return sink_ && level >= *threshold_; }
   void write(LogLevel level, std::string_view message) const {
     if (enabled(level)) sink_(level, message);
   }
@@ -50,7 +55,7 @@ class Logger {
   }
 
  private:
-  LogLevel threshold_ = LogLevel::info;
+  std::shared_ptr<const LogLevel> threshold_;
   Sink sink_;
 };
 

@@ -21,6 +21,20 @@ namespace spilo {
 // about the reason.
 Logger make_logger(const config::LogOptions& options, std::string label = {});
 
+// The same log, with options that can change while its loggers are in use.
+class ReloadableLog {
+ public:
+  explicit ReloadableLog(const config::LogOptions& options, std::string label = {});
+
+  Logger logger() const;
+  std::shared_ptr<const LogLevel> threshold() const;
+  void reload(const config::LogOptions& options);
+
+ private:
+  struct Sink;
+  std::shared_ptr<Sink> sink_;
+};
+
 // Formats one line in the same way as the logger, for tests. `at` is in milliseconds since 1970.
 std::string format_log_line(const config::LogOptions& options,
                             LogLevel level,
