@@ -63,6 +63,33 @@ TEST_CASE("the watchdog's protocol") {
   CHECK(fifo.read().empty());
 }
 
+TEST_CASE("an active watchdog takes new options only with the next renewal") {
+  Fifo first;
+  Fifo second;
+  auto options = testing(first.path);
+  DeviceWatchdog dog(options);
+  REQUIRE(ok(dog.activate(30s, 10s)));
+  first.read();
+
+  options.safety_margin = 2;
+  dog.reconfigure(options);
+  CHECK(first.read().empty());
+  CHECK(dog.margin(30s, 10s) == 5s);
+  REQUIRE(ok(dog.activate(30s, 10s)));
+  CHECK(first.read() == "Ctimeout=28\n1");
+
+  options.device = second.path;
+  dog.reconfigure(options);
+  REQUIRE(ok(dog.activate(30s, 10s)));
+  CHECK(first.read() == "V");
+  CHECK(second.read() == "Ctimeout=28\n1");
+
+  options.mode = WatchdogOptions::Mode::off;
+  dog.reconfigure(options);
+  REQUIRE(ok(dog.activate(30s, 10s)));
+  CHECK(second.read() == "V");
+}
+
 TEST_CASE("if the agent crashes, its watchdog keeps running") {
   Fifo fifo;
   {

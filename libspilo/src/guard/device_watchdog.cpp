@@ -35,6 +35,22 @@ DeviceWatchdog::~DeviceWatchdog() {
   if (fd_ >= 0) ::close(fd_);
 }
 
+void DeviceWatchdog::reconfigure(WatchdogOptions options) {
+  next_options_ = std::move(options);
+  if (!active()) use_next_options();
+}
+
+void DeviceWatchdog::use_next_options() {
+  auto next = std::exchange(next_options_, std::nullopt);
+  if (!next) return;
+
+  const bool same_device =
+      next->device == options_.device && next->testing_driver == options_.testing_driver;
+  if (!same_device || next->mode == WatchdogOptions::Mode::off) disable();
+  options_ = std::move(*next);
+  warned_ = false;
+}
+
 bool DeviceWatchdog::required() const noexcept {
   return options_.mode == WatchdogOptions::Mode::required;
 }
@@ -104,6 +120,7 @@ Duration DeviceWatchdog::margin(Duration ttl, Duration loop_wait) const noexcept
 }
 
 Result<void> DeviceWatchdog::activate(Duration ttl, Duration loop_wait) {
+  use_next_options();
   if (options_.mode == WatchdogOptions::Mode::off) return {};
   // Most machines have no watchdog device, and by default (`automatic`) none is needed.
   if (!required() && ::access(options_.device.c_str(), F_OK) != 0) return {};
@@ -154,6 +171,7 @@ void DeviceWatchdog::disable() {
   ::close(fd_);
   fd_ = -1;
   timeout_s_ = 0;
+  use_next_options();
 }
 
 }  // namespace spilo

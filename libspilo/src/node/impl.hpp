@@ -9,6 +9,7 @@
 #include "../runtime/stand_in.hpp"
 #include "own_question.hpp"
 #include "spilo/core/assert.hpp"
+#include "spilo/guard/device_watchdog.hpp"
 #include "spilo/guard/earlier_guard.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/node/data_dir_lock.hpp"
@@ -115,7 +116,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::optional<EarlierGuard> earlier_guard;  // only until the supervisor runs
   std::optional<ProcessGuard> guard;          // none: `guard: off`
   NoGuard no_guard;
-  std::unique_ptr<Watchdog> watchdog;
+  std::unique_ptr<DeviceWatchdog> watchdog;
   std::unique_ptr<net::HttpPeers> peers;
   StatusBoard board;
   std::unique_ptr<Operations> operations;

@@ -258,6 +258,8 @@ void Node::Impl::apply(config::Config next) {
       next.identity.api_url = config.identity.api_url;
     }
   }
+  if (watchdog && next.watchdog != config.watchdog)
+    watchdog->reconfigure(node::watchdog_options(next.watchdog));
   config = std::move(next);
   // Some parts of the node do not exist before the store has answered for the first time, so
   // check each of them.

@@ -115,7 +115,6 @@ std::vector<std::string> fixed_differences(const config::Config& now, const conf
   compare(now.postgresql.data_dir == next.postgresql.data_dir, "postgresql.data_dir");
   compare(now.postgresql.config_dir == next.postgresql.config_dir, "postgresql.config_dir");
   compare(now.guard == next.guard, "guard");
-  compare(now.watchdog == next.watchdog, "watchdog");
   return out;
 }
 

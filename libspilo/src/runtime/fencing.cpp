@@ -50,7 +50,7 @@ void Fencing::update() {
   ports.postgres.may_write_until(unfenced ? TimePoint::max() : deadline.value_or(TimePoint{}));
   if (!deadline) return limit_guard();
   limited_.reset();
-  if (deadline == guarded_) return;
+  if (deadline == guarded_) return test_reloaded_watchdog();
   if (unfenced) ports.guard.watch_server(guarded_server_ = 0);
   const auto result =
       *deadline == TimePoint{} ? ports.guard.stand_down() : ports.guard.hold_until(*deadline);
@@ -76,6 +76,14 @@ void Fencing::keep_watchdog(TimePoint deadline) {
   if (deadline <= before) return;
   const auto kept = activate_watchdog();
   if (kept.has_error()) logger.warning("{}", kept.error().text());
+}
+
+// A node whose newly required watchdog does not work must not become the leader. A leader keeps its
+// lock, and is tested when it has no deadline any more.
+void Fencing::test_reloaded_watchdog() {
+  if (watched_ != TimePoint{} || !std::exchange(reloaded_, false)) return;
+  if (ports.watchdog.required()) return perform(ha::EnsureGuard{});
+  tell_margin();
 }
 
 // After a restart of the agent, the guard still has the deadline from before. Keeps this deadline,

@@ -17,6 +17,8 @@ class Fencing : SupervisorContext {
   // step of the machine.
   void update();
   void perform(const ha::EnsureGuard& e);
+  // A reload may have changed the settings of the watchdog.
+  void note_reload() noexcept { reloaded_ = true; }
 
  private:
   Timing watched_timing() const;
@@ -25,6 +27,7 @@ class Fencing : SupervisorContext {
   void tell_listener();
   void keep_watchdog(TimePoint deadline);
   void limit_guard();
+  void test_reloaded_watchdog();
 
   std::optional<TimePoint> guarded_;  // the deadline that the guard was given last
   std::optional<TimePoint> limited_;  // the limit that the guard was given last
@@ -32,6 +35,7 @@ class Fencing : SupervisorContext {
   bool inherits_watchdog_ = false;  // the previous run of the agent has left a deadline
   int guarded_server_ = 0;          // process id of the postmaster that the guard knows of
   std::string told_problem_;
+  bool reloaded_ = false;  // the watchdog has not been tested since the last reload
 };
 
 }  // namespace spilo

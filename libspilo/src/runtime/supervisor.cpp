@@ -58,6 +58,7 @@ struct Supervisor::Impl : std::enable_shared_from_this<Supervisor::Impl> {
 
   void step(ha::Event event) {
     const auto name = ha::name_of(event);
+    if (std::holds_alternative<ha::IdentityChanged>(event)) parts->fencing.note_reload();
     auto decision = machine.step(ports.clock.now(), ports.clock.wall_now(), std::move(event));
     keeper->set_ttl(ha::timing(machine.identity(), machine.facts()).ttl);
     keeper->set_margin(machine.facts().watchdog_margin);

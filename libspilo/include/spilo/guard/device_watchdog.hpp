@@ -3,6 +3,7 @@
 // neither the agent nor the guard can act, for example because the machine is frozen.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "spilo/core/log.hpp"
@@ -48,8 +49,12 @@ class DeviceWatchdog final : public Watchdog {
   Duration margin(Duration ttl, Duration loop_wait) const noexcept override;
   bool required() const noexcept override;
   bool active() const noexcept { return fd_ >= 0; }
+  // An active device keeps its options until the next activate() or disable(). A new timeout restarts
+  // the countdown, which is safe only right after a renewal of the lease.
+  void reconfigure(WatchdogOptions options);
 
  private:
+  void use_next_options();
   int timeout_for(int ttl_s) const noexcept;
   Result<void> open_with(int timeout_s);
   Result<void> set_timeout(int timeout_s);
@@ -59,6 +64,7 @@ class DeviceWatchdog final : public Watchdog {
   int fd_ = -1;
   int timeout_s_ = 0;
   bool warned_ = false;
+  std::optional<WatchdogOptions> next_options_;
 };
 
 }  // namespace spilo
