@@ -45,7 +45,13 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     service.logger = request.log;
     out.registry = std::make_unique<ServiceRegistration>(executor, clock, std::move(service));
   }
-  out.store = std::make_unique<ConsulStore>(std::move(executor), clock, std::move(options));
+
+  auto store = std::make_unique<ConsulStore>(std::move(executor), clock, std::move(options));
+  out.use_credentials = [used = store.get()](const config::StoreOptions& changed) {
+    const auto& next = std::get<config::ConsulSection>(changed.section);
+    return used->use_credentials(next.token, tls_of(next.tls));
+  };
+  out.store = std::move(store);
   return out;
 }
 

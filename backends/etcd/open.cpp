@@ -32,7 +32,13 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   options.tls = tls_of(section.tls);
   options.seed = request.seed;
   options.logger = request.log;
-  out.store = std::make_unique<EtcdStore>(std::move(executor), clock, std::move(options));
+
+  auto store = std::make_unique<EtcdStore>(std::move(executor), clock, std::move(options));
+  out.use_credentials = [used = store.get()](const config::StoreOptions& changed) {
+    const auto& next = std::get<config::EtcdSection>(changed.section);
+    return used->use_credentials(next.username, next.password, tls_of(next.tls));
+  };
+  out.store = std::move(store);
   return out;
 }
 

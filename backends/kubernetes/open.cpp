@@ -39,6 +39,35 @@ void read_endpoints(const config::Section& section, Options& out) {
   }
 }
 
+Result<Access> access_of(const config::Section& section) {
+  auto sources = AccessSources::of_this_process();
+  sources.kubeconfig = section.text("kubeconfig", sources.kubeconfig);
+  sources.context = section.text("context");
+  auto access = find_access(sources);
+  if (!access) return access.error().in("kubernetes");
+
+  if (auto ca_file = section.text("cacert"); !ca_file.empty()) {
+    access->tls.ca_file = std::move(ca_file);
+    access->ca_data.clear();
+  }
+  return access;
+}
+
+std::string credentials_text(const Access& access) {
+  auto parts = access.plugin.command;
+  for (const auto& [name, value] : access.plugin.environment) parts.push_back(name + "=" + value);
+  parts.insert(parts.end(),
+               {access.token,
+                access.token_file,
+                access.ca_data,
+                access.cert_data,
+                access.key_data,
+                access.tls.ca_file,
+                access.tls.cert_file,
+                access.tls.key_file});
+  return fmt::format("{}", fmt::join(parts, "\n"));
+}
+
 }  // namespace
 
 Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
@@ -63,16 +92,9 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   if (options.use_endpoints && !options.pod.empty() && options.pod_ip.empty())
     return refuse("use_endpoints needs pod_ip; set PATRONI_KUBERNETES_POD_IP from status.podIP");
 
-  auto sources = AccessSources::of_this_process();
-  sources.kubeconfig = section.text("kubeconfig", sources.kubeconfig);
-  sources.context = section.text("context");
-  auto access = find_access(sources);
-  if (!access) return access.error().in("kubernetes");
+  auto access = access_of(section);
+  if (!access) return access.error();
   options.access = std::move(*access);
-  if (auto ca_file = section.text("cacert"); !ca_file.empty()) {
-    options.access.tls.ca_file = std::move(ca_file);
-    options.access.ca_data.clear();
-  }
   // Only a URL can leave the namespace out. It then means the same as for kubectl.
   for (const auto& name : {options.access.name_space, section.text("namespace")})
     if (!name.empty()) options.name_space = name;
@@ -82,8 +104,15 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   OpenedStore out;
   out.description = fmt::format(
       "kubernetes {}, namespace {}", options.access.server.origin(), options.name_space);
+  out.outside_credentials = credentials_text(options.access);
   auto store = std::make_unique<KubernetesStore>(std::move(executor), clock, std::move(options));
   if (!request.client.empty()) out.registry = store->label_pod();
+  out.use_credentials = [used = store.get()](const config::StoreOptions& changed) -> Result<void> {
+    auto next = access_of(config::Section(changed.own_settings, ""));
+    if (!next) return next.error();
+    used->use_credentials(std::move(*next));
+    return {};
+  };
   out.store = std::move(store);
   return out;
 }

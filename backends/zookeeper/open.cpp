@@ -92,12 +92,7 @@ std::optional<Server> read_server(std::string_view text) {
   return out;
 }
 
-}  // namespace
-
-Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
-                               Clock& clock,
-                               const StoreRequest& request) {
-  const auto& section = std::get<config::ZookeeperSection>(request.options.section);
+Result<Options> read_zookeeper_options(const config::ZookeeperSection& section) {
   if (section.use_ssl)
     return Error(errc::unsupported,
                  "zookeeper: `use_ssl` is on, but this build's client library speaks no TLS. Put a "
@@ -122,6 +117,19 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   if (problems.empty()) check_own_acls(options, problems);
   if (!problems.empty())
     return Error(errc::invalid_argument, fmt::format("{}", fmt::join(problems, "; ")));
+  return options;
+}
+
+}  // namespace
+
+Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
+                               Clock& clock,
+                               const StoreRequest& request) {
+  const auto& section = std::get<config::ZookeeperSection>(request.options.section);
+  auto read = read_zookeeper_options(section);
+  if (!read) return read.error();
+
+  auto& options = *read;
   options.base = base_path(section.chroot, request.options.name_space, request.options.scope);
   options.logger = request.log;
   OpenedStore out;
@@ -129,7 +137,15 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
                                 fmt::join(section.hosts, ","),
                                 section.chroot.empty() ? "" : "/",
                                 section.chroot);
-  out.store = std::make_unique<ZookeeperStore>(std::move(executor), clock, std::move(options));
+
+  auto store = std::make_unique<ZookeeperStore>(std::move(executor), clock, std::move(options));
+  out.use_credentials = [used = store.get()](const config::StoreOptions& changed) -> Result<void> {
+    const auto next = read_zookeeper_options(std::get<config::ZookeeperSection>(changed.section));
+    if (!next) return next.error();
+    used->use_credentials(next->auths, next->acls);
+    return {};
+  };
+  out.store = std::move(store);
   return out;
 }
 

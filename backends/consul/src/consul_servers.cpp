@@ -62,6 +62,15 @@ Servers::Servers(asio::any_io_executor executor, Clock& clock, const Options& op
       http_(std::move(executor), clock, http_options(options)),
       servers_("consul", options.servers, options.seed, options.logger) {}
 
+void Servers::use_token(std::string token) {
+  token_ = std::move(token);
+  if (on_leave) on_leave();  // the blocking query has the old token
+}
+
+Result<void> Servers::use_certificates(const Options& options) {
+  return http_.reconfigure(http_options(options));
+}
+
 void Servers::leave(std::size_t server, const Error& reason) {
   http_.leave(servers_[server]);
   servers_.leave(server, reason);

@@ -40,6 +40,9 @@ class Servers {
   // Asks only the current server, and only once. For blocking queries.
   Async<Answer> ask(std::string target, TimePoint deadline);
 
+  void use_token(std::string token);
+  Result<void> use_certificates(const Options& options);
+
   void leave(std::size_t server, const Error& reason);
   std::size_t current() const noexcept { return servers_.current(); }
   // Called when a request to a server has failed, and when the store switches to another server.

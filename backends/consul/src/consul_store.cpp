@@ -42,4 +42,11 @@ Async<dcs::Index> ConsulStore::changed_since(dcs::Index seen, TimePoint deadline
   return impl_->changed_since(seen, deadline);
 }
 
+Result<void> ConsulStore::use_credentials(std::string token, net::TlsOptions tls) {
+  impl_->servers.use_token(std::move(token));
+  if (tls == impl_->options.tls) return {};
+  impl_->options.tls = std::move(tls);
+  return impl_->servers.use_certificates(impl_->options);
+}
+
 }  // namespace spilo::consul

@@ -80,6 +80,20 @@ Members::Members(asio::any_io_executor executor, Clock& clock, Options options)
   if (!members_.empty()) current_ = members_[chance(members_.size())];
 }
 
+Result<void> Members::use_credentials(std::string username,
+                                      std::string password,
+                                      net::TlsOptions tls) {
+  options_.username = std::move(username);
+  options_.password = std::move(password);
+  lacks_rights_until_ = TimePoint{};
+  forget_token();
+  for (const auto& member : members_) member->refused.reset();
+
+  if (tls == options_.tls) return {};
+  options_.tls = std::move(tls);
+  return http_.reconfigure(http_options(options_));
+}
+
 std::size_t Members::chance(std::size_t below) noexcept {
   return net::next_random(random_) % below;
 }
@@ -278,11 +292,14 @@ Async<void> Members::authenticate(MemberPtr member, TimePoint deadline) {
   // While this call asks again, the others do not.
   const bool repeated = refused.has_value();
   if (repeated) refused->ask_again_at = clock_.now() + password_pause;
-  auto message = request(*member,
-                         "auth/authenticate",
-                         wire::authenticate_request(options_.username, options_.password));
+  const auto login = wire::authenticate_request(options_.username, options_.password);
+  auto message = request(*member, "auth/authenticate", login);
   message.effect(net::Effect::read);  // authenticating twice does no harm
   const auto response = co_await http_.request(url, std::move(message), deadline);
+  // After use_credentials(), neither the token nor the refusal of the old account counts.
+  if (response.has_value() &&
+      login != wire::authenticate_request(options_.username, options_.password))
+    co_return co_await authenticate(member, deadline);
   // A timeout does not count if another call has logged in meanwhile.
   if (response.has_error() && response.error().is(errc::timed_out) && token_.empty()) {
     // etcd checks the password although this client has given up. So the nodes must take turns, or they

@@ -92,6 +92,8 @@ class Members {
   // True if our session may hold a lock, and its lease has not expired.
   std::function<bool()> holds_lock = [] { return false; };
 
+  Result<void> use_credentials(std::string username, std::string password, net::TlsOptions tls);
+
   net::Backoff backoff() { return net::Backoff(random_); }
   const Logger& logger() const noexcept { return options_.logger; }
   // Makes the next call authenticate again. Call this when a watch was refused: the refusal does

@@ -517,5 +517,10 @@ Async<void> EtcdStore::end_session(TimePoint deadline) {
 Async<dcs::Index> EtcdStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return impl_->changed_since(seen, deadline);
 }
+Result<void> EtcdStore::use_credentials(std::string username,
+                                        std::string password,
+                                        net::TlsOptions tls) {
+  return impl_->members.use_credentials(std::move(username), std::move(password), std::move(tls));
+}
 
 }  // namespace spilo::etcd

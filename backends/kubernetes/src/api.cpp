@@ -60,6 +60,13 @@ Error refusal(const net::HttpRequest& request, const net::HttpResponse& response
 Api::Api(const boost::asio::any_io_executor& executor, Clock& clock, Access access)
     : clock_(clock), access_(std::move(access)), http_(executor, clock, net::HttpClientOptions()) {}
 
+void Api::use_credentials(Access access) {
+  access.server = access_.server;
+  access_ = std::move(access);
+  credentials_until_ = TimePoint::min();
+  has_certificates_ = false;
+}
+
 Result<void> Api::use_certificates() {
   net::HttpClientOptions options;
   options.tls = access_.tls;
@@ -86,7 +93,8 @@ Async<void> Api::update_credentials(TimePoint deadline) {
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   const bool due = clock_.now() >= credentials_until_;
   if (due && !access_.plugin.command.empty()) {
-    auto answer = co_await run_plugin(clock_, access_.plugin, deadline);
+    const auto plugin = access_.plugin;  // use_credentials() can replace it during the wait
+    auto answer = co_await run_plugin(clock_, plugin, deadline);
     if (!answer) co_return answer.error().in("kubernetes");
     access_.token = std::move(answer->token);
     if (!answer->cert_data.empty()) {

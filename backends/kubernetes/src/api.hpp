@@ -30,6 +30,7 @@ class Api {
     return call("GET", std::move(path), json::Value(), deadline);
   }
   Async<std::unique_ptr<net::LineStream>> watch(std::string path, TimePoint deadline);
+  void use_credentials(Access access);
 
  private:
   Async<void> update_credentials(TimePoint deadline);

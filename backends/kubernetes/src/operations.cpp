@@ -243,5 +243,8 @@ Async<void> KubernetesStore::end_session(TimePoint deadline) {
 Async<dcs::Index> KubernetesStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return impl_->changed_since(seen, deadline);
 }
+void KubernetesStore::use_credentials(Access access) {
+  impl_->api.use_credentials(std::move(access));
+}
 
 }  // namespace spilo::kubernetes

@@ -256,11 +256,34 @@ Link::Link(asio::any_io_executor executor, Clock& clock, const Options& options,
     : executor_(executor),
       clock_(clock),
       logger_(options.logger),
-      auths_(options.auths),
-      acls_(options.acls),
       events_(std::move(events)),
       news_(executor, clock),
       timer_(executor) {
+  use_credentials(options.auths, options.acls);
+}
+
+void Link::add_auth(const Auth& auth) {
+  const Entered entered(*this);
+  zoo_add_auth(handle_,
+               auth.scheme.c_str(),
+               auth.credential.data(),
+               static_cast<int>(auth.credential.size()),
+               nullptr,
+               nullptr);
+}
+
+void Link::use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls) {
+  for (const auto& auth : auths) {
+    if (std::ranges::count(auths_, auth) > 0) continue;
+    auths_.push_back(auth);
+    if (handle_ == nullptr) continue;  // open() adds it
+    add_auth(auth);
+    turn_soon();  // the C client may want to write now
+  }
+
+  // The C client has serialised the ACLs of earlier requests already.
+  acls_ = acls;
+  acl_records_.clear();
   for (auto& one : acls_) {
     ::ACL record{};
     record.perms = one.permissions;
@@ -298,13 +321,7 @@ Result<void> Link::open(const std::string& addresses, int timeout_ms, const clie
         errc::invalid_argument,
         fmt::format(
             "zookeeper {}: the client library refuses these addresses: {}", addresses, trouble_));
-  for (const auto& auth : auths_)
-    zoo_add_auth(handle_,
-                 auth.scheme.c_str(),
-                 auth.credential.data(),
-                 static_cast<int>(auth.credential.size()),
-                 nullptr,
-                 nullptr);
+  for (const auto& auth : auths_) add_auth(auth);
   turn();
   return boost::system::in_place_value;
 }

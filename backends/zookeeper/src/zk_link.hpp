@@ -95,6 +95,7 @@ class Link : public std::enable_shared_from_this<Link> {
   // null: a new session.
   Result<void> open(const std::string& addresses, int timeout_ms, const clientid_t* resume);
   void set_addresses(const std::string& addresses);
+  void use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls);
 
   bool is_connected() const noexcept;
   bool is_expired() const noexcept { return expired_ || told_expired_; }
@@ -158,6 +159,7 @@ class Link : public std::enable_shared_from_this<Link> {
   void flush_unsent();
   void stop_waiting();
   void log_line(const char* line);
+  void add_auth(const Auth& auth);
   ACL_vector acl();
 
   static void on_watch(zhandle_t*, int type, int state, const char* path, void* self);

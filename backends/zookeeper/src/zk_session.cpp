@@ -278,6 +278,12 @@ Async<void> Session::confirm(TimePoint deadline) {
   co_return boost::system::in_place_value;
 }
 
+void Session::use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls) {
+  options_.auths = auths;
+  options_.acls = acls;
+  if (link_) link_->use_credentials(auths, acls);
+}
+
 Async<std::shared_ptr<Link>> Session::link(TimePoint deadline) {
   const auto self = shared_from_this();
   co_await asio::this_coro::throw_if_cancelled(false);

@@ -31,6 +31,7 @@ class Session : public std::enable_shared_from_this<Session> {
   Async<std::shared_ptr<Link>> link(TimePoint deadline);
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline);
   Async<void> end(TimePoint deadline);
+  void use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls);
   // True if keys can be bound to the session.
   bool is_open() const noexcept { return exists() && !ending_; }
   std::int64_t number() const noexcept { return id_.client_id; }

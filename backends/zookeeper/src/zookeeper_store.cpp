@@ -492,5 +492,8 @@ Async<void> ZookeeperStore::end_session(TimePoint deadline) {
 Async<dcs::Index> ZookeeperStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return with(impl_, &Impl::changed_since, seen, deadline);
 }
+void ZookeeperStore::use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls) {
+  impl_->session->use_credentials(auths, acls);
+}
 
 }  // namespace spilo::zookeeper

@@ -37,6 +37,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   bool stopping() const noexcept { return stop_asked || cancelled; }
 
   // ---- the parts of the node, and its life (node.cpp) -------------------------------------------
+  Result<OpenedStore> open_store_with(const config::StoreOptions& options, Logger log);
   bool make_parts();
   void use_peer_options();
   void know_cluster(ha::Identity& identity) const;
@@ -65,6 +66,10 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   boost::asio::awaitable<void> wait_or_stop(TimePoint until);
   boost::asio::awaitable<bool> agent_answers(std::string api_url, bool old);
 
+  // ---- new credentials for the store (store_reload.cpp) -----------------------------------------
+  void reload_store(const config::StoreOptions& next);
+  boost::asio::awaitable<void> change_credentials(config::StoreOptions wanted);
+
   // ---- the major version of PostgreSQL (versions.cpp) -------------------------------------------
   pg::PgOptions pg_options() const;
   boost::asio::awaitable<void> choose_programs(ClusterView view);
@@ -83,6 +88,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   bool open_rest();
   void serve();
   void start_registry();
+  void replace_registry(std::unique_ptr<ServiceRegistry> next);
   boost::asio::awaitable<void> stop_registry();
 
   boost::asio::any_io_executor executor;
@@ -108,7 +114,9 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   node::DataDirLock data_dir_lock;
   std::string store_name;
   std::unique_ptr<dcs::Store> store;
-  std::unique_ptr<ServiceRegistry> registry;  // none: not configured, or the store has no catalogue
+  decltype(OpenedStore::use_credentials) use_credentials;  // empty: they can't change (any more)
+  std::string outside_credentials;
+  std::shared_ptr<ServiceRegistry> registry;  // none: not configured, or the store has no catalogue
   int subscription = 0;
   CallSet::Id registration = 0;
   std::unique_ptr<ClusterStore> cluster_store;
@@ -144,6 +152,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::shared_ptr<CallSet> background = make_call_set();
   // The supervisor starts only after `background` is idle, and a browser must not delay that.
   std::shared_ptr<CallSet> page_calls = make_call_set();
+  std::shared_ptr<CallSet> store_trials = make_call_set();
   std::shared_ptr<CallSet> upgrade_calls = make_call_set();
 };
 

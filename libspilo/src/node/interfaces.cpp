@@ -10,6 +10,22 @@ namespace spilo {
 using namespace std::chrono_literals;
 using boost::asio::awaitable;
 
+namespace {
+
+// These calls share the ownership of the registry, because a reload can replace it.
+awaitable<void> run_registry(std::shared_ptr<ServiceRegistry> registry) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  co_await registry->run();
+}
+
+awaitable<void> withdraw_from(std::shared_ptr<ServiceRegistry> registry, Clock& clock, Logger log) {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  const auto out = co_await registry->withdraw(clock.now() + 2s);
+  if (out.has_error()) log.warning("service registration: {}", out.error().text());
+}
+
+}  // namespace
+
 std::string Node::Impl::certificate_warning() const {
   const auto warning = server ? server->certificate_warning() : std::string();
   return warning.empty() ? peers->certificate_warning() : warning;
@@ -107,7 +123,7 @@ void Node::Impl::serve() {
 
 void Node::Impl::start_registry() {
   if (!registry) return;
-  subscription = board.subscribe([this] {
+  const auto show = [this] {
     const auto status = board.get();
     ServedNode node;
     node.conn_url = status->identity.conn_url;
@@ -117,8 +133,22 @@ void Node::Impl::start_registry() {
     node.ttl = status->identity.timing.ttl;
     if (status->cluster && status->cluster->config) node.ttl = status->cluster->config->timing.ttl;
     registry->show(std::move(node));
-  });
-  registration = background->start(registry->run());
+  };
+  subscription = board.subscribe(show);
+  if (board.get()->cluster) show();
+  registration = background->start(run_registry(registry));
+}
+
+// The new entry overwrites the old one, so that clients find the service all the time.
+void Node::Impl::replace_registry(std::unique_ptr<ServiceRegistry> next) {
+  if (registration != 0) {
+    board.unsubscribe(subscription);
+    background->cancel(std::exchange(registration, 0));
+    if (!next) background->start(withdraw_from(registry, clock, logger));
+  }
+
+  registry = std::move(next);
+  if (announced) start_registry();
 }
 
 awaitable<void> Node::Impl::stop_registry() {
@@ -127,9 +157,7 @@ awaitable<void> Node::Impl::stop_registry() {
   background->cancel(registration);
   // If PostgreSQL keeps running without the agent, leave the node in the service catalogue.
   if (board.get()->state != "stopped") co_return;
-  const auto deadline = clock.now() + 2s;
-  const auto out = co_await registry->withdraw(deadline);
-  if (out.has_error()) logger.warning("service registration: {}", out.error().text());
+  co_await withdraw_from(registry, clock, logger);
 }
 
 }  // namespace spilo

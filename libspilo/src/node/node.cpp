@@ -25,6 +25,16 @@ std::uint64_t seed_of(const ha::Identity& identity) {
 
 }  // namespace
 
+Result<OpenedStore> Node::Impl::open_store_with(const config::StoreOptions& options, Logger log) {
+  StoreRequest request;
+  request.options = options;
+  request.log = std::move(log);
+  request.seed = seed_of(config.identity);
+  request.client = config.identity.node.str();
+  return open_own_store ? open_own_store(executor, clock, request)
+                        : open_store(executor, clock, request);
+}
+
 // False if the node can't start; the log gives the reason.
 bool Node::Impl::make_parts() {
   if (::geteuid() == 0) {
@@ -33,19 +43,15 @@ bool Node::Impl::make_parts() {
                  "that owns the data directory (usually postgres)");
     return false;
   }
-  StoreRequest request;
-  request.options = config.store;
-  request.log = logger;
-  request.seed = seed_of(config.identity);
-  request.client = config.identity.node.str();
-  auto opened = open_own_store ? open_own_store(executor, clock, request)
-                               : open_store(executor, clock, request);
+  auto opened = open_store_with(config.store, logger);
   if (opened.has_error()) {
     logger.write(LogLevel::critical, opened.error().text());
     return false;
   }
   store = std::move(opened->store);
   store_name = opened->description;
+  use_credentials = std::move(opened->use_credentials);
+  outside_credentials = std::move(opened->outside_credentials);
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
   postgres = std::make_unique<pg::PgController>(executor, clock, config.postgresql, logger);
@@ -224,6 +230,8 @@ Async<int> Node::Impl::live() {
   co_await boost::asio::this_coro::reset_cancellation_state();
   co_await boost::asio::this_coro::throw_if_cancelled(false);
   if (server) server->stop(1s);
+  use_credentials = nullptr;
+  store_trials->cancel_all();
   co_await stop_registry();
   // The last decision has noted how new the store was, for the next agent.
   if (supervisor) {
@@ -232,7 +240,8 @@ Async<int> Node::Impl::live() {
   }
   while (serving) co_await served.wait();
   page_calls->cancel_all();
-  while (!background->idle() || !page_calls->idle()) co_await background_done.wait();
+  while (!background->idle() || !page_calls->idle() || !store_trials->idle())
+    co_await background_done.wait();
   co_return status;
 }
 
@@ -249,7 +258,7 @@ void Node::Impl::apply(config::Config next) {
   next.postgresql.scope = config.postgresql.scope;
   next.postgresql.data_dir = config.postgresql.data_dir;
   next.postgresql.config_dir = config.postgresql.config_dir;
-  next.store = config.store;
+  const auto next_store = std::exchange(next.store, config.store);
   if (server) {
     const auto served = server->reload(node::server_options(next.restapi));
     if (served.has_error()) {
@@ -261,6 +270,7 @@ void Node::Impl::apply(config::Config next) {
   if (watchdog && next.watchdog != config.watchdog)
     watchdog->reconfigure(node::watchdog_options(next.watchdog));
   config = std::move(next);
+  reload_store(next_store);
   // Some parts of the node do not exist before the store has answered for the first time, so
   // check each of them.
   if (postgres) postgres->reconfigure(pg_options());
@@ -296,6 +306,7 @@ Node::Node(boost::asio::any_io_executor executor,
 Node::~Node() {
   impl_->background->abandon();
   impl_->page_calls->abandon();
+  impl_->store_trials->abandon();
   impl_->upgrade_calls->abandon();
 }
 

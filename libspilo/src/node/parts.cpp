@@ -111,7 +111,6 @@ std::vector<std::string> fixed_differences(const config::Config& now, const conf
   };
   compare(now.identity.node == next.identity.node, "name");
   compare(now.identity.scope == next.identity.scope, "scope");
-  compare(now.store == next.store, "the store's section");
   compare(now.postgresql.data_dir == next.postgresql.data_dir, "postgresql.data_dir");
   compare(now.postgresql.config_dir == next.postgresql.config_dir, "postgresql.config_dir");
   compare(now.guard == next.guard, "guard");

@@ -5,6 +5,7 @@
 
 #include <boost/asio/any_io_executor.hpp>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -36,6 +37,12 @@ struct OpenedStore {
   // Names the store in messages, without secrets: "sqlite /var/lib/x.db", "etcd3
   // http://a:2379,http://b:2379".
   std::string description;
+  // Makes `store` use the credentials and certificates of these options. Its session goes on. Empty: the
+  // store has no credentials that can change.
+  std::function<Result<void>(const config::StoreOptions&)> use_credentials = {};
+  // The credentials that come from other files than the node's, such as a kubeconfig. This secret text
+  // only serves to notice a change.
+  std::string outside_credentials = {};
 };
 
 // Does not connect yet. With must_exist it only checks that the SQLite file exists. The executor

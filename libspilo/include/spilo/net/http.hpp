@@ -128,6 +128,7 @@ struct TlsOptions {
   bool verify = true;       // check the server's certificate
   bool verify_host = true;  // check that the certificate is for this host
   std::string server_name;  // empty: the host of the URL
+  bool operator==(const TlsOptions&) const = default;
 };
 
 struct HttpClientOptions {

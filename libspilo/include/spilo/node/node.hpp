@@ -61,9 +61,9 @@ class Node {
   void use_store(OpenStore open);
 
   // Applies a new version of the node's file, which the caller has read. These settings can't
-  // change while the node runs: name, scope, store, data directory, configuration directory, REST
-  // address, TLS of the REST interface, guard, watchdog and log. If one of them differs, the node
-  // logs this and keeps the old value.
+  // change while the node runs: name, scope, data directory, configuration directory, guard, and
+  // the store except its credentials and service settings. If one of them differs, the node logs
+  // this and keeps the old value. The caller applies `log`: see ReloadableLog.
   void apply(config::Config config);
   // Sets the function that is called for the request POST /reload. Without such a function, only
   // PostgreSQL reloads its configuration. Call this before run().

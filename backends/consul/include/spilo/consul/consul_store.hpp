@@ -127,6 +127,9 @@ class ConsulStore final : public dcs::Store {
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
 
+  // Replaces these options. The session goes on. Fails if the certificates can't be read.
+  Result<void> use_credentials(std::string token, net::TlsOptions tls);
+
  private:
   struct Impl;
   std::unique_ptr<Impl> impl_;

@@ -70,6 +70,9 @@ class KubernetesStore final : public dcs::Store {
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
 
+  // Replaces Options::access, except its server. The session goes on.
+  void use_credentials(Access access);
+
   // Returns the part that writes the role label and Patroni's annotation `status` to the Pod
   // Options::pod. A leader first removes the leader's label from all other Pods. Call this once.
   std::unique_ptr<ServiceRegistry> label_pod();

@@ -39,6 +39,7 @@ struct Acl {           // permissions for the znodes that this client creates
 struct Auth {  // credentials that this client shows to every server
   std::string scheme;
   std::string credential;  // for digest user:password
+  bool operator==(const Auth&) const = default;
 };
 
 struct Options {
@@ -111,6 +112,10 @@ class ZookeeperStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+
+  // Replaces these options. The session goes on, and also keeps its earlier credentials: ZooKeeper can
+  // only add some. Existing znodes keep their ACL.
+  void use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls);
 
  private:
   struct Impl;
