@@ -37,6 +37,11 @@ endforeach()
 scenarios(nodes sqlite same_name_twice second_primary_without_rest foreign_system adopt_directory adopt_server two_clusters)
 scenarios(standby_cluster sqlite standby_cluster reload_during_first_copy)
 scenarios(programs sqlite programs)
+scenarios(reload etcd citus_scope reload_credentials reload_settings)
+foreach(store consul zookeeper)
+  scenarios(reload ${store} reload_credentials)
+  spilo_long(integration_reload_${store})
+endforeach()
 
 # Tests mistakes of users with the real programs.
 add_test(NAME integration_bad_input COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/bad_input.sh $<TARGET_FILE_DIR:spilod>)

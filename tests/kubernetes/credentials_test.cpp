@@ -171,6 +171,16 @@ TEST_CASE("kubernetes: missing rights are named, and the right to read is enough
   CHECK(w.put(store, "a", "1").error().is(errc::denied));
 }
 
+TEST_CASE("kubernetes: the session goes on with other credentials") {
+  KubeWorld w;
+  auto& store = w.client();
+  const auto lease = w.renew(store);
+  store.use_credentials(w.server.access("guest"));
+  CHECK(w.put(store, "a", "1").error().is(errc::denied));
+  store.use_credentials(w.server.access("admin"));
+  CHECK(w.renew(store).session == lease.session);
+}
+
 TEST_CASE("kubernetes: a missing namespace is named") {
   KubeWorld w;
   w.options.name_space = "nowhere";

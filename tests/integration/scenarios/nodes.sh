@@ -262,3 +262,13 @@ SCRIPT
   check "with a standby leader" soon role_is copy standby-leader
   check "that was never promoted" eval '! logged_since copy 0 "start-task promote"'
 }
+
+# Needs etcd.
+scenario_citus_scope() {
+  own_cluster sharded
+  node_create one
+  http POST "$STORE_PORT" /v3/kv/put "{\"key\": \"$(printf /service/sharded/0/initialize | base64)\"}"
+  check "a node refuses the scope of a Citus cluster" spilod_ends 1 one
+  check "and says why" logged_since one 0 "holds the Citus group 0"
+  check "it has created no data" test ! -e "$WORK/one/data/PG_VERSION"
+}
