@@ -272,6 +272,20 @@ tests:
             exp_annotations:
               summary: "Backups or the WAL archive of a are late or fail. `spiloctl list` tells the reason."
               runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
+  - name: WAL archiving fails
+    interval: 1m
+    input_series:
+      - {series: 'spilo_archive_problem{job="spilo", scope="a", name="n1"}', values: 1x10}
+      - {series: 'spilo_archive_problem{job="spilo", scope="a", name="n2"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: SpiloArchiveFails, eval_time: 4m}
+      - alertname: SpiloArchiveFails
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: spilo, scope: a, name: n1}
+            exp_annotations:
+              summary: "n1 of a does not archive its WAL."
+              runbook_url: libspilo/manual/monitoring.md#wal-archiving-fails
   - name: a certificate expires
     interval: 1m
     input_series:

@@ -123,6 +123,13 @@ groups:
         annotations:
           summary: "Backups or the WAL archive of {{ $labels.scope }} are late or fail. `spiloctl list` tells the reason."
           runbook_url: libspilo/manual/monitoring.md#backups-are-late-or-fail
+      - alert: SpiloArchiveFails
+        expr: spilo_archive_problem{job=~"spilo.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} of {{ $labels.scope }} does not archive its WAL."
+          runbook_url: libspilo/manual/monitoring.md#wal-archiving-fails
       - alert: SpiloCertificateExpires
         expr: spilo_certificate_problem{job=~"spilo.*"} == 1
         for: 15m
