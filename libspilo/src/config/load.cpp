@@ -37,7 +37,7 @@ void check_citus(const json::Value& document, const Environment& environment, Re
     if (environment.contains(name) && !environment.at(name).empty()) report.error(name, refusal);
 }
 
-// The examples in the manual have such passwords, and so had the sample file up to version 0.2.
+// The example for Compose has such passwords, and so had the sample file up to version 0.2.
 void check_passwords(const Config& config, Reporter& report) {
   for (const char* path : {"restapi.authentication.password",
                            "postgresql.authentication.superuser.password",
