@@ -1,7 +1,4 @@
-# With -DSPILO_PRECOMPILE=ON the external headers that nearly every file includes are parsed only once. The presets that build
-# everything use this together with CMake's unity builds: a clean build then takes less than half of the time. The preset `dev`
-# uses neither, so that a file with a missing include does not compile there.
-option(SPILO_PRECOMPILE "Parse the headers of the standard library, Asio and fmt once for all files" OFF)
+# With SPILO_PRECOMPILE (see Defaults.cmake) the external headers that nearly every file includes are parsed only once.
 # A precompiled header can only be used with the same compile options. So there is one for the products, and one for the tests, which are not
 # optimised. The arguments after `kind` are compile options.
 function(spilo_precompile kind)

@@ -39,7 +39,7 @@ echo "all there"
 if [ -z "$build" ]; then
   build=$PWD/build
   title "build (the first time, about three minutes on two processors)"
-  with_progress cmake --preset default
+  configure_preset default
   with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_writer
   echo "built into $build/bin"
 fi

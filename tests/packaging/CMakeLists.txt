@@ -2,7 +2,7 @@
 # built against it, in every supported way, and run. Builds with sanitizers are left out: a project without sanitizers cannot link
 # such a library.
 if(NOT SPILO_SANITIZE)
-  foreach(step IN ITEMS install components find_package pkg_config front third_party_store add_subdirectory fetch_content fetch_from_git shared)
+  foreach(step IN ITEMS install components find_package pkg_config front third_party_store add_subdirectory fetch_content fetch_from_git shared plain)
     add_test(NAME packaging_${step} COMMAND
       ${CMAKE_CURRENT_SOURCE_DIR}/packaging_test.sh ${step} ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR} ${CMAKE_CXX_COMPILER})
     set_tests_properties(packaging_${step} PROPERTIES LABELS Packaging TIMEOUT 900 RESOURCE_LOCK computing COST 40)

@@ -15,10 +15,11 @@ quiet() { # quiet COMMAND…: prints its output only if it fails
   "$@" >"$work/$step.log" 2>&1 || { cat "$work/$step.log"; return 1; }
 }
 # Compiling the library again would take minutes, so copy the objects of the existing build: see reuse_objects.sh.
-reuse() {
+reuse() { # reuse FOLDER, in which the new build has libspilo
   mkdir -p "$work"
-  "$here/reuse_objects.sh" --table "$build" "$cxx" >"$work/$step.table"
-  as_built=("-DCMAKE_CXX_COMPILER_LAUNCHER=$here/reuse_objects.sh;$work/$step.table" -DSPILO_WERROR=ON)
+  "$here/reuse_objects.sh" --table "$build" "$cxx" "$work/$1" >"$work/$step.table"
+  launcher="$here/reuse_objects.sh;$work/$step.table"
+  as_built=("-DCMAKE_CXX_COMPILER_LAUNCHER=$launcher" -DSPILO_WERROR=ON -DSPILO_PRECOMPILE=OFF)
   local setting
   for setting in CMAKE_BUILD_TYPE CMAKE_CXX_FLAGS_RELEASE CMAKE_UNITY_BUILD CMAKE_UNITY_BUILD_BATCH_SIZE; do
     as_built+=("$(sed -n "s/^\($setting\):[A-Z]*=/-D\1=/p" "$build/CMakeCache.txt")")
@@ -116,7 +117,7 @@ front() {
 }
 
 fetch_content() {
-  reuse
+  reuse fetch_content/_deps/spilo-build
   local tree=$work/fetch_content built
   configure "$here/front" fetch_content "${as_built[@]}" -DFETCH="SOURCE_DIR;$source" -DPARTS=election "${no_zookeeper[@]}" "${no_postgres[@]}"
   quiet cmake --build "$tree" -j2
@@ -174,14 +175,26 @@ third_party_store() {
 }
 
 add_subdirectory() {
-  reuse
+  reuse add_subdirectory/libspilo
   configure "$here/subdirectory" add_subdirectory "${as_built[@]}" -DSPILO_SOURCE_DIR="$source"
   quiet cmake --build "$work/add_subdirectory" -j2
   "$work/add_subdirectory/consumer" | grep '^observing: looking at PostgreSQL$'
 }
 
+# The two commands that a user types first: no preset, no option, and CMake's default generator.
+plain() {
+  reuse plain
+  rm -rf "$work/plain"
+  quiet env -u CMAKE_GENERATOR CXX="$cxx" CMAKE_CXX_COMPILER_LAUNCHER="$launcher" cmake -S "$source" -B "$work/plain"
+  quiet cmake --build "$work/plain"
+
+  diff <(ls "$build/bin") <(ls "$work/plain/bin") || die "the plain build has made other binaries than the preset"
+  [ "$("$work/plain/bin/spilod" --version)" = "$("$build/bin/spilod" --version)" ] || die "the spilod of the plain build does not run"
+  rm -rf "$work/plain"
+}
+
 shared() {
-  reuse
+  reuse shared-build
   configure "$source" shared-build "${as_built[@]}" -DBUILD_SHARED_LIBS=ON -DSPILO_BUILD_TESTS=OFF -DSPILO_BUILD_PROGRAMS=OFF \
     -DCMAKE_SHARED_LINKER_FLAGS=-Wl,-z,defs
   quiet cmake --build "$work/shared-build" -j2

@@ -27,6 +27,14 @@ show_steps() { # show_steps LOG
   done
 }
 
+# configure_preset PRESET [OPTION…]. After a plain `cmake -B build`, that directory has another generator than the preset. CMake refuses to change the
+# generator, so the directory is then configured from scratch.
+configure_preset() {
+  local fresh=()
+  [ "$1" != default ] || [ -e build/build.ninja ] || fresh=(--fresh)
+  with_progress cmake "${fresh[@]}" --preset "$@"
+}
+
 # Prints how many compilers can run at a time: one for each processor, if each one gets 2 GiB of memory, also within a container's limit.
 compile_jobs() {
   local jobs bytes
