@@ -1,26 +1,37 @@
 #!/usr/bin/env bash
-# Installs what the tests need, builds everything and runs every kind of test. Needs Debian 12 or 13, and root or a user with sudo.
-#   --long        also runs the repetitions on further stores and versions, and the long random runs
-#   --quick       leaves out the sanitizer builds and clang-tidy
-#   --only REGEX  runs only the tests whose names match, also long ones, in the default build
+# Installs what the tests need, builds and runs them. Needs Debian 12 or 13, and root or a user with sudo.
+#   (no option)   unit, table and simulator tests; conformance and a real failover on SQLite, etcd, Consul and ZooKeeper; the CLI; embedding
+#   --full        every kind of test, as in CI; also installs clang, a browser, container engines and Kubernetes
+#   --long        --full, its repetitions on further stores and versions, and long random runs; run it again to continue after an interruption
+#   --continue    leaves out the tests that passed in the last unfinished run of this level, even if the sources have changed
+#   --quick       leaves out the sanitizer builds and clang-tidy of --full and --long
+#   --only REGEX  runs only the tests whose names match, of any level, in the default build
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source tests/support/install.sh
+source tests/support/journal.sh
 
-arguments=("$@") quick=0 long=0 only=""
+arguments=("$@") level=basic quick=0 only="" continues=never
 while [ $# -gt 0 ]; do
   case "$1" in
-    --long) long=1 ;;
+    --full) [ "$level" = long ] || level=full ;;
+    --long) level=long ;;
+    --continue) continues=always ;;
     --quick) quick=1 ;;
     --only)
       [ -n "${2:-}" ] || { echo "tests/run.sh: --only needs a regular expression; see --help" >&2; exit 2; }
-      only=$2 quick=1
+      only=$2
       shift ;;
-    -h|--help) sed -n '2,5p' "$0" | cut -c3-; exit 0 ;;
+    -h|--help) sed -n '2,8p' "$0" | cut -c3-; exit 0 ;;
     *) echo "tests/run.sh: unknown argument '$1'; see --help" >&2; exit 2 ;;
   esac
   shift
 done
+[ -z "$only" ] || level=only
+case "$level" in
+  basic|only) quick=1 ;;
+  long) [ "$continues" = always ] || continues=unchanged ;;
+esac
 
 stage() { printf '\n== %s (%dm%02ds)\n' "$1" $((SECONDS / 60)) $((SECONDS % 60)); }
 copy="" memory="" sanitizers=""
@@ -31,13 +42,9 @@ clean_up() {
 trap clean_up EXIT
 
 stage "packages"
-install_packages "${build_packages[@]}" "${test_packages[@]}"
-[ "$long" = 0 ] || install_packages "${long_packages[@]}"
+install_packages "${build_packages[@]}" "${basic_packages[@]}"
 install_consul
-install_newer
-for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
-install_monitoring
-install_kubernetes
+journal=${SPILO_TEST_JOURNAL:-$PWD/build/passed-$level.txt}
 
 # PostgreSQL refuses to run as root. So if root runs this script, the tests change to the user postgres, which must be able to read the
 # programs.
@@ -48,25 +55,44 @@ if [ "$(id -u)" = 0 ] && ! setpriv --reuid=postgres --regid=postgres --clear-gro
   cp -a . "$copy/spilo"
   rm -rf "$copy"/spilo/build*
   chmod 755 "$copy/spilo"
-  "$copy/spilo/tests/run.sh" "${arguments[@]}"
+  SPILO_TEST_JOURNAL=$journal "$copy/spilo/tests/run.sh" "${arguments[@]}"
   mkdir -p build && cp -a "$copy/spilo/build/bin" build/
   exit
 fi
 
 jobs=$(compile_jobs)
 [ "$jobs" -le 4 ] || jobs=4
-build() { # build PRESET [TARGET…]
-  local preset=$1 options=(-DSPILO_BUILD_TESTS=ON -DSPILO_WERROR=ON)
-  shift
+configure() { # configure PRESET
+  local options=(-DSPILO_BUILD_TESTS=ON -DSPILO_WERROR=ON)
   # Leave out line numbers in the sanitizer builds, which then take an eighth less time. To look for a fault, build the preset by hand: then
   # it has line numbers.
-  [ "$preset" = default ] || options+=("-DCMAKE_CXX_FLAGS_DEBUG=-O0")
-  with_progress cmake --preset "$preset" "${options[@]}" &&
-    with_progress cmake --build --preset "$preset" -j "$jobs" ${1:+--target "$@"}
+  [ "$1" = default ] || options+=("-DCMAKE_CXX_FLAGS_DEBUG=-O0")
+  configure_preset "$1" "${options[@]}"
 }
+build() { with_progress cmake --build --preset "$1" -j "$jobs" --target "$2"; } # build PRESET TARGET
+
+configure default
+case "$level" in
+  basic) selected=(-L '^basic$' -LE '^long$') ;;
+  only) selected=(-R "$only") ;;
+  *) selected=(-LE '^long$') ;;
+esac
+count=$(count_tests build "${selected[@]}")
+[ "${count:-0}" != 0 ] || { echo "tests/run.sh: no test matches '$only'; \`ctest --test-dir build -N\` lists the names" >&2; exit 2; }
+
+target=basic_tests
+if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
+  target=all
+  install_packages "${full_packages[@]}"
+  [ "$level" = full ] || install_packages "${long_packages[@]}"
+  install_newer
+  for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
+  install_monitoring
+  install_kubernetes
+fi
 
 stage "build: what users run (g++, optimised)"
-build default
+build default "$target"
 
 # Keep databases and stores in memory if there is enough of it. On a disk that the compilers use, a write could wait for seconds, and tests
 # would fail for this reason alone.
@@ -88,13 +114,11 @@ why_failed() {
     END { tell() }' build/ctest.log
 }
 
-# Shows the output of ctest while it runs, and adds the number of passed tests to `passed`. The last line of this script prints the sum in
-# ctest's own words.
-passed=0
-run_tests() { # run_tests PRESET ARGUMENT…
-  ctest --preset "$1" --no-tests=error "${@:2}" | tee build/ctest.log || { why_failed; exit 1; }
-  passed=$((passed + $(sed -n 's/^100% tests passed, 0 tests failed out of //p' build/ctest.log)))
-}
+# A failed stage does not stop the later ones, so that one run shows all failures.
+failed=0
+journal_open "$journal" "$continues"
+: >build/ctest.log
+run_tests() { journal_run "$@" | tee -a build/ctest.log || failed=1; } # run_tests BUILD_DIR ARGUMENT…
 
 # Most tests wait for servers: a cluster with its client takes a quarter of a processor. So more tests run at a time than there are
 # processors (see tests/CMakeLists.txt). The sanitizer builds and clang-tidy run beside the tests, at the lowest priority.
@@ -102,34 +126,48 @@ if [ "$quick" = 0 ]; then
   set -m  # starts the builds in a separate process group, which is ended with this script
   {
     renice -n 19 -p "$BASHPID" >/dev/null
-    build asan sanitized_tests && build tsan threaded_tests && tests/tidy/clang_tidy.py . build
+    configure asan && build asan sanitized_tests && configure tsan && build tsan threaded_tests && tests/tidy/clang_tidy.py . build
   } >build/sanitizers.log 2>&1 &
   sanitizers=$!
   set +m
 fi
 
-stage "tests: every kind, with real servers"
-if [ -n "$only" ]; then run_tests default -j $((jobs + 2)) -R "$only"; else run_tests default -j $((jobs + 2)) -LE '^long$'; fi
+stage "tests: $count in the default build"
+run_tests build -j $((jobs + 2)) "${selected[@]}"
 
 if [ "$quick" = 0 ]; then
   stage "build: clang with AddressSanitizer and UBSan, and with ThreadSanitizer; clang-tidy"
   renice -n 0 -g "$sanitizers" >/dev/null 2>&1 || true  # only root may raise the priority; otherwise the build continues slowly
-  wait "$sanitizers" || { cat build/sanitizers.log; exit 1; }
+  wait "$sanitizers" || { cat build/sanitizers.log; failed=1; }
   sanitizers=""
   # The sanitizers run all tests that need no server.
   stage "tests: AddressSanitizer and UBSan"
-  run_tests asan -j $((jobs + 2)) -L sanitized -LE '^long$'
+  run_tests build-asan -j $((jobs + 2)) -L sanitized -LE '^long$'
   # The supervisor has no locks. ThreadSanitizer checks that no other thread uses it.
   stage "tests: ThreadSanitizer, the supervisor and its simulator"
-  run_tests tsan -j "$jobs" -L threaded
+  run_tests build-tsan -j "$jobs" -L threaded
 fi
-if [ "$long" = 1 ] && [ -z "$only" ]; then
+if [ "$level" = long ]; then
   stage "tests: further stores and versions, long random runs"
-  run_tests default -j $((jobs + 2)) -L '^long$'
-  [ "$quick" = 1 ] || run_tests asan -j $((jobs + 2)) -L sanitized -L '^long$'
-  # The scenarios have now run on every store. Their results become the page tests/integration/README.md.
+  run_tests build -j $((jobs + 2)) -L '^long$'
+  [ "$quick" = 1 ] || run_tests build-asan -j $((jobs + 2)) -L sanitized -L '^long$'
+fi
+
+if [ "$failed" = 1 ]; then
+  why_failed
+  echo "After a fix, add --continue: only the tests that have not passed then run again."
+  exit 1
+fi
+if [ "$level" = long ] && [ -z "${SPILO_TEST_JOURNAL:-}" ]; then
+  # The scenarios have now run on every store. Their results become the page tests/integration/README.md, unless this tree is a temporary copy.
   tests/integration/report.sh build/integration-results >build/scenarios.md
   cp build/scenarios.md tests/integration/README.md
 fi
+
 stage "all passed"
-echo "100% tests passed, 0 tests failed out of $passed"
+[ "$level" != basic ] || cat <<'TEXT'
+`tests/run.sh --full` adds the tests of PostgreSQL's control and the guard, network partitions, major upgrades, Patroni, the packages, the
+container image, Kubernetes and the status page, and sanitizers and linters. It installs clang, a browser, container engines and Kubernetes.
+TEXT
+echo "100% tests passed, 0 tests failed out of $(journal_count)"
+rm "$journal"

@@ -1,8 +1,8 @@
 # The front door, used as a program uses it. front_tests links only the store sqlite.
-spilo_test(front_tests SOURCES election_test.cpp LIBS spilo::election spilo::sqlite LABELS sanitized threaded)
+spilo_test(front_tests SOURCES election_test.cpp LIBS spilo::election spilo::sqlite LABELS basic sanitized threaded)
 spilo_test(front_servers SOURCES agent_test.cpp forks_test.cpp role_test.cpp stores_test.cpp
            LIBS spilo::agent spilo::election spilo::sqlite spilo::etcd spilo::consul spilo::zookeeper spilo::guard
-           LABELS slow TIMEOUT 600 COST 30 BY_FILE)
+           LABELS basic slow TIMEOUT 600 COST 30 BY_FILE)
 
 # The C interface. For ThreadSanitizer it is built without the agent and with one store: the other parts would double the time of that build.
 set(c_library spilo::c)
@@ -17,6 +17,7 @@ endif()
 spilo_c_program(c_tests c_test.c "${c_library};SQLite::SQLite3;Threads::Threads")
 add_test(NAME front_c COMMAND c_tests)
 set_tests_properties(front_c PROPERTIES LABELS "sanitized;threaded" TIMEOUT 600)
+spilo_basic(front_c NEEDS c_tests)
 add_dependencies(sanitized_tests c_tests)
 add_dependencies(threaded_tests c_tests)
 

@@ -4,7 +4,7 @@ set -euo pipefail
 source "$(dirname "$0")/../support/install.sh"
 export PATH=$PATH:$kubernetes_root/bin
 for program in kube-apiserver kubectl etcd; do
-  command -v "$program" >/dev/null || { echo "skipped: $program is not in the PATH, and tests/run.sh has not installed it"; exit 77; }
+  command -v "$program" >/dev/null || { echo "skipped: $program is not in the PATH, and tests/run.sh --full has not installed it"; exit 77; }
 done
 # No default may lead a test to another cluster.
 unset KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT

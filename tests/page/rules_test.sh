@@ -4,7 +4,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 source tests/support/install.sh
 die() { echo "FAILED: $*" >&2; exit 1; }
-promtool=$(prometheus_program promtool) || { echo "promtool is missing; tests/run.sh unpacks it"; exit 77; }
+promtool=$(prometheus_program promtool) || { echo "promtool is missing; tests/run.sh --full unpacks it"; exit 77; }
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 rules=examples/prometheus/alerts.yml

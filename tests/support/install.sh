@@ -2,16 +2,17 @@
 # (PostgreSQL) are not names of packages: which packages they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
-build_packages=(cmake ninja-build g++ pkg-config boost libpq-dev
+build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server util-linux procps file dpkg-dev)
 # What examples/kubernetes/cluster.sh needs beside the programs of Kubernetes.
 pod_packages=(containerd runc containernetworking-plugins busybox-static iptables conntrack iproute2 jq openssl curl etcd-server)
-# The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves out the one for etcd.
-# So python3-etcd is in this list.
-test_packages=(clang libclang-rt-dev lld clang-format clang-tidy shellcheck mypy openssl iproute2 iptables e2fsprogs mount etcd-server haproxy locales pgbackrest patroni python3-etcd python3-consul python3-kazoo
-  python3-psycopg2 libzookeeper-java default-jre-headless patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose mmdebstrap less nano
-  "${pod_packages[@]}")
-long_packages=(spin) # only for tests with the label `long`
+basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-jre-headless) # for tests/run.sh without an option
+# What tests/run.sh --full adds. The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves
+# out the one for etcd. So python3-etcd is in this list.
+full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy locales pgbackrest
+  patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
+  mmdebstrap less nano "${pod_packages[@]}")
+long_packages=(spin python3-yaml) # only for tests with the label `long`
 
 is_installed() {
   case "$1" in

@@ -2,11 +2,12 @@ add_test(NAME tidy COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tidy.sh ${CMAKE_SOURCE_DI
 set_tests_properties(tidy PROPERTIES LABELS unit TIMEOUT 60)
 add_test(NAME scripts COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/scripts.sh ${CMAKE_SOURCE_DIR})
 set_tests_properties(scripts PROPERTIES LABELS unit TIMEOUT 600)
+add_test(NAME journal COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/journal_test.sh)
+spilo_basic(journal)
 add_test(NAME headers COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/headers.sh ${CMAKE_SOURCE_DIR} ${CMAKE_CXX_COMPILER})
 set_tests_properties(headers PROPERTIES LABELS unit TIMEOUT 600 RESOURCE_LOCK computing COST 60)
 # Repeats the check of `headers` for each source file.
 if(SPILO_PRECOMPILE AND CMAKE_EXPORT_COMPILE_COMMANDS)
   add_test(NAME each_source COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/each_source.py ${CMAKE_SOURCE_DIR} ${CMAKE_BINARY_DIR})
   set_tests_properties(each_source PROPERTIES TIMEOUT 3600 COST 300)
-  spilo_long(each_source)
 endif()

@@ -162,6 +162,25 @@ scenario_node_frozen_named() {
   check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
   client_start
 }
+# The same in a synchronous mode, under the client. The woken server can't acknowledge a commit without a standby. The standby may also be
+# elected before the request takes effect, so the rule that decides is not checked.
+scenario_node_frozen_named_synchronous() {
+  shared_cluster
+  set_config '{"synchronous_mode": true}'
+  need "a standby that may lead" soon standby_ready sync
+  before_failure
+  freeze_node "$OLD"
+  check "the command succeeds" ctl_says 0 failover --candidate "$STANDBY" --force
+  check "the standby leads" soon leader_is "$STANDBY"
+  check "the client writes to the new leader" soon acks_grow "$(acks)"
+  thaw_node "$OLD"
+  settle
+  check "the woken node did not take the lock back" test "$LEADER" != "$OLD"
+  judge
+  lost_none
+  waited_for_lease
+  set_config '{"synchronous_mode": false}'
+}
 
 # The agent of the leader is killed, and starts again before the lease has expired. The client must not notice this. On a busy machine the new agent
 # might start too late. In this case the round is repeated.
