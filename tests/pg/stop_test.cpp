@@ -4,6 +4,7 @@
 #include <fstream>
 
 #include "node.hpp"
+#include "pair.hpp"
 #include "support/process.hpp"
 
 using namespace std::chrono_literals;
