@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# upgrade_test.sh BIN STORE CACHE_DIR COMMIT: follows "Upgrades" in examples/spilod/README.md. A cluster of that release moves to the programs in BIN
+# upgrade_test.sh BIN STORE CACHE_DIR COMMIT: follows libspilo/manual/upgrading.md. A cluster of that release moves to the programs in BIN
 # and back, node by node, while a client writes. released_programs.sh explains CACHE_DIR and the exit status 77.
 set -uo pipefail
 BIN=$1 STORE=$2 TTL=10 RETRY_TIMEOUT=4
