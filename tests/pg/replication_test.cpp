@@ -30,6 +30,19 @@ TEST_CASE("clone, stream, switch over, follow, rejoin without a copy") {
       bench.io, [&] { return b.changes > 0; }, 60s));
   REQUIRE(b.observe_until([](const NodeView& v) { return v.streaming; }));
 
+  // A reload and a restart each apply a changed replication account.
+  for (const auto kind : {ha::TaskKind::reload, ha::TaskKind::restart}) {
+    const std::string mode = kind == ha::TaskKind::reload ? "disable" : "prefer";
+    b.options.replication.sslmode = mode;
+    b.controller->reconfigure(b.options);
+    REQUIRE_OK(b.perform(kind));
+    REQUIRE(b.observe_until([&](const NodeView& v) {
+      return v.streaming &&
+             b.value("SELECT count(*) FROM pg_stat_wal_receiver WHERE conninfo ~ 'sslmode=" + mode +
+                     "'") == "1";
+    }));
+  }
+
   // A third node follows `a` first, then `b`. This change needs only a reload, so the server of the
   // third node is not restarted.
   Node c(bench, "n3");

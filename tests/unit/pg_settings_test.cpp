@@ -214,6 +214,27 @@ TEST_CASE("settings: PostgreSQL's description of a parameter") {
   CHECK(complaint_about(messages, "b").empty());
 }
 
+TEST_CASE("settings: a changed account keeps the upstream and the name in primary_conninfo") {
+  auto options = some_options();
+  ConnectParams upstream;
+  upstream.set("host", "a,b").set("port", "1,2").set("application_name", "other/n1");
+  upstream.set("target_session_attrs", "any");
+  const auto written = [&] {
+    return primary_conninfo(options, upstream, "/p", 17) + " host=b,a port=2,1";
+  };
+  const auto plain = written();
+  const auto longer = "connect_timeout=5 " + plain;
+  CHECK(with_present_account(longer, options, "/p", 17) == longer);
+
+  options.replication.sslmode = "verify-full";
+  options.replication.sslrootcert = "/the ca";
+  CHECK(with_present_account(plain, options, "/p", 17) == written());
+  CHECK(with_present_account(written(), some_options(), "/p", 17) == plain);
+
+  for (const char* kept : {"", "host=a user=person password=x", "postgresql://a?sslmode=require"})
+    CHECK(with_present_account(kept, options, "/p", 17) == kept);
+}
+
 TEST_CASE("settings: connection strings, password file, names") {
   CHECK(conninfo_text({{"host", "a b"}, {"user", "it's\\x"}, {"x", ""}, {"port", "1"}}) ==
         "host='a b' user='it\\'s\\\\x' x='' port=1");

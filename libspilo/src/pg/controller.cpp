@@ -126,7 +126,7 @@ Async<void> PgController::Impl::reload(bool asked) {
     sync_commits.note_reload();
     configuration.use_sync_names(sync_commits.names_of_standby());
   }
-  auto wanted = followed_now();
+  auto wanted = followed_with_present_account();
   // Without `use_slots`, the upstream drops this member's slot as soon as it is inactive.
   if (wanted && !configuration.settings().use_slots &&
       wanted->slot == codec::slot_name(options.name))

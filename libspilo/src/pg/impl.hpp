@@ -239,7 +239,8 @@ struct PgController::Impl {
   Async<void> follow(ha::Task task);
   NewFile upstream_history_file(const std::vector<TimelineEnd>& history) const;
   Async<void> exclude_left_segments(ha::Upstream upstream);
-  std::optional<Following> followed_now() const;     // also for a server that was adopted
+  std::optional<Following> followed_now() const;  // also for a server that was adopted
+  std::optional<Following> followed_with_present_account() const;
   bool follows(const ha::Upstream& upstream) const;  // by the last answer of a running standby
 
   // ---- upstream/fence.cpp ----

@@ -423,7 +423,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     if (made.has_error()) co_return made.error();
     wanted = *made;
   } else if (standby) {
-    wanted = followed_now();
+    wanted = followed_with_present_account();
   }
   // The store of a standby cluster records no newest timeline, and the archive may have a discarded
   // one. A server that streams gets newer timelines from its upstream.

@@ -532,6 +532,36 @@ std::string primary_conninfo(const PgOptions& options,
   return conninfo_text(pairs);
 }
 
+std::string with_present_account(const std::string& conninfo,
+                                 const PgOptions& options,
+                                 const std::string& passfile,
+                                 int major) {
+  ConnectParams upstream;
+  std::vector<Assignment> chosen_host;  // see host_first()
+  for (const auto& [key, value] : conninfo_pairs(conninfo)) {
+    if (upstream.find(key) == nullptr)
+      upstream.set(key, value);
+    else if (key == "host" || key == "port")
+      chosen_host.emplace_back(key, value);
+  }
+  const auto* named = upstream.find("passfile");
+  if (named == nullptr || *named != passfile) return conninfo;
+
+  auto renewed = primary_conninfo(options, upstream, passfile, major);
+  if (!chosen_host.empty()) renewed += " " + conninfo_text(chosen_host);
+
+  // Each change of the text restarts the WAL receiver, so only the account is a reason for one.
+  const auto account_in = [](const std::string& text) {
+    std::map<std::string, std::string> account;
+    for (const auto& [key, value] : conninfo_pairs(text))
+      if (key == "user" || key.starts_with("ssl") || key == "krbsrvname" || key == "gssencmode" ||
+          key == "channel_binding")
+        account[key] = value;
+    return account;
+  };
+  return account_in(renewed) == account_in(conninfo) ? conninfo : renewed;
+}
+
 std::string passfile_text(const PgOptions& options) {
   std::string out;
   const auto escaped = [](std::string_view text) {

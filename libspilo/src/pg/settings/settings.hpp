@@ -110,6 +110,12 @@ std::string primary_conninfo(const PgOptions& options,
                              const ConnectParams& upstream,
                              const std::string& passfile,
                              int major);
+// Returns a primary_conninfo with the same upstream and name, and with the replication account of
+// `options`. A string without `passfile` is empty or was written by another party, and stays as it is.
+std::string with_present_account(const std::string& conninfo,
+                                 const PgOptions& options,
+                                 const std::string& passfile,
+                                 int major);
 // The text of the passfile: a line `*:*:*:user:password` for each account. It works for all servers
 // of the cluster.
 std::string passfile_text(const PgOptions& options);

@@ -66,6 +66,14 @@ std::optional<Following> PgController::Impl::followed_now() const {
   return seen;
 }
 
+std::optional<Following> PgController::Impl::followed_with_present_account() const {
+  auto followed = followed_now();
+  if (followed)
+    followed->conninfo =
+        with_present_account(followed->conninfo, options, places.passfile(), programs.major());
+  return followed;
+}
+
 bool PgController::Impl::follows(const ha::Upstream& upstream) const {
   return host_and_port(seen_conninfo) == host_and_port(upstream.conn_url);
 }
