@@ -1,4 +1,5 @@
 // Tests how a replica is copied, streams, follows another server and is promoted.
+#include <filesystem>
 #include <optional>
 
 #include "pg/pair.hpp"
@@ -241,7 +242,7 @@ TEST_CASE("a copy of a running primary with standby.signal is restarted as a sta
   REQUIRE(node.controller->kill_now().has_value());
   std::ofstream(node.options.data_dir + "/standby.signal").close();
   (void)node.perform(ha::TaskKind::restart);
-  CHECK(fs::exists(node.options.data_dir + "/standby.signal"));
+  CHECK(std::filesystem::exists(node.options.data_dir + "/standby.signal"));
   CHECK(node.observe().role == Role::replica);
 }
 
