@@ -332,6 +332,11 @@ TEST_CASE("appliance: a setting that no step reads is named") {
   }
 }
 
+TEST_CASE("appliance: a node of a Citus group is refused") {
+  const auto result = configure(with({{"PATRONI_CITUS_GROUP", "1"}}), machine());
+  CHECK(joined(result.errors).starts_with("PATRONI_CITUS_GROUP: Citus is not supported"));
+}
+
 TEST_CASE("appliance: variables for Kubernetes do not name a second store") {
   for (const std::string name : {"KUBERNETES_ROLE_LABEL", "PATRONI_KUBERNETES_NAMESPACE"}) {
     const auto result = configure(with({{name, "x"}}), machine());

@@ -157,6 +157,7 @@ FromVariables read_variables(const Environment& environment) {
   FromVariables out;
   out.document = json::Value::object();
   apply_environment(out.document, environment, report);
+  check_citus(out.document, environment, report);
   for (const auto& [path, place] : report.places()) out.variable.emplace(path, place.file);
   out.problems = report.take();
   return out;
