@@ -76,15 +76,15 @@ TEST_CASE("standing: a renewal asks for one read, and the token outlives the lea
   status.role = "primary";
   status.holds_lock = true;
   status.token = 7;
+  status.cluster.emplace().read_started = at(1);
   status.exclusive_until = status.lock_valid_until = at(10);
   const auto granted = front::Standing().after(status, at(0));
-  CHECK_FALSE(granted.needs_read());
+  CHECK_FALSE(granted.read_due().has_value());
 
   status.lock_valid_until = at(13);
   const auto renewed = granted.after(status, at(3));
-  CHECK(renewed.needs_read());
+  CHECK((renewed.read_due() == at(4)));
   CHECK_FALSE(renewed.may_write(at(11)));
-  CHECK_FALSE(renewed.after(status, at(3)).needs_read());
 
   status.token = 0;
   CHECK(renewed.after(status, at(4)).token(at(4)) == 7);

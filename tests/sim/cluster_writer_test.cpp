@@ -128,3 +128,14 @@ TEST_CASE_FIXTURE(EmbeddedCluster, "may_write: promises keep it true while the s
   dcs().link(node(first)).cut = true;
   CHECK_FALSE(watch_until([&] { return !may_write(first) || token(first) != granted; }, 2 * ttl));
 }
+
+TEST_CASE_FIXTURE(EmbeddedCluster, "may_write: a ttl that was raised after the grant is not used") {
+  // A successor may never learn of this ttl: it can be lowered again before that agent starts.
+  REQUIRE(configure("ttl", std::int64_t{600}));
+  const auto has_long_lease = [&] {
+    return board(first).get()->lock_valid_until > now_at(first) + 2 * ttl;
+  };
+  REQUIRE(watch_until(has_long_lease, 1min));
+  CHECK(standings.at(first).read_due().has_value());
+  CHECK(board(first).get()->exclusive_until <= now_at(first) + ttl);
+}

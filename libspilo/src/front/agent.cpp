@@ -85,9 +85,18 @@ struct Agent::Impl {
   }
 
   void observe(const PublicStatus& status) {
-    const auto next = shown.get().standing.after(status, worker.clock().now());
-    if (next.needs_read()) node->supervisor()->post(ha::StoreChanged{});
+    const auto before = shown.get().standing;
+    const auto next = before.after(status, worker.clock().now());
     show(next);
+
+    if (const auto due = next.read_due(); due && due != before.read_due()) read_store_at(*due);
+  }
+
+  void read_store_at(TimePoint due) {
+    worker.clock().async_wait(due, [this, due](boost::system::error_code cancelled) {
+      if (cancelled || shown.get().standing.read_due() != due) return;
+      if (node && node->supervisor() != nullptr) node->supervisor()->post(ha::StoreChanged{});
+    });
   }
 
   void show(const front::Standing& next) {

@@ -2,7 +2,10 @@
 // stays right while the agent's thread hangs.
 #pragma once
 
+#include <optional>
+
 #include "role.hpp"
+#include "spilo/ha/times.hpp"
 
 namespace spilo::front {
 
@@ -19,24 +22,25 @@ class Standing {
 
     next.from_ = status.exclusive_from;
     next.until_ = status.exclusive_until;
-    next.lease_ends_ = status.lock_valid_until;
-    next.needs_read_ = next.lease_ends_ != lease_ends_ && next.until_ < next.lease_ends_;
+    if (next.until_ < status.lock_valid_until) {
+      const auto read = status.cluster->read_started;
+      next.read_due_ = read + ha::times::renewal_period(next.until_ - read);
+    }
     return next;
   }
 
   Agent::Role role() const noexcept { return role_; }
   bool may_write(TimePoint now) const noexcept { return from_ <= now && now < until_; }
   std::uint64_t token(TimePoint now) const noexcept { return now < until_ ? token_ : 0; }
-  // True once for each renewal that extends may_write() only after a read of the store.
-  bool needs_read() const noexcept { return needs_read_; }
+  // When to read the store, if a renewal of the lease does not extend may_write() without a read.
+  std::optional<TimePoint> read_due() const noexcept { return read_due_; }
 
  private:
   Agent::Role role_ = Agent::Role::none;
   std::uint64_t token_ = 0;
   TimePoint from_{};
   TimePoint until_{};
-  TimePoint lease_ends_{};
-  bool needs_read_ = false;
+  std::optional<TimePoint> read_due_;
 };
 
 }  // namespace spilo::front

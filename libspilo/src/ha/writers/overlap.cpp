@@ -9,8 +9,6 @@ namespace spilo::ha {
 struct Overlap {
   dcs::Version term;  // the value of `term` that `ends` comes from
   TimePoint ends{};
-  // The longest ttl since that value. Its holder may not have read that the ttl was lowered again.
-  Duration longest_ttl{};
   bool operator==(const Overlap&) const = default;
 };
 
@@ -34,16 +32,13 @@ void note_overlap(Update& u) {
 
   // The age of the value is unknown, so its time counts from now.
   const auto& term = u.f.cluster->term;
-  auto next = *u.mem.overlap;
-  if (next.term != term.version) next = {term.version, u.now + term.overlap, term.ttl};
-  next.longest_ttl = std::max(next.longest_ttl, timing(u.id, u.f).ttl);
-  if (next != *u.mem.overlap) u.memory.overlap.set(next);
+  if ((*u.mem.overlap).term != term.version)
+    u.memory.overlap.set(Overlap{term.version, u.now + term.overlap});
 }
 
 std::chrono::milliseconds overlap_left(const Situation& s) {
   auto left = std::max(exclusive_from(s.mem) - s.now, Duration{});
-  if (may_be_revoked(s))
-    left = std::max({left, (*s.mem.overlap).longest_ttl, s.mem.lease_may_last - s.now});
+  if (may_be_revoked(s)) left = std::max({left, s.cluster->term.ttl, s.mem.lease_may_last - s.now});
   return std::chrono::ceil<std::chrono::milliseconds>(left + times::clock_difference(left));
 }
 
@@ -59,7 +54,8 @@ TimePoint exclusive_until(const Identity& id, const Facts& f, const Memory& mem)
   if (!revocable) return lease_ends;
 
   // A revocation leaves the session alive, so a renewal does not show that the lock is still ours.
-  const auto confirmed = view.read_started + std::max(timing(id, f).ttl, view.term.ttl);
+  // A successor knows only the ttl in `term`. A later grant of ours has at least the present ttl.
+  const auto confirmed = view.read_started + std::min(timing(id, f).ttl, view.term.ttl);
   return std::min(lease_ends, std::max(confirmed, mem.failsafe_until));
 }
 

@@ -3,8 +3,8 @@
 // After a revocation two leases overlap. The fence protects the commits, but not what a program
 // does beside the database. No rule depends on these times: they are for Agent::may_write().
 //
-// Invariant: the spans of two nodes are disjoint. A span ends at most one lease after a read that
-// showed the lock, and the span of a successor begins at least one lease after its grant.
+// Invariant: the spans of two nodes are disjoint. A span ends at most Term::ttl after a read that
+// showed the lock, and the span of a successor begins at least that long after its grant.
 #pragma once
 
 #include "spilo/ha/facts.hpp"
