@@ -151,8 +151,11 @@ TEST_CASE("cluster: a store that refuses the lock is not asked without a pause")
   CHECK(cluster.dcs().requests().at("commit") - before < 300);
   // The attempts must not push the reasons for the outage out of the list of decisions.
   CHECK(cluster.board((old + 1) % cluster.size()).records().size() < 20);
+  REQUIRE_FALSE(cluster.leader().has_value());
+
+  // The old leader has restarted with the same WAL as the replicas, so any node may win.
   cluster.dcs().heal_links();
-  CHECK(new_leader(cluster, old, 5s));
+  CHECK(cluster.world().run_until([&] { return cluster.leader().has_value(); }, 5s));
   check_clean(cluster);
 }
 
