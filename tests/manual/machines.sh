@@ -31,7 +31,7 @@ systemctl() {
   # shellcheck disable=SC2024 # the caller is root
   case $1 in
     start | enable) sudo -u $user setsid -f sh -c "echo \$\$ >/run/$unit.pid; $start" >>"/mnt/machine$MACHINE/$unit.log" 2>&1 </dev/null ;;
-    reload) kill -HUP "$(<"/run/$unit.pid")" ;;
+    reload) sudo -u $user spilod --reload "$(<"/run/$unit.pid")" "/etc/spilo/${unit#*@}.yml" ;;
     stop) pid=$(<"/run/$unit.pid") && kill "$pid" && timeout 180 tail --pid="$pid" -s 0.2 -f /dev/null ;;
     restart) systemctl stop "$unit" && systemctl start "$unit" ;;
     *) return 1 ;;
