@@ -6,8 +6,8 @@
 
 #include <cstdlib>
 #include <fstream>
-#include <iterator>
 #include <memory>
+#include <sstream>
 #include <thread>
 
 #include "support/child.hpp"
@@ -28,7 +28,9 @@ void rest(std::chrono::milliseconds time) {
 
 std::string slurp(const std::string& path) {
   std::ifstream in(path);
-  return std::string(std::istreambuf_iterator<char>(in), {});
+  std::ostringstream text;
+  text << in.rdbuf();  // a stream iterator would throw on a file of a process that has just ended
+  return text.str();
 }
 
 void run_program(std::vector<std::string> command, const std::string& log_file) {

@@ -40,7 +40,8 @@ inline bool logs_with_exceptions = true;
 // process.
 inline char state_of(pid_t pid) {
   std::ifstream in("/proc/" + std::to_string(pid) + "/stat");
-  const std::string text(std::istreambuf_iterator<char>(in), {});
+  std::string text;
+  std::getline(in, text, '\0');  // a stream iterator would throw if the process has just ended
   const auto name_end = text.rfind(')');
   return name_end == std::string::npos ? '?' : text[name_end + 2];
 }

@@ -1,14 +1,15 @@
 #include "other_view.hpp"
 
 #include <fstream>
-#include <iterator>
 
 namespace spilo::guard {
 
 // The status then shows one id.
 bool shares_our_processes(const std::string& process) {
   std::ifstream file(process + "status");
-  const std::string status(std::istreambuf_iterator<char>(file), {});
+  std::string status;
+  std::getline(file, status, '\0');  // a stream iterator would throw if the process has just ended
+
   constexpr std::string_view key = "\nNSpid:\t";
   const auto at = status.find(key);
   const auto end = status.find('\n', at + key.size());
