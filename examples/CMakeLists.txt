@@ -1,4 +1,4 @@
-# Each subdirectory is one example program.
+# Each subdirectory is one example program, except `common`, a library that several of them use.
 file(GLOB examples CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*/CMakeLists.txt)
 foreach(example IN LISTS examples)
   get_filename_component(folder ${example} DIRECTORY)

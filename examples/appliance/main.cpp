@@ -21,20 +21,22 @@
 #include <utility>
 #include <vector>
 
-#include "backup_keeper.hpp"
-#include "configure.hpp"
-#include "draft.hpp"
-#include "image_check.hpp"
-#include "log.hpp"
-#include "machine.hpp"
-#include "repository_check.hpp"
-#include "restore.hpp"
+#include "appliance/container/image_check.hpp"
+#include "appliance/container/machine.hpp"
+#include "appliance/container/repository_check.hpp"
+#include "appliance/container/supervise.hpp"
+#include "appliance/settings/configure.hpp"
+#include "appliance/settings/draft.hpp"
+#include "appliance/settings/variables.hpp"
+#include "appliance/settings/written.hpp"
+#include "common/backup/backup_keeper.hpp"
+#include "common/backup/restore.hpp"
+#include "common/backup/wal.hpp"
+#include "common/postgres/data_directory.hpp"
+#include "common/system/files.hpp"
+#include "common/system/log.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/version.hpp"
-#include "supervise.hpp"
-#include "variables.hpp"
-#include "wal.hpp"
-#include "written.hpp"
 
 extern char** environ;
 

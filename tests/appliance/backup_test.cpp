@@ -1,13 +1,13 @@
 // Table tests of backups: the pgBackRest configuration that results from the environment variables,
 // and the choice of the next backup.
-#include "backup.hpp"
+#include "appliance/settings/backup.hpp"
 
 #include <doctest/doctest.h>
 
 #include <string>
 #include <vector>
 
-#include "catalog.hpp"
+#include "common/backup/catalog.hpp"
 #include "spilo/model/codec.hpp"
 #include "support/text.hpp"
 

@@ -1,6 +1,6 @@
 // Table tests of configure(): each row has some environment variables, and the configuration that
 // must result from them.
-#include "configure.hpp"
+#include "appliance/settings/configure.hpp"
 
 #include <doctest/doctest.h>
 #include <stdlib.h>
@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "image_check.hpp"
-#include "machine.hpp"
+#include "appliance/container/image_check.hpp"
+#include "appliance/settings/variables.hpp"
+#include "common/system/files.hpp"
 #include "support/text.hpp"
-#include "variables.hpp"
 
 using namespace appliance;
 using spilo::config::Environment;

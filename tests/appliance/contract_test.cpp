@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "configure.hpp"
+#include "appliance/settings/configure.hpp"
 
 using namespace appliance;
 using spilo::config::Environment;

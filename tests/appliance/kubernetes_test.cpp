@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "configure.hpp"
+#include "appliance/settings/configure.hpp"
 #include "support/text.hpp"
 
 using spilo::config::Environment;

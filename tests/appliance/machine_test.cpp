@@ -1,5 +1,6 @@
 // Tests how the limits of control groups are read, with copies of the kernel's files.
-#include "machine.hpp"
+#include "appliance/container/machine.hpp"
+#include "common/system/resources.hpp"
 
 #include <doctest/doctest.h>
 #include <stdlib.h>

@@ -18,10 +18,12 @@
 #include <utility>
 #include <vector>
 
-#include "backup_keeper.hpp"
-#include "machine.hpp"
-#include "restore.hpp"
-#include "tools.hpp"
+#include "appliance/settings/configure.hpp"
+#include "common/backup/backup_keeper.hpp"
+#include "common/backup/restore.hpp"
+#include "common/backup/tools.hpp"
+#include "common/postgres/data_directory.hpp"
+#include "common/system/files.hpp"
 
 using namespace appliance;
 

@@ -1,5 +1,5 @@
 // Tests of schedules in the format of cron, and of the jobs that process 1 of the container starts.
-#include "schedule.hpp"
+#include "common/system/schedule.hpp"
 
 #include <doctest/doctest.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 // Tests of the server's certificate: it is created, copied from files of the user, and renewed.
-#include "tls.hpp"
+#include "common/postgres/tls.hpp"
 
 #include <doctest/doctest.h>
 #include <stdlib.h>
@@ -8,7 +8,7 @@
 #include <filesystem>
 #include <string>
 
-#include "machine.hpp"
+#include "common/system/files.hpp"
 
 using namespace appliance;
 

@@ -1,6 +1,6 @@
 // Tests of the restore_command and the archive_command. Instead of pgBackRest they run a program
 // whose answers the test defines.
-#include "wal.hpp"
+#include "common/backup/wal.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
@@ -12,7 +12,7 @@
 #include <sstream>
 #include <string>
 
-#include "machine.hpp"
+#include "common/system/files.hpp"
 
 using namespace appliance;
 using namespace std::chrono_literals;

@@ -1,6 +1,6 @@
 // Tests of clean_values(): it removes what other tools have added to the values of variables, such
 // as line ends and quotes.
-#include "written.hpp"
+#include "appliance/settings/written.hpp"
 
 #include <doctest/doctest.h>
 

@@ -1,0 +1,154 @@
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "appliance/settings/steps.hpp"
+#include "appliance/settings/variables.hpp"
+#include "common/postgres/sizing.hpp"
+
+namespace appliance {
+
+using namespace spilo;
+
+namespace {
+
+const std::string by_memory = "memory of the container";
+const std::string by_processors = "processors of the container";
+
+}  // namespace
+
+void set_engine_defaults(Draft& draft) {
+  const auto root = draft.path("PGROOT");
+  draft.out.run_dir = draft.path("RW_DIR");
+  draft.set("postgresql.data_dir", draft.path("PGDATA", root + "/data"), draft.source("PGDATA"));
+  draft.set("postgresql.pgpass", draft.out.run_dir + "/pgpass", draft.source("RW_DIR"));
+  draft.set(
+      "postgresql.parameters.unix_socket_directories", draft.out.run_dir, draft.source("RW_DIR"));
+  draft.set("postgresql.use_unix_socket", true, by_default);
+  draft.set("postgresql.use_unix_socket_repl", true, by_default);
+  if (const auto* script = draft.given("CALLBACK_SCRIPT"))
+    for (const char* event : {"on_start", "on_stop", "on_role_change"})
+      draft.set(fmt::format("postgresql.callbacks.{}", event), *script, "CALLBACK_SCRIPT");
+
+  static const std::pair<const char*, json::Value> cluster[] = {
+      {"ttl", 10},
+      {"loop_wait", 2},
+      {"retry_timeout", 4},
+      {"maximum_lag_on_failover", 32 << 20},
+      {"postgresql.use_pg_rewind", true},
+      {"postgresql.use_slots", true},
+      {"postgresql.parameters.wal_level", "replica"},
+      {"postgresql.parameters.wal_log_hints", "on"},
+      {"postgresql.parameters.wal_compression", "on"},
+      {"postgresql.parameters.max_wal_senders", 10},
+      {"postgresql.parameters.max_replication_slots", 10},
+      {"postgresql.parameters.tcp_keepalives_idle", 900},
+      {"postgresql.parameters.tcp_keepalives_interval", 100},
+      {"postgresql.parameters.autovacuum_max_workers", 5},
+      {"postgresql.parameters.autovacuum_vacuum_scale_factor", 0.05},
+      {"postgresql.parameters.autovacuum_analyze_scale_factor", 0.02},
+      {"postgresql.parameters.log_checkpoints", "on"},
+      {"postgresql.parameters.log_lock_waits", "on"},
+      {"postgresql.parameters.log_temp_files", 0},
+      {"postgresql.parameters.log_autovacuum_min_duration", 0},
+      {"postgresql.parameters.log_min_duration_statement", 500},
+  };
+  for (const auto& [key, setting] : cluster)
+    draft.set(fmt::format("bootstrap.dcs.{}", key), setting, by_default);
+}
+
+void choose_engine(Draft& draft) {
+  const auto& engines = draft.facts.engines;
+  const auto offered = [&] {
+    std::string out;
+    for (const auto& [major, directory] : engines)
+      out += fmt::format("{}{}", out.empty() ? "" : ", ", major);
+    return out.empty() ? std::string("none") : out;
+  };
+  const auto wanted = number_of(draft.value("PGVERSION"));
+  if (draft.given("PGVERSION") != nullptr && !wanted)
+    return draft.error(
+        "PGVERSION",
+        fmt::format("must be a major version such as 15, but is \"{}\"", draft.value("PGVERSION")));
+  if (draft.facts.data_major != 0 && engines.contains(draft.facts.data_major)) {
+    if (wanted && *wanted != draft.facts.data_major)
+      draft.warning(
+          "PGVERSION",
+          fmt::format("is {}, but the data directory belongs to PostgreSQL {}, which is used",
+                      *wanted,
+                      draft.facts.data_major));
+    return draft.set(
+        "postgresql.bin_dir", engines.at(draft.facts.data_major), "version of the data");
+  }
+  if (draft.find("postgresql.bin_dir") != nullptr) return;
+  if (draft.facts.data_major != 0)
+    return draft.error(draft.source_of("postgresql.data_dir", "PGDATA"),
+                       fmt::format("holds data of PostgreSQL {}, but this image has {}",
+                                   draft.facts.data_major,
+                                   offered()));
+  if (wanted && !engines.contains(static_cast<int>(*wanted)))
+    return draft.error("PGVERSION",
+                       fmt::format("is {}, but this image has {}", *wanted, offered()));
+  if (engines.empty())
+    return draft.error("PGVERSION",
+                       "can't be chosen: PostgreSQL is not installed below /usr/lib/postgresql");
+  if (wanted)
+    draft.set("postgresql.bin_dir", engines.at(static_cast<int>(*wanted)), "PGVERSION");
+  else
+    draft.set("postgresql.bin_dir", engines.rbegin()->second, "newest version in the image");
+}
+
+std::map<int, std::string> usable_engines(const Draft& draft) {
+  const auto chosen = draft.text("postgresql.bin_dir");
+  for (const auto& [major, programs] : draft.facts.engines)
+    if (programs == chosen) return draft.facts.engines;
+  return {};
+}
+
+// A node without data does not know the version of the server that it copies. pg_basebackup copies
+// older servers, too, but no newer ones.
+void choose_copy_program(Draft& draft) {
+  const auto engines = usable_engines(draft);
+  const char* key = "postgresql.bin_name.pg_basebackup";
+  if (engines.size() > 1 && draft.find(key) == nullptr)
+    draft.set(key, engines.rbegin()->second + "/pg_basebackup", "newest version in the image");
+}
+
+void set_memory(Draft& draft) {
+  const auto derive = [&](const std::vector<SizedParameter>& parameters, const std::string& from) {
+    for (const auto& [section, name, value] : parameters) draft.derive(section, name, value, from);
+  };
+  const bool kubernetes = draft.given("KUBERNETES_SERVICE_HOST") != nullptr;
+  derive(parameters_for_memory(draft.facts.memory_mib, kubernetes ? 5 : 4), by_memory);
+  derive(parameters_for_processors(draft.facts.processors), by_processors);
+}
+
+// Reports a /dev/shm that is too small. Docker and Kubernetes give a container only 64 MB of shared
+// memory. PostgreSQL's own message would only be "No space left on device".
+void check_shared_memory(Draft& draft) {
+  const auto size = draft.facts.shared_memory_mib;
+  const auto* kind = draft.parameter("dynamic_shared_memory_type");
+  if (size == 0 || size >= 128 || (kind != nullptr && kind->scalar_text() != "posix")) return;
+  const auto sentence = fmt::format(
+      "has {} MB, which is too little for {}; give it 256 MB (docker run --shm-size=256m)",
+      size,
+      size < 16 ? "PostgreSQL" : "large parallel queries");
+  if (size < 16)
+    draft.error("/dev/shm", sentence);
+  else
+    draft.warning("/dev/shm", sentence);
+}
+
+// Switches archive_mode off if there is no archive_command. Clusters of the Spilo image have
+// archive_mode on, and without a command PostgreSQL would keep all WAL until the volume is full.
+void set_archiving(Draft& draft) {
+  if (draft.parameter("archive_command") != nullptr ||
+      draft.parameter("archive_library") != nullptr)
+    return;
+  if (switched_on(draft.parameter("archive_mode")))
+    draft.warning("SPILO_CONFIGURATION", "archive_mode has no effect without archive_command");
+  draft.set("postgresql.parameters.archive_mode", "off", "no archive_command");
+}
+
+}  // namespace appliance

@@ -1,0 +1,44 @@
+// The steps of configure(), grouped by the source file that contains them.
+#pragma once
+
+#include <map>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "appliance/settings/draft.hpp"
+
+namespace appliance {
+
+// passed_on.cpp: variables and configuration text in the agent's own format
+std::span<const std::string_view> store_sections() noexcept;  // the keys that name a store
+void set_store(Draft& draft);
+void set_agent_variables(Draft& draft);
+void set_free_configuration(Draft& draft);
+
+// kubernetes.cpp: the Kubernetes API as the store
+spilo::config::Environment with_pod_namespace(spilo::config::Environment environment);
+void set_kubernetes(Draft& draft);
+
+// engine.cpp: the version of PostgreSQL and its parameters
+void set_engine_defaults(Draft& draft);
+void choose_engine(Draft& draft);
+// Returns the versions among which the agent chooses by its data. Returns none if the user's bin_dir
+// names other programs than those of the image.
+std::map<int, std::string> usable_engines(const Draft& draft);
+void choose_copy_program(Draft& draft);
+void set_memory(Draft& draft);
+void check_shared_memory(Draft& draft);
+void set_archiving(Draft& draft);
+
+// new_cluster.cpp: options of initdb, data source and roles of a new cluster
+void complete_initdb(Draft& draft);
+void set_clone(Draft& draft);
+void set_standby_cluster(Draft& draft);
+void set_roles(Draft& draft);
+
+// access.cpp: TLS, and the rules for client connections
+void set_tls(Draft& draft);
+void set_access(Draft& draft);
+
+}  // namespace appliance

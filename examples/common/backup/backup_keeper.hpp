@@ -1,0 +1,12 @@
+// Makes the backups of this cluster, in a separate process beside the agent.
+#pragma once
+
+#include "common/backup/plan.hpp"
+
+namespace appliance {
+
+// Starts the process that makes the backups. If it fails, it is started again. It ends with the
+// container. `json`: write the log's lines as JSON objects.
+void keep_backups(const Backups& plan, bool json);
+
+}  // namespace appliance

@@ -1,0 +1,67 @@
+// Reads the list of the backups in a repository, and decides which backup is due. Pure
+// functions.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "common/backup/plan.hpp"
+#include "spilo/core/error.hpp"
+#include "spilo/core/time.hpp"
+
+namespace appliance {
+
+struct Backup {
+  std::string label;                 // its name in the repository
+  std::string type;                  // "full", "diff" or "incr"
+  std::int64_t start = 0, stop = 0;  // seconds since 1970
+  std::string stop_lsn;
+  std::int64_t size = 0;  // bytes of the database
+  std::string first_wal;  // the segment in which it begins
+  std::string version;    // of PostgreSQL
+  bool operator==(const Backup&) const = default;
+};
+
+struct Catalog {
+  std::string system_id;        // of the cluster whose backups these are; empty: there is no stanza
+  std::vector<Backup> backups;  // of the data with this identifier; the newest one is the last
+  std::string archive;          // directory of its WAL in the repository, such as 15-1
+  bool has_wal = false;
+  std::vector<Backup> earlier;  // from before the last major upgrade, in the same order
+};
+
+// These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list
+// --detail --json`, which can also have log lines. The catalog is empty only if the tool says that
+// the repository is empty. For wal-g, a backup has only `label` and `stop`.
+spilo::Result<Catalog> parse_catalog(std::string_view text);
+spilo::Result<Catalog> parse_walg_catalog(std::string_view text);
+
+// Returns the newest backup that was complete at `time`, or null. It can be from before an upgrade.
+// The times in the repository come from the clock of the node that made the backup.
+const Backup* backup_before(const Catalog& catalog, spilo::WallTime time);
+
+// Returns the type of the backup that is due, or an empty text. A backup is due if none was made
+// since the latest time of its schedule. This depends only on the repository, so a new leader
+// continues the schedule of the earlier one.
+std::string due_backup(const Backups& plan, const Catalog& catalog, spilo::WallTime now);
+
+// Returns true if the first backup of a new cluster must wait. The replicas copy the leader's data
+// soon after it starts, and a backup at the same time would slow them down. `leads_for`: how long
+// this node has been the leader. `gives_copy`: a replica is now copying this node's data.
+bool first_backup_waits(const Catalog& catalog, std::chrono::seconds leads_for, bool gives_copy);
+
+// Returns the last complete WAL segment of each earlier leader since `backup` began. `history` is
+// the history file of the current timeline. A server archives only the WAL that it has written
+// itself. So if an earlier leader failed before it archived this segment, the archive has a gap.
+// Then no backup from before the failover can be restored to a time after the failover.
+std::vector<std::string> last_wal_of_leaders(const Backup& backup,
+                                             std::string_view history,
+                                             std::uint64_t segment_size);
+
+// Returns true if the last two scheduled backups are missing.
+bool backups_are_late(const Backups& plan, const Catalog& catalog, spilo::WallTime now);
+
+}  // namespace appliance

@@ -1,0 +1,58 @@
+// Describes the backups of one node: its server, the repository and the schedules.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "common/system/schedule.hpp"
+
+namespace appliance {
+
+// Name of the pgBackRest stanza. Each cluster has its own path in the repository, so all clusters
+// can use the same name. Commands can then be copied from the manual without changes.
+inline constexpr const char* stanza = "main";
+inline constexpr int backup_port = 8432;  // port of pgBackRest's server, for backups from a replica
+
+struct Server {  // the PostgreSQL of this container
+  std::string scope;
+  std::string name;  // of this node
+  std::string run_dir;
+  std::string data_dir;
+  std::string bin_dir;
+  std::string port;
+  std::string socket_dir;
+  std::string address;  // host under which the other nodes reach it
+  std::string user;
+  std::string password;
+  int major = 0;            // of PostgreSQL, when the container starts
+  std::vector<int> majors;  // all that the agent can run; empty: not known
+  int processors = 1;
+  std::string node_file;  // the agent's configuration, for spiloctl
+};
+
+struct Repository {
+  std::string variable;  // that names it; empty: there is no repository
+  std::string address;   // for messages, such as /backups/demo or s3://bucket/spilo/demo/pgbackrest
+  std::string conf;      // the configuration file for pgBackRest
+  bool operator==(const Repository&) const = default;
+};
+
+struct Backups {
+  Server server;
+  Repository own;
+  std::optional<Schedule> full, differential, incremental;
+  bool from_replica = false;
+
+  Repository source;             // of a clone
+  std::string source_variables;  // shell commands that set the variables of the tools that read it
+};
+
+// These functions return paths of files in `run_dir`. The files are lost when the container ends.
+std::string own_conf(const std::string& run_dir);
+std::string source_conf(const std::string& run_dir);
+std::string status_file(const std::string& run_dir);
+// Returns the file beside pgBackRest's configuration that holds `source_variables`.
+std::string variables_file(const std::string& config);
+
+}  // namespace appliance

@@ -1,0 +1,238 @@
+#include "common/backup/restore.hpp"
+
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+#include <sys/wait.h>
+
+#include <cstdio>
+#include <cstdlib>
+#include <fstream>
+#include <map>
+#include <stdexcept>
+#include <string>
+#include <utility>
+
+#include "common/backup/tools.hpp"
+#include "common/backup/wal.hpp"
+#include "spilo/core/ids.hpp"
+#include "spilo/model/codec.hpp"
+
+namespace appliance {
+namespace {
+
+using namespace std::chrono_literals;
+
+// Ends this program with an error. The agent shows the last line of the output as the reason.
+[[noreturn]] void refuse(const std::string& sentence) {
+  throw std::runtime_error(sentence);
+}
+
+std::string as_text(std::int64_t seconds) {
+  return fmt::format("{:%Y-%m-%d %H:%M:%S}+00", fmt::gmtime(static_cast<std::time_t>(seconds)));
+}
+
+class Restorer {
+ public:
+  explicit Restorer(std::map<std::string, std::string> options) : options_(std::move(options)) {}
+
+  int work() {
+    if (option("role") == "new") return refuse_used_repository(), 0;
+    if (option("config").empty() || option("datadir").empty())
+      refuse("restore is a command for the agent; \"Backups\" in the manual tells how to restore");
+    return option("role") == "replica" ? replica() : clone();
+  }
+
+ private:
+  std::string option(const std::string& name) const {
+    const auto found = options_.find(name);
+    return found == options_.end() ? std::string() : found->second;
+  }
+  std::int64_t number(const std::string& name, std::int64_t otherwise) const {
+    const auto text = option(name);
+    return text.empty() ? otherwise : std::atoll(text.c_str());
+  }
+
+  static Catalog list(const std::string& conf, const std::string& repository) {
+    auto listed = read_catalog(conf);
+    if (!listed) refuse(repository + " " + listed.error().detail());
+    return std::move(*listed);
+  }
+
+  Words restore_from(const Backup& backup) const {
+    return pgbackrest(
+        option("config"), {"--pg1-path=" + option("datadir"), "--set=" + backup.label}, true);
+  }
+
+  // ---- the data directory of a replica
+
+  int replica() {
+    const auto catalog = list(option("config"), "the repository");
+    if (catalog.backups.empty()) refuse("there is no backup of the present data yet");
+    const auto& backup = catalog.backups.back();
+    if (!option("connstring").empty()) compare_with_leader(backup, catalog.system_id);
+    auto command = restore_from(backup);
+    // The agent has written the settings for the recovery. pgBackRest must keep them.
+    command.insert(command.end(), {"--type=preserve", "restore"});
+    // pgBackRest replaces this process, so that the agent sees pgBackRest's progress and can end
+    // it.
+    become(command);
+  }
+
+  // Refuses the backup if it belongs to another cluster, or if the leader has written much WAL since
+  // the backup was made. A copy of the leader is then faster than the replay of this WAL.
+  void compare_with_leader(const Backup& backup, const std::string& system_id) const {
+    const auto query = fmt::format(
+        "SELECT CASE WHEN system_identifier::text <> '{}' THEN 'other' ELSE pg_wal_lsn_diff(CASE "
+        "WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END, "
+        "'{}')::bigint::text END FROM pg_control_system()",
+        system_id,
+        backup.stop_lsn);
+    const auto asked =
+        run({"psql", "-XAtqw", "-d", option("connstring") + " dbname=postgres", "-c", query}, 20s);
+    if (!asked.ok()) refuse("the leader does not tell its position: " + asked.words());
+    if (asked.output.starts_with("other"))
+      refuse("the backups belong to another cluster or version than the leader's data");
+    const auto since = std::atoll(asked.output.c_str());
+    if (since < 0) refuse("the last backup has changes that the leader does not have");
+    const auto most =
+        std::min(number("megabytes", 102400) << 20, backup.size / 100 * number("percent", 30));
+    if (since > most)
+      refuse(
+          fmt::format("the leader has written {} MB since the last backup, so a copy of the "
+                      "leader is faster",
+                      since >> 20));
+  }
+
+  // ---- the data directory of a new cluster
+
+  int clone() {
+    if (!option("unclear").empty())
+      refuse(
+          "CLONE_WAL_BUCKET_SCOPE_SUFFIX is not set. Set it to the WAL_BUCKET_SCOPE_SUFFIX of the "
+          "source, or to an empty text if the source had none");
+    refuse_used_repository();
+    const auto catalog = list(option("config"), option("address"));
+    if (catalog.backups.empty() && catalog.earlier.empty() && !option("walg").empty())
+      return clone_from_walg();
+    const auto backup = choose_backup(catalog, option("address"));
+    const auto majors = option("majors");
+    if (!majors.empty() && !backup.version.empty() &&
+        (" " + majors + " ").find(" " + backup.version + " ") == std::string::npos)
+      refuse(fmt::format(
+          "the backup belongs to PostgreSQL {0}, but this image has {1}; use an image with "
+          "PostgreSQL {0}",
+          backup.version,
+          majors));
+    std::printf("restoring the %s backup of %s from %s\n",
+                backup.type.c_str(),
+                as_text(backup.stop).c_str(),
+                option("address").c_str());
+    auto command = restore_from(backup);
+    // Replace the restore_command that pgBackRest would write. It would contain the current path of
+    // the data directory, but the directory is renamed before the recovery.
+    command.push_back("--recovery-option=restore_command=" + restore_command(option("config"), ""));
+    if (const auto line = option("timeline"); !line.empty())
+      command.push_back("--target-timeline=" + line);
+    if (const auto target = option("time"); !target.empty()) {
+      command.insert(
+          command.end(),
+          {"--type=time", "--target=" + postgres_time(target), "--target-action=promote"});
+      if (!option("exclusive").empty()) command.emplace_back("--target-exclusive");
+    }
+    command.emplace_back("restore");
+    become(command);
+  }
+
+  // Returns the backup with which the clone begins. `source` names the repository in messages.
+  Backup choose_backup(const Catalog& catalog, const std::string& source) const {
+    if (catalog.backups.empty() && catalog.earlier.empty())
+      refuse(source + " has no backup; are CLONE_SCOPE and the repository right?");
+    const auto time = spilo::codec::parse_wall_time(option("time"));
+    // The recovery of an earlier backup ends at the upgrade, so the clone would silently lack changes.
+    if (!time && catalog.backups.empty())
+      refuse(source +
+             " has no backup since its major upgrade; wait for that backup, or set "
+             "CLONE_TARGET_TIME to a moment before the upgrade");
+    const auto* backup = time ? backup_before(catalog, *time) : &catalog.backups.back();
+    if (backup == nullptr)
+      refuse(fmt::format(
+          "CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
+          option("time"),
+          source,
+          as_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
+    return *backup;
+  }
+
+  // Ends this program if the new cluster's own repository is already in use. A clone has the same
+  // system identifier as its source, so pgBackRest can't tell the WAL of two clones apart. It would
+  // refuse the WAL of the second clone.
+  void refuse_used_repository() const {
+    if (option("own").empty()) return;
+    const auto own = list(option("own"), "the repository for the new cluster's own backups");
+    if (!own.backups.empty() || !own.earlier.empty() || own.has_wal)
+      refuse(
+          "the repository for the new cluster's own backups already holds those of an earlier "
+          "cluster. Set another SCOPE or another WAL_BUCKET_SCOPE_SUFFIX, such as -2, on each "
+          "node. To restore that cluster, set CLONE_WAL_BUCKET_SCOPE_SUFFIX to the suffix that it "
+          "had");
+  }
+
+  // Converts the time to the format of PostgreSQL and pgBackRest, with a space between date and
+  // time.
+  static std::string postgres_time(std::string text) {
+    if (const auto letter = text.find('T'); letter != text.npos) text[letter] = ' ';
+    if (text.ends_with('Z') || text.ends_with('z')) text.replace(text.size() - 1, 1, "+00");
+    return text;
+  }
+
+  int clone_from_walg() const {
+    const auto variables = option("walg");
+    const auto source =
+        fmt::format("wal-g's repository ({} has no backup of pgBackRest)", option("address"));
+    const auto listed = run(wal_g(variables, {"backup-list", "--detail", "--json"}), 2min);
+    if (!listed.ok()) refuse(source + " does not answer: " + listed.words());
+    const auto catalog = parse_walg_catalog(listed.output);
+    if (!catalog) refuse(source + " can't be read: " + catalog.error().detail());
+    const auto name = choose_backup(*catalog, source).label;
+    std::printf("restoring %s from %s\n", name.c_str(), source.c_str());
+    const auto directory = option("datadir");
+    const pid_t child = start_process(wal_g(variables, {"backup-fetch", directory, name}));
+    int status = 0;
+    if (child < 0 || ::waitpid(child, &status, 0) != child || status != 0)
+      refuse("wal-g could not restore the backup " + name);
+    // The line break ends the last line of the restored file.
+    auto settings = fmt::format("\nrestore_command = '{}'\n", walg_restore_command(variables));
+    if (!option("time").empty())
+      settings += fmt::format("recovery_target_time = '{}'\nrecovery_target_inclusive = {}\n",
+                              postgres_time(option("time")),
+                              option("exclusive").empty() ? "on" : "off");
+    if (const auto line = option("timeline"); !line.empty())
+      settings += fmt::format("recovery_target_timeline = '{}'\n", line);
+    std::ofstream file(directory + "/postgresql.auto.conf", std::ios::app);
+    if (!(file << settings).flush() || !std::ofstream(directory + "/recovery.signal"))
+      refuse("the settings for the recovery can't be written to " + directory);
+    return 0;
+  }
+
+  std::map<std::string, std::string> options_;
+};
+
+}  // namespace
+
+int restore(int count, char** arguments) {
+  std::map<std::string, std::string> options;
+  for (int i = 0; i < count; ++i) {
+    const std::string word(arguments[i]);
+    const auto equals = word.find('=');
+    if (word.starts_with("--") && equals != word.npos)
+      options[word.substr(2, equals - 2)] = word.substr(equals + 1);
+  }
+  try {
+    return Restorer(std::move(options)).work();
+  } catch (const std::exception& problem) {
+    std::printf("%s\n", problem.what());
+    return 1;
+  }
+}
+
+}  // namespace appliance

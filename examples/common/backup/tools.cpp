@@ -1,0 +1,45 @@
+#include "common/backup/tools.hpp"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <chrono>
+#include <utility>
+
+namespace appliance {
+namespace {
+
+Words with_variables(const std::string& file, Words command) {
+  command.insert(command.begin(), {"sh", "-c", R"(. "$0" && exec "$@")", file});
+  return command;
+}
+
+}  // namespace
+
+Words pgbackrest(const std::string& config, const Words& more, bool progress) {
+  Words out{"pgbackrest",
+            "--config=" + config,
+            fmt::format("--stanza={}", stanza),
+            progress ? "--log-level-console=info" : "--log-level-console=off",
+            progress ? "--log-level-stderr=off" : "--log-level-stderr=warn"};
+  out.insert(out.end(), more.begin(), more.end());
+  const auto variables = variables_file(config);
+  return ::access(variables.c_str(), F_OK) == 0 ? with_variables(variables, std::move(out)) : out;
+}
+
+Words wal_g(const std::string& variables, const Words& more) {
+  auto out = with_variables(variables, {"wal-g"});
+  out.insert(out.end(), more.begin(), more.end());
+  return out;
+}
+
+spilo::Result<Catalog> read_catalog(const std::string& config) {
+  const auto listed = run(pgbackrest(config, {"--output=json", "info"}), std::chrono::minutes(2));
+  if (!listed.ok())
+    return spilo::Error(spilo::errc::command_failed, "does not answer: " + listed.words());
+  auto out = parse_catalog(listed.output);
+  if (out.has_error()) return out.error().in("can't be read");
+  return out;
+}
+
+}  // namespace appliance

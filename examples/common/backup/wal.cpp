@@ -1,0 +1,224 @@
+#include "common/backup/wal.hpp"
+
+#include <fmt/format.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <cstdint>
+#include <cstdio>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <optional>
+#include <system_error>
+
+#include "common/backup/tools.hpp"
+#include "common/postgres/data_directory.hpp"
+#include "common/system/files.hpp"
+
+namespace appliance {
+namespace {
+
+namespace fs = std::filesystem;
+using namespace std::chrono_literals;
+using Clock = std::chrono::steady_clock;
+
+constexpr int missing = 1;            // for PostgreSQL, and from pgBackRest
+constexpr int missing_for_walg = 74;  // since version 2.0; wal-g exits with 1 for errors
+constexpr int ends_recovery = 200;    // PostgreSQL ends the recovery with an error above 125
+
+bool is_there(const fs::path& path) {
+  std::error_code failure;
+  return fs::exists(path, failure);
+}
+
+// Returns true if a promotion loses nothing without this file. This is so in two cases. Either the
+// server has the file itself, at least in part. Or the file is the history of a timeline that no
+// server has started. PostgreSQL looks for such files to find an unused timeline number, but here
+// the cluster's store makes sure that two servers never use the same number.
+bool can_do_without(const fs::path& wal, const std::string& name) {
+  if (is_there(wal / name)) return true;
+  if (!name.ends_with(".history")) return false;
+  std::error_code failure;
+  for (const auto& entry : fs::directory_iterator(wal, failure)) {
+    const auto other = entry.path().filename().string();
+    const bool is_wal = other.size() >= 16 && other.find_first_not_of("0123456789ABCDEF") >= 8;
+    if (is_wal && other.substr(0, 8) >= name.substr(0, 8)) return false;
+  }
+  return true;
+}
+
+// Remembers for some seconds which files the repository does not have. PostgreSQL asks for the same
+// file several times, and starts this program each time.
+class Answers {
+ public:
+  Answers(const WalRequest& request, const WalLimits& limits)
+      : file_(fs::path(request.config).parent_path() / "missing-wal"), memory_(limits.memory) {
+    std::ifstream in(file_);
+    std::int64_t time = 0;
+    for (std::string name; in >> time >> name;)
+      if (time <= now() && now() - time <= memory_.count()) known_[name] = time;
+  }
+  bool has(const std::string& name) const { return known_.contains(name); }
+  void add(const std::string& name) {
+    known_[name] = now();
+    std::string text;
+    for (const auto& [key, time] : known_) text += fmt::format("{} {}\n", time, key);
+    write_private(file_, text);
+  }
+
+ private:
+  static std::int64_t now() {
+    return std::chrono::duration_cast<WalLimits::Time>(Clock::now().time_since_epoch()).count();
+  }
+  std::string file_;
+  WalLimits::Time memory_;
+  std::map<std::string, std::int64_t> known_;
+};
+
+pid_t start_tool(const Words& command) {
+  Launch how;
+  how.ends_with_parent = true;
+  return start_process(command, how);
+}
+
+Words archive_get(const WalRequest& request) {
+  Words command = pgbackrest(request.config, {});
+  // Do not wait long for the repository. If the leader has failed, this replica connects to the
+  // next leader only after this command has ended.
+  if (!request.promotion.empty()) command.emplace_back("--io-timeout=5");
+  command.insert(command.end(), {"archive-get", request.name, request.target});
+  return command;
+}
+
+// Returns false if the server has ended or is shutting down. A server that shuts down waits for its
+// archive_command, so more attempts to archive would delay the shutdown.
+bool runs(const fs::path& wal) {
+  const auto status = read_text(wal.parent_path().parent_path() / "postmaster.pid");
+  return status.find("\nready") != std::string::npos;
+}
+
+// Returns true if pgBackRest's message says that the stanza does not exist, or that it has another
+// version of PostgreSQL than the data of this WAL file. backup_keeper.cpp mends both.
+bool lacks_stanza(const std::string& message, const fs::path& wal) {
+  const auto has = [&](const std::string& words) { return message.find(words) != message.npos; };
+  const auto major = data_major(wal.parent_path() / "..");
+  return has("stanza-create") ||
+         (has("stanza version ") && !has(fmt::format("stanza version {},", major)));
+}
+
+// Repeats `command` until it gets the file `name`, or exits with `absent`: no such file.
+int get_for_new_cluster(const Words& command,
+                        int absent,
+                        const std::string& name,
+                        const WalLimits& limits) {
+  const auto deadline = Clock::now() + limits.attempts;
+  for (;;) {
+    const pid_t child = start_tool(command);
+    const auto left = std::chrono::duration_cast<WalLimits::Time>(deadline - Clock::now());
+    const auto status = child > 0 ? wait_for(child, left) : std::nullopt;
+    if (status == 0) return 0;
+    if (status && WIFEXITED(*status) && WEXITSTATUS(*status) == absent) return missing;
+    if (child > 0 && !status) ::kill(child, SIGKILL);
+    if (Clock::now() + limits.pause >= deadline) break;
+    ::poll(nullptr, 0, static_cast<int>(limits.pause.count()));
+  }
+  std::printf("%s can't be read from the repository, so the recovery fails\n", name.c_str());
+  return ends_recovery;
+}
+
+}  // namespace
+
+int get_wal(const WalRequest& request, const WalLimits& limits) {
+  if (request.promotion.empty())
+    return get_for_new_cluster(archive_get(request), missing, request.name, limits);
+  const auto own = fs::path(request.target).parent_path();
+  const std::string no_answer = "-";
+  const bool dispensable = can_do_without(own, request.name);
+  Answers answers(request, limits);
+  if (is_there(request.promotion)) {
+    // If restore_command finds no history file, PostgreSQL uses its own copy. So do not ask the
+    // repository.
+    if (request.name.ends_with(".history") && is_there(own / request.name)) return missing;
+    if (answers.has(request.name) || (dispensable && answers.has(no_answer))) return missing;
+  }
+  pid_t child = start_tool(archive_get(request));
+  if (child < 0) return missing;
+  std::optional<Clock::time_point> deadline;
+  for (;;) {
+    const auto status = wait_for(child, 20ms);
+    if (status && *status == 0) return 0;
+    if (status && WIFEXITED(*status) && WEXITSTATUS(*status) == missing) {
+      answers.add(request.name);
+      return missing;
+    }
+    // The promotion can begin while pgBackRest is still waiting for the repository. From then on,
+    // the wait is limited.
+    if (!deadline && is_there(request.promotion))
+      deadline = Clock::now() + (dispensable ? limits.dispensable : limits.needed);
+    if (deadline && Clock::now() >= *deadline) {
+      if (!status) ::kill(child, SIGKILL);
+      answers.add(no_answer);
+      answers.add(request.name);
+      std::printf("the repository %s, so the server is promoted without getting %s from it\n",
+                  status ? "answers with errors" : "does not answer",
+                  request.name.c_str());
+      return missing;
+    }
+    if (!status) continue;
+    // The repository has answered with an error. A replica asks again later, and can also get the
+    // WAL from its leader. A promotion would end without a file that it needs, so ask again.
+    if (!deadline || dispensable) {
+      answers.add(no_answer);
+      return missing;
+    }
+    ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
+    child = start_tool(archive_get(request));
+    if (child < 0) return missing;
+  }
+}
+
+int get_walg_wal(const WalRequest& request, const WalLimits& limits) {
+  const auto command = wal_g(request.config, {"wal-fetch", request.name, request.target});
+  return get_for_new_cluster(command, missing_for_walg, request.name, limits);
+}
+
+int put_wal(const std::string& config, const std::string& path, const WalLimits& limits) {
+  const Words command{
+      "pgbackrest", "--config=" + config, fmt::format("--stanza={}", stanza), "archive-push", path};
+  const auto deadline = Clock::now() + limits.preparation;
+  for (;;) {
+    Launch how;
+    how.ends_with_parent = true;
+    how.output = ::memfd_create("output", MFD_CLOEXEC);
+    const pid_t child = start_process(command, how);
+    const auto status = child > 0 ? wait_for(child, 24h) : std::nullopt;
+    const auto output = read_text(fmt::format("/proc/self/fd/{}", how.output));
+    ::close(how.output);
+    if (!lacks_stanza(output, path) || !runs(path) || Clock::now() + limits.retry >= deadline) {
+      std::printf("%s", output.c_str());
+      if (!status) return 1;
+      return WIFEXITED(*status) ? WEXITSTATUS(*status) : 128 + WTERMSIG(*status);
+    }
+    ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
+  }
+}
+
+std::string archive_command(const std::string& config) {
+  return fmt::format("spilo-appliance put-wal {} \"%p\"", config);
+}
+
+std::string restore_command(const std::string& config, const std::string& promotion) {
+  auto out = fmt::format("spilo-appliance get-wal {} %f \"%p\"", config);
+  if (!promotion.empty()) out += fmt::format(" \"{}\"", promotion);
+  return out;
+}
+
+std::string walg_restore_command(const std::string& variables) {
+  return fmt::format(R"(spilo-appliance get-walg-wal "{}" %f "%p")", variables);
+}
+
+}  // namespace appliance

@@ -1,0 +1,37 @@
+#include "common/postgres/data_directory.hpp"
+
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "common/system/files.hpp"
+
+namespace appliance {
+
+namespace {
+
+constexpr const char* system_ids = "/system_identifiers";
+
+}  // namespace
+
+int data_major(const std::string& data_dir) {
+  return static_cast<int>(leading_number(first_line(data_dir + "/PG_VERSION")).value_or(0));
+}
+
+void note_system_id(const std::string& data_dir, const std::string& system_id) {
+  if (had_system_id(data_dir, system_id)) return;
+  const int fd = ::open(
+      (data_dir + system_ids).c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_DSYNC, 0600);
+  if (fd < 0) return;  // the next call tries again
+  ::dprintf(fd, "%s\n", system_id.c_str());
+  ::close(fd);
+}
+
+bool had_system_id(const std::string& data_dir, const std::string& system_id) {
+  return !system_id.empty() &&
+         ("\n" + read_text(data_dir + system_ids)).find("\n" + system_id + "\n") !=
+             std::string::npos;
+}
+
+}  // namespace appliance

@@ -1,0 +1,15 @@
+// Reads how much memory and how many CPUs this process can use.
+#pragma once
+
+#include <cstdint>
+#include <string>
+
+namespace appliance {
+
+// Return the memory and the number of processors that this process can use: the limits of its
+// control groups (v1 or v2), or what the machine has. For tests, `root` is a prefix of /proc and
+// /sys.
+std::int64_t memory_mib(const std::string& root = "");
+int processors(const std::string& root = "");
+
+}  // namespace appliance
