@@ -323,7 +323,8 @@ void add_actions(Builder& make) {
   auto& again = make.verb("restart",
                           "Restart PostgreSQL on members",
                           "  spiloctl restart demo node2\n"
-                          "  spiloctl restart demo --pending --force\n"
+                          "  spiloctl restart --rolling             after a minor update\n"
+                          "  spiloctl restart --rolling --pending   after a change of parameters\n"
                           "  spiloctl restart demo --role replica --scheduled 2026-05-06T03:00\n",
                           restart);
   make.members(again);
@@ -340,6 +341,11 @@ void add_actions(Builder& make) {
       ->type_name("TIME");
   make.force(again);
   make.no_wait(again);
+  again
+      .add_flag("--rolling",
+                v.rolling,
+                "replicas first, then one switchover; stops if the cluster is degraded")
+      ->excludes("--role", "--any", "--scheduled", "--timeout", "--no-wait");
 
   auto& anew = make.verb("reinit",
                          "Reinitialize replicas with a new base backup",

@@ -33,6 +33,7 @@ struct VerbOptions {
   // Options of the command `restart`.
   bool any = false;
   bool pending = false;
+  bool rolling = false;
   std::string pg_version;
   std::string restart_timeout;
   // Options of the command `reinit`.
@@ -78,6 +79,7 @@ Exit failover(App& app, const VerbOptions& options);
 Exit upgrade_cluster(App& app, const VerbOptions& options);
 
 Exit restart(App& app, const VerbOptions& options);
+Exit rolling_restart(App& app, const VerbOptions& options);
 Exit reinit(App& app, const VerbOptions& options);
 Exit reload(App& app, const VerbOptions& options);
 Exit flush(App& app, const VerbOptions& options);

@@ -100,6 +100,7 @@ std::string named_cluster(const App& app, const VerbOptions& options) {
 }  // namespace
 
 Exit restart(App& app, const VerbOptions& given) {
+  if (given.rolling) return rolling_restart(app, given);
   VerbOptions options = given;
   Cluster cluster(app, load_settings(app), named_cluster(app, options));
   const Picture picture = cluster.load();

@@ -85,6 +85,8 @@ operation() {
   soon listed 3 max_connections
   run 1 operating --pending
   each shows 'SHOW max_connections' 200
+  on 1 'spiloctl switchover --candidate n2 --force'
+  healthy
   run 1 replication synchronous_mode=quorum
   has_quorum
   run 1 replication 'spiloctl list'

@@ -73,6 +73,8 @@ class Caller {
   virtual void announce(std::string_view line) = 0;  // like say(), but the time of day matters
   virtual void note(std::string_view line) = 0;      // a problem that does not end the command
   virtual void phase(const Decision& decision, WallTime start) = 0;  // `start`: of the first one
+  // A command that consists of other commands sets this, so that all phases have the same `start`.
+  std::optional<WallTime> phases_since;
 
   // Whether commands have the checks, texts and exit codes of patronictl.
   bool compat() const noexcept { return compat_; }

@@ -73,7 +73,7 @@ void PhaseWatch::report_new(Duration limit) {
   }
   sort_decisions(fresh);
   for (const auto& decision : fresh) {
-    if (!start_) start_ = decision.time;
+    if (!start_) start_ = caller.phases_since.value_or(decision.time);
     caller.phase(decision, *start_);
   }
 }

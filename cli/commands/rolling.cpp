@@ -1,0 +1,31 @@
+// The command `restart --rolling`.
+#include <fmt/format.h>
+
+#include "cli/commands/commands.hpp"
+#include "control/rolling/rolling_restart.hpp"
+
+namespace spilo::cli {
+
+Exit rolling_restart(App& app, const VerbOptions& options) {
+  // With --compat a refused restart counts as done, and the next member would follow.
+  if (app.compat())
+    throw WrongArguments("patronictl has no --rolling. Use spiloctl without --compat.");
+  const RollingRequest request{member_words(options), options.pending, options.pg_version};
+
+  Cluster cluster(app, load_settings(app), cluster_word(options));
+  const Picture picture = cluster.load();
+  const auto members = select_members(cluster, picture.view, "", request.members);
+  show_members(app, cluster, picture);
+  if (!options.force &&
+      !app.confirm(fmt::format("Restart members {} one by one, with a switchover if it is needed?",
+                               names_of(members))))
+    throw Stop(Exit::error, "Aborted restart");
+
+  const InterruptNotice notice(
+      "\nInterrupted: the cluster completes the current step, and begins no other. You can repeat "
+      "the command.\n",
+      false);
+  return app.tell(restart_rolling(cluster, request));
+}
+
+}  // namespace spilo::cli

@@ -1,0 +1,251 @@
+#include "control/rolling/rolling_restart.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <cstdio>
+#include <utility>
+
+#include "control/handover.hpp"
+#include "control/lost_slots.hpp"
+#include "control/member_word.hpp"
+#include "control/restart.hpp"
+#include "control/rolling/observation.hpp"
+#include "spilo/model/codec.hpp"
+
+namespace spilo::control {
+namespace {
+
+using namespace std::chrono_literals;
+
+// "15.4" becomes 150004, as in server_version_num. An empty text becomes 0.
+int minor_version_number(const std::string& text) {
+  if (text.empty()) return 0;
+  int major = 0;
+  int minor = 0;
+  char rest = 0;
+  if (std::sscanf(text.c_str(), "%3d.%3d%c", &major, &minor, &rest) != 2 || major < 1 || minor < 0)
+    throw Stop(Exit::usage,
+               fmt::format("'{}' is not a version of PostgreSQL, such as 17.6.", text));
+  return major * 10000 + minor;
+}
+
+class RollingRestart {
+  using Step = rolling::Step;
+  using Kind = Step::Kind;
+
+ public:
+  RollingRestart(Cluster& cluster, const RollingRequest& request)
+      : caller_(cluster.caller()),
+        cluster_(cluster),
+        request_(request),
+        older_than_(minor_version_number(request.older_than)),
+        picture_(cluster.load()) {
+    require_members(cluster, picture_.view);
+    caller_.phases_since = caller_.clock().wall_now();
+  }
+
+  RollingReport run() {
+    for (;;) {
+      const Step step = await_step();
+      if (step.kind == Kind::done) return completed();
+      if (is_delay(step) || step.kind == Kind::fail) return stopped(refusal(step));
+      if (step.kind == Kind::switch_over && loses_slots(step.member)) {
+        progress_.may_switch_over = false;
+        continue;
+      }
+
+      if (auto report = carry_out(step); report.code != Exit::done)
+        return stopped(std::move(report));
+      progress_.note(step, now_);
+      has_begun_ = true;
+    }
+  }
+
+ private:
+  static bool is_delay(const Step& step) {
+    return step.kind == Kind::wait || step.kind == Kind::degraded;
+  }
+
+  // Returns the next step, or the delay that has lasted too long.
+  Step await_step() {
+    const TimePoint began = caller_.clock().now();
+    const TimePoint to_recover = caller_.in(5min);
+    const auto timing = picture_.view.config ? picture_.view.config->timing : Timing();
+    // A cluster also looks degraded for a moment after the last step of an interrupted command.
+    const TimePoint to_return = has_begun_ ? to_recover : caller_.in(2 * timing.loop_wait + 2s);
+
+    mark_ = Lsn{};
+    for (std::string told;;) {
+      observe();
+      Step step = rolling::next_step(now_, progress_);
+      const TimePoint now = caller_.clock().now();
+      if (!is_delay(step) || now >= (step.kind == Kind::wait ? to_recover : to_return)) return step;
+
+      if (now > began + 1s && std::exchange(told, step.reason) != step.reason)
+        tell(step.member, "waiting", step.reason);
+      // A replica's progress changes no key in time, so a watch of the store would not do.
+      caller_.run_until([] { return false; }, caller_.in(now < began + 5s ? 200ms : 1000ms));
+    }
+  }
+
+  void observe() {
+    auto picture = caller_.wait(cluster_.read(caller_.in(to_read_a_cluster)));
+    if (picture.has_error()) {
+      now_.obstacle = fmt::format("{} can't be read: {}", cluster_.where(), picture.error().text());
+      return;
+    }
+    picture_ = std::move(*picture);
+
+    const auto statuses = ask_members();
+    if (const auto leader = statuses.find(holder(picture_.view));
+        mark_ == Lsn{} && leader != statuses.end())
+      mark_ = rolling::applied_position(leader->second);
+    now_ = rolling::observe(picture_.view, statuses, mark_);
+
+    for (auto& server : now_.servers) {
+      note_start(server.name, statuses.at(server.name));
+      if (is_chosen(server.name))
+        server.outdated = is_outdated(server, statuses.at(server.name));
+      else
+        server.pending = server.lowers = server.changes_other = false;
+    }
+  }
+
+  // Has an entry for each member that must be healthy, even if it has no key any more.
+  rolling::Statuses ask_members() {
+    const auto& view = picture_.view;
+    auto asked = view.members;
+    std::erase_if(asked, [&](const Member& one) {
+      return !is_chosen(one.name.str()) && !is_leader(one, view);
+    });
+    const auto answers = ask_all(cluster_, asked, "/patroni", 3s);
+
+    rolling::Statuses out;
+    for (std::size_t i = 0; i < asked.size(); ++i) {
+      const auto status = status_in(answers[i]);
+      const bool is_own = codec::other_node(status, asked[i].name, Scope(cluster_.name())).empty();
+      out[asked[i].name.str()] = is_own ? status : json::Value();
+    }
+
+    for (const auto& name : request_.members) out.try_emplace(name);
+    if (!request_.members.empty()) return out;
+    for (const auto& seen : first_start_) out.try_emplace(seen.first);
+    for (const auto& member : view.left) out.try_emplace(member.name.str());
+    // Once its key has expired, only its slot tells of a lost member.
+    for (const auto& slot : view.status.retain_slots)
+      if (std::ranges::none_of(
+              out, [&](const auto& one) { return codec::slot_name(NodeName(one.first)) == slot; }))
+        out.try_emplace(slot);
+    return out;
+  }
+
+  bool is_chosen(const std::string& name) const {
+    return request_.members.empty() || std::ranges::count(request_.members, name) > 0;
+  }
+
+  // A switchover restarts the old primary, but not always the old leader of a standby cluster.
+  void note_start(const std::string& name, const json::Value& status) {
+    const auto start = codec::parse_wall_time(status.get_string("postmaster_start_time"));
+    if (start && first_start_.try_emplace(name, *start).first->second != *start &&
+        !has_restarted(name))
+      restarted_.push_back(name);
+  }
+
+  bool has_restarted(const std::string& name) const {
+    return std::ranges::count(restarted_, name) > 0;
+  }
+
+  bool is_outdated(const rolling::Server& server, const json::Value& status) const {
+    if (request_.renewal.is_outdated) return request_.renewal.is_outdated(server.name);
+    if (request_.only_pending || server.health == rolling::Health::down) return false;
+    if (older_than_ != 0) return status.get_int("server_version") < older_than_;
+    return !has_restarted(server.name);
+  }
+
+  bool loses_slots(const std::string& candidate) {
+    const auto lost = slots_lost_by_handover(cluster_, picture_.view, {candidate});
+    for (const auto& sentence : lost) tell(candidate, "no switchover", sentence);
+    return !lost.empty();
+  }
+
+  Report carry_out(const Step& step) try {
+    const bool switches = step.kind == Kind::switch_over;
+    tell(step.member, switches ? "switching over" : "restarting", step.reason);
+    if (switches)
+      return hand_over(cluster_, picture_, {.leader = now_.leader, .candidate = step.member});
+    if (step.kind == Kind::renew && request_.renewal.renew)
+      return request_.renewal.renew(step.member);
+
+    RestartPlan plan;
+    // A failover may have promoted the member since it was observed. Then the member refuses.
+    if (step.member != now_.leader) plan.body.set("role", "replica");
+    return restart_member(
+        cluster_, picture_.view, plan, *picture_.view.member(NodeName(step.member)));
+  } catch (const Stop& stop) {
+    return {stop.code(), stop.message() + stop.advice(), {}, stop.cause()};
+  }
+
+  void tell(const std::string& member, const char* phase, const std::string& sentence) {
+    Decision decision;
+    decision.time = caller_.clock().wall_now();
+    decision.node = member;
+    decision.rule = phase;
+    decision.sentence = sentence;
+    caller_.phase(decision, *caller_.phases_since);
+  }
+
+  Report refusal(const Step& step) const {
+    Report out{Exit::error, step.reason + "."};
+    if (is_delay(step) && !step.member.empty())
+      out.advice = fmt::format(
+          "`spiloctl why` shows the cause. To go on without a replica, name the other members: "
+          "`spiloctl restart {} MEMBER... --rolling`.",
+          cluster_.name());
+    return out;
+  }
+
+  RollingReport stopped(Report report) const {
+    if (has_begun_ && report.code != Exit::unknown) report.code = Exit::failed;
+    report.text = "The rolling restart has stopped: " + report.text;
+    if (!restarted_.empty())
+      report.text += fmt::format("\nRestarted so far: {}.", fmt::join(restarted_, ", "));
+    return {std::move(report), restarted_, now_.leader};
+  }
+
+  RollingReport completed() const {
+    Report report{Exit::done, "No member needs a restart."};
+    if (has_begun_)
+      report.text = fmt::format(
+          "Success: restarted {}. The leader is {}.", fmt::join(restarted_, ", "), now_.leader);
+    return {std::move(report), restarted_, now_.leader};
+  }
+
+  Caller& caller_;
+  Cluster& cluster_;
+  const RollingRequest& request_;
+  const int older_than_;
+  Picture picture_;
+  rolling::Observation now_;
+  rolling::Progress progress_;
+  Lsn mark_{};                                   // the leader's position after the last step
+  std::map<std::string, WallTime> first_start_;  // of each server, when it was first observed
+  std::vector<std::string> restarted_;
+  bool has_begun_ = false;
+};
+
+}  // namespace
+
+RollingReport restart_rolling(Cluster& cluster, const RollingRequest& request) {
+  const bool renews = request.renewal.renew != nullptr;
+  if (renews != (request.renewal.is_outdated != nullptr))
+    throw Stop(Exit::usage, "Set both is_outdated and renew, or neither.");
+  if (request.only_pending + !request.older_than.empty() + renews > 1)
+    throw Stop(Exit::usage,
+               "A rolling restart takes only one condition. It always finishes pending restarts.");
+
+  return RollingRestart(cluster, request).run();
+}
+
+}  // namespace spilo::control
