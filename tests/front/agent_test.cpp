@@ -3,14 +3,17 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sqlite3.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 
 #include <fstream>
+#include <future>
 #include <latch>
 #include <optional>
 
+#include "../../libspilo/src/front/log_relay.hpp"
 #include "journal.hpp"
 #include "support/end_postgres.hpp"
 #include "support/postgres.hpp"
@@ -101,6 +104,12 @@ std::vector<void (*)(int)> signal_handlers() {
   return out;
 }
 
+// Blocks callbacks until its end. Declare it after their agent, whose destructor waits for them.
+struct Blockade {
+  ~Blockade() { end->count_down(); }
+  std::shared_ptr<std::latch> end = std::make_shared<std::latch>(1);
+};
+
 // A worker of the program, without exec(). It lives as long as this object.
 struct ForkedWorker {
   ForkedWorker() {
@@ -148,6 +157,13 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   Journal of_n2;
   auto n1 = must(Agent::open(file("n1")));
   CHECK_FALSE(n1.may_write());
+  const auto drain = [&](const std::string& reason) {
+    // A request to the agent takes long enough for a stop that would not wait.
+    const bool serves =
+        n1.reload(generous) && !n1.wait_for(Agent::Role::replica, 1s) && n1.may_write();
+    of_n1.add(serves && reason.ends_with("to n2") ? "drained" : reason);
+  };
+  must(n1.before_demotion(drain, 60s));
   must(n1.start(generous, roles_into(of_n1)));
   must(n1.wait_for(Agent::Role::primary, generous));
   CHECK(n1.may_write());
@@ -179,7 +195,7 @@ TEST_CASE_FIXTURE(Members, "agent: each change of the role is told once") {
   CHECK(signal_handlers() == handlers);
 
   must(n1.stop(generous));
-  CHECK(of_n1.text() == "none>primary primary>replica replica>none");
+  CHECK(of_n1.text() == "none>primary drained primary>replica replica>none");
   CHECK(fails(n1.wait_for(Agent::Role::primary, generous), Code::cancelled));
   CHECK(fails(n1.reload(generous), Code::cancelled));
   must(n2.stop(generous));
@@ -204,6 +220,94 @@ TEST_CASE_FIXTURE(Members, "agent: may_write() ends with the lease while the thr
   CHECK(n1.token() == 0);
   CHECK(n1.role() == Agent::Role::primary);  // so the thread has not noticed it
   ::close(::open(path.c_str(), O_WRONLY | O_NONBLOCK | O_CLOEXEC));
+}
+
+TEST_CASE_FIXTURE(Members, "agent: a demotion callback that blocks for ever delays no fencing") {
+  Journal log;
+  Journal events;
+  const auto logs = [&](const char* text) {
+    return wait_until([&] { return log.text().find(text) != std::string::npos; }, generous);
+  };
+
+  // The patience ends the first wait, and the lease ends the second one.
+  for (const bool store_hangs : {false, true}) {
+    auto n1 = must(Agent::from_text(read(file("n1", 8))));
+    const Blockade blockade;
+    const auto block = [&events, end = blockade.end](const std::string&) {
+      events.add("told");
+      end->wait();
+    };
+    must(n1.before_demotion(block, store_hangs ? 60s : 1s));
+    must(n1.on_log([&](Agent::Severity, const std::string& line) { log.add(line); }));
+    must(n1.start(generous));
+    must(n1.wait_for(Agent::Role::primary, generous));
+
+    auto caller = n1.clone();
+    auto stopped = std::async(std::launch::async, [&] { return caller.stop(generous); });
+    const auto* told = store_hangs ? "told told" : "told";
+    CHECK(events.await(told) == told);
+    caller.cancel();
+
+    sqlite3* store = nullptr;
+    if (store_hangs) {
+      CHECK(fails(stopped.get(), Code::ambiguous, "goes on"));
+      CHECK(n1.may_write());
+      CHECK(sqlite3_open((dir / "store.db").c_str(), &store) == SQLITE_OK);
+      sqlite3_busy_timeout(store, 60'000);
+      CHECK(sqlite3_exec(store, "BEGIN IMMEDIATE", nullptr, nullptr, nullptr) == SQLITE_OK);
+    }
+    CHECK(logs(store_hangs ? "the wait for the demotion callback" : "callback has not returned"));
+    CHECK(wait_until([&] { return !guard::server_processes_exist((dir / "n1/data").c_str()); },
+                     generous));
+    sqlite3_close(store);
+    must(n1.wait(generous));
+  }
+}
+
+TEST_CASE("agent: a log callback that blocks loses messages, and learns how many") {
+  Journal journal;
+  std::latch release(1);
+  front::LogRelay relay([&](Agent::Severity severity, const std::string& line) {
+    release.wait();
+    if (severity != Agent::Severity::info) journal.add(line.substr(0, 5));
+  });
+
+  for (int i = 0; i < front::LogRelay::most_queued + 3; ++i) relay.write(LogLevel::info, "line");
+  release.count_down();
+  REQUIRE(relay.callbacks().flush(generous));
+  relay.write(LogLevel::error, "a\nb");
+  CHECK(journal.await("3 log a b") == "3 log a b");
+}
+
+TEST_CASE_FIXTURE(Members, "agent: a text configures it, and a cancellation leaves it running") {
+  CHECK(fails(Agent::from_text(""), Code::invalid_argument, "is empty"));
+  CHECK(
+      fails(Agent::from_text("scope: a\ntags: 5"), Code::invalid_argument, "text:2: error: tags"));
+
+  const auto store = fmt::format("etcd3: {{host: \"127.0.0.1:{}\"}}", free_port());
+  const auto text = "\xEF\xBB\xBF" + read(file("n1", 60, store));
+  ::setenv("SPILO_RESTAPI_LISTEN", "no:address", 1);
+  std::optional n1 = must(Agent::from_text(text));
+  ::unsetenv("SPILO_RESTAPI_LISTEN");
+  CHECK(fails(n1->before_demotion({}, 61s), Code::invalid_argument, "one minute"));
+
+  auto caller = n1->clone();
+  auto started = std::async(std::launch::async, [&] { return caller.start(generous); });
+  CHECK(wait_until([&] { return n1->on_log({}).error().code == Code::conflict; }, generous));
+  caller.cancel();
+  CHECK(fails(started.get(), Code::ambiguous));
+  CHECK(fails(caller.wait(generous), Code::cancelled));
+  CHECK(fails(caller.wait_for(Agent::Role::primary, generous), Code::cancelled));
+  CHECK(fails(caller.reload(generous), Code::cancelled));
+  CHECK(fails(caller.stop(generous), Code::cancelled));
+
+  caller = n1->clone();
+  CHECK(fails(caller.reload_text(text + "tags: 5", generous), Code::invalid_argument, "tags"));
+  must(caller.reload(generous));
+  must(caller.reload_text(text + "guard: false", generous));
+  n1.reset();
+  CHECK(read(dir / "n1/patroni.log").find("guard has changed") != std::string::npos);
+  CHECK(fails(caller.reload(generous), Code::cancelled));
 }
 
 TEST_CASE_FIXTURE(Members, "agent: a callback can destroy its agent, which stops PostgreSQL") {

@@ -331,6 +331,12 @@ static void agent_refuses_mistakes(void) {
   REFUSED(spilo_agent_stop(agent, 0, &error), "`agent`");
   CHECK(spilo_agent_role(agent) == SPILO_ROLE_NONE && !spilo_agent_may_write(agent));
   CHECK(spilo_agent_token(agent) == 0);
+  REFUSED(spilo_agent_from_text(NULL, &agent, &error), "`configuration`");
+  REFUSED(spilo_agent_reload_text(agent, NULL, 0, &error), "`configuration`");
+  REFUSED(spilo_agent_on_log(agent, NULL, NULL, &error), "`on_log`");
+  REFUSED(spilo_agent_before_demotion(agent, NULL, NULL, 0, &error), "`on_demotion`");
+  REFUSED(spilo_agent_clone(NULL, &agent, &error), "`agent`");
+  spilo_agent_cancel(agent);
   spilo_agent_close(agent);
 }
 

@@ -64,6 +64,48 @@ TEST_CASE_FIXTURE(Participants, "election: resign, stop and destruction hand the
   CHECK(wait_until([&] { return must(a.leader(generous)).empty(); }, generous));
 }
 
+TEST_CASE_FIXTURE(Participants, "election: each change of the holder is reported") {
+  Journal of_b;
+  auto a = open("a");
+  must(a.start());
+  must(a.wait_for_lock(generous));
+  CHECK(fails(a.on_leader({}), Code::conflict, "before"));
+
+  auto b = open("b");
+  must(b.on_leader([&](const std::string& leader) { of_b.add("<" + leader + ">"); }));
+  must(b.start(into(of_b)));
+  CHECK(of_b.await("<a>") == "<a>");
+
+  must(a.stop(generous));
+  must(b.wait_for_lock(generous));
+  must(b.stop(generous));
+  CHECK(of_b.text() == "<a> <> acquired <b> lost <>");
+}
+
+TEST_CASE_FIXTURE(Participants, "election: a cancellation ends only the calls of one handle") {
+  auto a = open("a");
+  must(a.start());
+  must(a.wait_for_lock(generous));
+  auto b = open("b");
+  must(b.start());
+
+  auto caller = b.clone();
+  auto waiting = std::async(std::launch::async, [&] { return caller.wait_for_lock(2 * generous); });
+  CHECK(must(b.leader(generous)) == "a");
+  caller.cancel();
+  CHECK(waiting.wait_for(generous) == std::future_status::ready);
+  CHECK(fails(waiting.get(), Code::cancelled));
+  CHECK(fails(caller.leader(generous), Code::cancelled));
+  CHECK(fails(caller.stop(generous), Code::cancelled));
+
+  a.cancel();
+  CHECK(fails(a.resign(generous), Code::cancelled));
+  CHECK(a.token() != 0);
+  caller = a.clone();
+  must(caller.resign(generous));
+  must(b.wait_for_lock(generous));
+}
+
 TEST_CASE_FIXTURE(Participants, "election: a namesake does not release the holder's lock") {
   auto holder = open("a");
   must(holder.start());

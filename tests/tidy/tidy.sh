@@ -41,6 +41,8 @@ rule "no public header shows Beast, Boost.JSON, libpq, SQLite, yaml-cpp, OpenSSL
   'include <(boost/(beast|json)|libpq|sqlite3|yaml-cpp|openssl|zookeeper)' "${public[@]}"
 rule "the headers of the front door include only each other and the standard library" \
   '#include (<[^>]*[./]|"spilo/(config|core|ha|model|net|node|pg|ports|rest|runtime)/|"spilo/open_store)' libspilo/include/spilo/*.hpp
+rule "the introductory examples use only the front door" \
+  'include ["<](boost/|spilo/([a-z]+/|open_store))' examples/{embedding,lock_demo,watch_leader}/*.cpp
 rule "coroutines are not spawned detached: their exceptions would vanish" 'asio::detached|[( ,]detached\)' "${products[@]}"
 rule "no product sleeps" 'sleep_for|this_thread|[^_a-z]u?sleep\(' "${products[@]}"
 rule "no aggregate temporary beside co_await (g++ 12 destroys it twice)" \
@@ -76,9 +78,9 @@ rule "comments name their subject: a replica, the old primary, the operator" \
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
-unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
+unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|Advanced API|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
 if [ -n "$unmarked" ]; then
-  printf 'an installed header begins with "// Front door.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"
+  printf 'an installed header begins with "// Front door.", "// Advanced API.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"
   bad=1
 fi
 for program in examples/embedding/*.cpp; do

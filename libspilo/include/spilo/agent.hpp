@@ -44,9 +44,28 @@ class Agent {
   /// before a write. The callback can destroy the agent. An exception from it ends the process.
   using OnRole = std::function<void(Role from, Role to)>;
 
+  /// The level of a log message. The numbers do not change.
+  enum class Severity {
+    debug,     ///< Only with `log.level: DEBUG`.
+    info,      ///< What the node does.
+    warning,   ///< A problem with which the node goes on.
+    error,     ///< A step has failed, or the node needs an operator.
+    critical,  ///< The reason why the node ends.
+  };
+
+  /// Gets a log message: one line, without a time and a line break. See on_log().
+  using OnLog = std::function<void(Severity severity, const std::string& message)>;
+
+  /// Gets the reason for a planned demotion, as a text for people. See before_demotion().
+  using OnDemotion = std::function<void(const std::string& reason)>;
+
   /// Reads a node's file or directory, and the variables `PATRONI_*` and `SPILO_*`, as `spilod`
   /// does. It starts nothing yet. Code::invalid_argument: the message has a line for each mistake.
   static Expected<Agent> open(const std::string& file);
+
+  /// As open(), with the content of a node's file as YAML or JSON. It ignores the variables
+  /// `PATRONI_*` and `SPILO_*`, so that the agents of one process do not share settings.
+  static Expected<Agent> from_text(const std::string& configuration);
 
   /// @{
   /// Moves the agent, which keeps running. The assignment first destroys the agent that it replaces.
@@ -54,9 +73,25 @@ class Agent {
   Agent& operator=(Agent&& other) noexcept;
   /// @}
 
-  /// Does what stop() does, without a time limit, but begins no further callback. It waits for a
-  /// callback that runs on another thread, so do not hold a mutex that the callback needs.
+  /// Does what stop() does, without a time limit, but begins no callback except for the log. It
+  /// waits for a callback that runs on another thread, so hold no mutex that a callback needs.
   ~Agent();
+
+  /// Sends the messages from `log.level` on to the callback, instead of standard error. A file in
+  /// `log.dir` is still written. The callback has a thread of its own, with the caller's signal
+  /// mask, and delays nothing. If it lags by 4,096 messages, further ones are dropped and counted.
+  /// Call it before start(), else Code::conflict.
+  Expected<void> on_log(OnLog callback);
+
+  /// Calls back before this leader stops its server on purpose: for a handover, for the demotion
+  /// of the cluster, for a major upgrade, or in stop(). The server still serves clients, so the
+  /// callback can end its jobs. It runs in order with OnRole, on the same thread.
+  ///
+  /// The agent goes on when the callback returns, and at the latest after `patience` (at most one
+  /// minute). The callback never delays fencing: the wait ends when the lock is lost or the lease is
+  /// about to expire. A failure or a restart has no such event. If the handover fails, the node
+  /// leads again. Call it before start(), else Code::conflict.
+  Expected<void> before_demotion(OnDemotion callback, TimeLimit patience = std::chrono::seconds(5));
 
   /// Starts the node, and waits until the store has answered and the REST interface is bound.
   /// Code::timed_out: the node keeps waiting for its store, and goes on when the store answers.
@@ -89,17 +124,33 @@ class Agent {
   Expected<void> wait(TimeLimit limit) const;
 
   /// Reads the node's file again and applies it, as `spilod` does at SIGHUP. A file with a mistake
-  /// changes nothing.
+  /// changes nothing. An agent with a text applies that text again, with the files that it names.
   Expected<void> reload(TimeLimit limit);
+
+  /// Applies a text as for from_text(), which later reloads use, too. A mistake changes nothing.
+  Expected<void> reload_text(const std::string& configuration, TimeLimit limit);
 
   /// Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent. Outside
   /// of callbacks it also waits for the last callback. After Code::timed_out the stop goes on.
   Expected<void> stop(TimeLimit limit);
 
+  /// Ends the running and all later calls of this object that have a time limit. Such a call gives
+  /// Code::cancelled if it has changed nothing, and Code::ambiguous if its change goes on. The agent
+  /// keeps running: stop it through a clone, or destroy it. This function does not wait, and is safe
+  /// in any thread and in a signal handler.
+  void cancel() const noexcept;
+
+  /// A further handle of the same agent, which is not cancelled and has its own cancel(). Make a
+  /// call on a clone to cancel that call alone. Only the destruction of the original ends the
+  /// agent; a clone can outlive it.
+  [[nodiscard]] Agent clone() const;
+
  private:
   struct Impl;
-  explicit Agent(std::shared_ptr<Impl> impl) noexcept;
+  struct Handle;
+  explicit Agent(std::shared_ptr<Impl> impl);
   std::shared_ptr<Impl> impl_;
+  std::shared_ptr<Handle> handle_;
 };
 
 /// The role's name as it is written above, such as "standby_leader". The text is never freed.

@@ -40,6 +40,9 @@ class LeaderElection {
   /// The callback can destroy the election. An exception from it ends the process.
   using OnEvent = std::function<void(Event event, std::uint64_t token)>;
 
+  /// Gets the name of the participant that holds the lock. Empty: no holder is known.
+  using OnLeader = std::function<void(const std::string& leader)>;
+
   /// Prepares the election. It contacts no server yet.
   /// \param store A URL, such as `sqlite:///var/lib/app.db` or `etcd3://10.0.0.1:2379`. For TLS and
   ///   passwords, the path of a YAML file with the store's section, as a node has it.
@@ -61,6 +64,11 @@ class LeaderElection {
   /// Does what stop() does, with a limit of two seconds, but begins no further callback. It waits for
   /// a callback that runs on another thread, so do not hold a mutex that the callback needs.
   ~LeaderElection();
+
+  /// Reports the holder when the store first answers, and after each change, in order with the
+  /// events and on their thread. While the store is unavailable, another participant's name can be
+  /// outdated. Call it before start(), else Code::conflict.
+  Expected<void> on_leader(OnLeader callback);
 
   /// Takes part from now on, also while the store is away and after a loss of the lock. It does not
   /// wait. Code::conflict: the election was started or stopped before.
@@ -89,10 +97,23 @@ class LeaderElection {
   /// last callback. After a failure the lock is free when its lease expires.
   Expected<void> stop(TimeLimit limit);
 
+  /// Ends the running and all later calls of this object that have a time limit. Such a call gives
+  /// Code::cancelled if it has changed nothing, and Code::ambiguous if its change goes on. The election
+  /// keeps running: stop it through a clone, or destroy it. This function does not wait, and is safe
+  /// in any thread and in a signal handler.
+  void cancel() const noexcept;
+
+  /// A further handle of the same election, which is not cancelled and has its own cancel(). Make a
+  /// call on a clone to cancel that call alone. Only the destruction of the original ends the
+  /// election; a clone can outlive it.
+  [[nodiscard]] LeaderElection clone() const;
+
  private:
   struct Impl;
-  explicit LeaderElection(std::shared_ptr<Impl> impl) noexcept;
+  struct Handle;
+  explicit LeaderElection(std::shared_ptr<Impl> impl);
   std::shared_ptr<Impl> impl_;
+  std::shared_ptr<Handle> handle_;
 };
 
 }  // namespace spilo

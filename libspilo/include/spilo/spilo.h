@@ -210,8 +210,33 @@ enum spilo_role {
 /// Gets each change of the #spilo_role once, in order.
 typedef void (*spilo_on_role)(void* context, int from, int to);
 
+/// The level of a log message.
+enum spilo_severity {
+  SPILO_LOG_DEBUG = 0,    ///< Only with `log.level: DEBUG`.
+  SPILO_LOG_INFO = 1,     ///< What the node does.
+  SPILO_LOG_WARNING = 2,  ///< A problem with which the node goes on.
+  SPILO_LOG_ERROR = 3,    ///< A step has failed, or the node needs an operator.
+  SPILO_LOG_CRITICAL = 4  ///< The reason why the node ends.
+};
+
+/// Gets a #spilo_severity and one line of the log. It can run beside the agent's other callbacks.
+typedef void (*spilo_on_log)(void* context, int severity, const char* message);
+/// Gets the reason for a planned demotion, while the server still serves clients.
+typedef void (*spilo_on_demotion)(void* context, const char* reason);
+
 /// Reads a node's file. It starts nothing yet.
 int spilo_agent_open(const char* path, spilo_agent** agent, char** error);
+/// As spilo_agent_open(), with the file's content as YAML or JSON. Since 0.3.0.
+int spilo_agent_from_text(const char* configuration, spilo_agent** agent, char** error);
+/// Sends the log to `on_log`, instead of standard error. Call it before the start. Since 0.3.0.
+int spilo_agent_on_log(spilo_agent* agent, spilo_on_log on_log, void* context, char** error);
+/// Calls back before this leader stops its server on purpose, and waits for the callback for at most
+/// `patience_ms` (up to 60000). It never delays fencing. Call it before the start. Since 0.3.0.
+int spilo_agent_before_demotion(spilo_agent* agent,
+                                spilo_on_demotion on_demotion,
+                                void* context,
+                                int64_t patience_ms,
+                                char** error);
 /// Stops the agent without a time limit, and frees it.
 void spilo_agent_close(spilo_agent* agent);
 /// Starts the node. After #SPILO_TIMED_OUT it keeps waiting for its store. `on_role` can be null.
@@ -230,8 +255,19 @@ int spilo_agent_wait_for(spilo_agent* agent, int role, int64_t limit_ms, char** 
 int spilo_agent_wait(spilo_agent* agent, int64_t limit_ms, char** error);
 /// Reads the node's file again and applies it.
 int spilo_agent_reload(spilo_agent* agent, int64_t limit_ms, char** error);
+/// Applies a new text as for spilo_agent_from_text(). Since 0.3.0.
+int spilo_agent_reload_text(spilo_agent* agent,
+                            const char* configuration,
+                            int64_t limit_ms,
+                            char** error);
 /// Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent.
 int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error);
+/// As spilo_client_cancel(), for this handle's calls with a `limit_ms`. The agent keeps running.
+/// Since 0.3.0.
+void spilo_agent_cancel(spilo_agent* agent);
+/// Makes a further handle of the same agent, which is cancelled separately. Closing a clone only
+/// frees the clone, before or after the original. Since 0.3.0.
+int spilo_agent_clone(spilo_agent* agent, spilo_agent** clone, char** error);
 /// @}
 
 /// \name Election
@@ -249,6 +285,8 @@ enum spilo_event {
 
 /// Gets each #spilo_event with the token of its grant, in order.
 typedef void (*spilo_on_event)(void* context, int event, uint64_t token);
+/// Gets the name of the participant that holds the lock. Empty: no holder is known.
+typedef void (*spilo_on_leader)(void* context, const char* leader);
 
 /// Prepares the election `name` for the participant `self`. `store` is a URL or a YAML file. The
 /// lock of a dead holder is free after `ttl_ms`.
@@ -260,6 +298,11 @@ int spilo_election_open(const char* store,
                         char** error);
 /// Stops the election with a limit of two seconds, and frees it.
 void spilo_election_close(spilo_election* election);
+/// Reports the holder of the lock, and each change. Call it before the start. Since 0.3.0.
+int spilo_election_on_leader(spilo_election* election,
+                             spilo_on_leader on_leader,
+                             void* context,
+                             char** error);
 /// Takes part from now on, also while the store is away. It does not wait. `on_event` can be null.
 int spilo_election_start(spilo_election* election,
                          spilo_on_event on_event,
@@ -280,6 +323,12 @@ int spilo_election_leader(spilo_election* election, int64_t limit_ms, char** lea
 int spilo_election_resign(spilo_election* election, int64_t limit_ms, char** error);
 /// Gives the lock up and leaves the election for good.
 int spilo_election_stop(spilo_election* election, int64_t limit_ms, char** error);
+/// As spilo_client_cancel(), for this handle's calls with a `limit_ms`. The election keeps running.
+/// Since 0.3.0.
+void spilo_election_cancel(spilo_election* election);
+/// Makes a further handle of the same election, which is cancelled separately. Closing a clone only
+/// frees the clone, before or after the original. Since 0.3.0.
+int spilo_election_clone(spilo_election* election, spilo_election** clone, char** error);
 /// @}
 
 #ifdef __cplusplus

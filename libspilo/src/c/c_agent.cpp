@@ -8,6 +8,7 @@ struct spilo_agent : spilo::Agent {};
 namespace spilo::c {
 
 static_assert(SPILO_ROLE_PRIMARY == static_cast<int>(Agent::Role::primary));
+static_assert(SPILO_LOG_CRITICAL == static_cast<int>(Agent::Severity::critical));
 
 extern "C" {
 
@@ -17,6 +18,38 @@ int spilo_agent_open(const char* path, spilo_agent** agent, char** error) {
     out = new spilo_agent{value_of(Agent::open(given(path, "path")))};
   };
   return guarded(error, open, agent);
+}
+
+int spilo_agent_from_text(const char* configuration, spilo_agent** agent, char** error) {
+  const auto open = [&] {
+    auto& out = *given(agent, "agent");
+    out = new spilo_agent{value_of(Agent::from_text(given(configuration, "configuration")))};
+  };
+  return guarded(error, open, agent);
+}
+
+int spilo_agent_on_log(spilo_agent* agent, spilo_on_log on_log, void* context, char** error) {
+  const auto tell = [on_log, context](Agent::Severity severity, const std::string& message) {
+    on_log(context, static_cast<int>(severity), message.c_str());
+  };
+  return guarded(error, [&] {
+    given(on_log, "on_log");
+    value_of(given(agent, "agent")->on_log(tell));
+  });
+}
+
+int spilo_agent_before_demotion(spilo_agent* agent,
+                                spilo_on_demotion on_demotion,
+                                void* context,
+                                int64_t patience_ms,
+                                char** error) {
+  const auto tell = [on_demotion, context](const std::string& reason) {
+    on_demotion(context, reason.c_str());
+  };
+  return guarded(error, [&] {
+    given(on_demotion, "on_demotion");
+    value_of(given(agent, "agent")->before_demotion(tell, TimeLimit(patience_ms)));
+  });
 }
 
 void spilo_agent_close(spilo_agent* agent) {
@@ -59,8 +92,30 @@ int spilo_agent_reload(spilo_agent* agent, int64_t limit_ms, char** error) {
   return guarded(error, [&] { value_of(given(agent, "agent")->reload(TimeLimit(limit_ms))); });
 }
 
+int spilo_agent_reload_text(spilo_agent* agent,
+                            const char* configuration,
+                            int64_t limit_ms,
+                            char** error) {
+  return guarded(error, [&] {
+    given(configuration, "configuration");
+    value_of(given(agent, "agent")->reload_text(configuration, TimeLimit(limit_ms)));
+  });
+}
+
 int spilo_agent_stop(spilo_agent* agent, int64_t limit_ms, char** error) {
   return guarded(error, [&] { value_of(given(agent, "agent")->stop(TimeLimit(limit_ms))); });
+}
+
+void spilo_agent_cancel(spilo_agent* agent) {
+  if (agent != nullptr) agent->cancel();
+}
+
+int spilo_agent_clone(spilo_agent* agent, spilo_agent** clone, char** error) {
+  const auto make = [&] {
+    auto& out = *given(clone, "clone");
+    out = new spilo_agent{given(agent, "agent")->clone()};
+  };
+  return guarded(error, make, clone);
 }
 
 }  // extern "C"

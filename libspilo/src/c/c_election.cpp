@@ -29,6 +29,19 @@ void spilo_election_close(spilo_election* election) {
   delete election;
 }
 
+int spilo_election_on_leader(spilo_election* election,
+                             spilo_on_leader on_leader,
+                             void* context,
+                             char** error) {
+  const auto tell = [on_leader, context](const std::string& leader) {
+    on_leader(context, leader.c_str());
+  };
+  return guarded(error, [&] {
+    given(on_leader, "on_leader");
+    value_of(given(election, "election")->on_leader(tell));
+  });
+}
+
 int spilo_election_start(spilo_election* election,
                          spilo_on_event on_event,
                          void* context,
@@ -72,6 +85,18 @@ int spilo_election_resign(spilo_election* election, int64_t limit_ms, char** err
 
 int spilo_election_stop(spilo_election* election, int64_t limit_ms, char** error) {
   return guarded(error, [&] { value_of(given(election, "election")->stop(TimeLimit(limit_ms))); });
+}
+
+void spilo_election_cancel(spilo_election* election) {
+  if (election != nullptr) election->cancel();
+}
+
+int spilo_election_clone(spilo_election* election, spilo_election** clone, char** error) {
+  const auto make = [&] {
+    auto& out = *given(clone, "clone");
+    out = new spilo_election{given(election, "election")->clone()};
+  };
+  return guarded(error, make, clone);
 }
 
 }  // extern "C"

@@ -104,11 +104,12 @@ Loaded load(const std::vector<std::string>& paths,
   // If a file could not be read, the document is empty. Then report only the unreadable file, not
   // each missing setting.
   const bool empty = config.document.as_object()->empty();
+  const bool no_source = paths.empty() && !environment.contains("SPILO_CONFIGURATION");
   if (empty && !report.failed())
     report.error("",
-                 paths.empty() ? "there is no configuration: name a file, or set SPILO_SCOPE, "
-                                 "SPILO_NAME and so on"
-                               : "the configuration is empty");
+                 no_source ? "there is no configuration: name a file, or set SPILO_SCOPE, "
+                             "SPILO_NAME and so on"
+                           : "the configuration is empty");
   if (!empty) {
     check_schema(config.document, report, own_stores);
     check_texts(config.document, report);

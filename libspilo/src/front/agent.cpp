@@ -4,15 +4,18 @@
 
 #include <csignal>
 #include <cstdlib>
-#include <filesystem>
 #include <utility>
 
+#include "../runtime/is_cancelled.hpp"
+#include "agent_source.hpp"
 #include "callbacks.hpp"
-#include "environment.hpp"
+#include "handle.hpp"
+#include "log_relay.hpp"
 #include "shown.hpp"
 #include "spilo/node/log_sink.hpp"
 #include "spilo/node/node.hpp"
 #include "spilo/open_store.hpp"
+#include "spilo/runtime/pause.hpp"
 #include "spilo/runtime/supervisor.hpp"
 #include "standing.hpp"
 #include "worker.hpp"
@@ -39,7 +42,9 @@ Expected<void> check_process() {
 
 }  // namespace
 
-struct Agent::Impl {
+struct Agent::Handle : front::Handle {};
+
+struct Agent::Impl : std::enable_shared_from_this<Impl> {
   enum class Phase { opened, starting, ready, ended };
   struct State {
     Phase phase = Phase::opened;
@@ -62,7 +67,7 @@ struct Agent::Impl {
   }
 
   void make_node() {
-    logger = log.emplace(loaded.config->log).logger();
+    open_log(loaded.config->log);
     log_problems(loaded);
     // The node gives the reason for its end only to its log.
     const Logger listening(log->threshold(), [this](LogLevel level, std::string_view line) {
@@ -76,8 +81,20 @@ struct Agent::Impl {
       return opened;
     });
     node->on_ready([this] { shown.change([](State& state) { state.phase = Phase::ready; }); });
-    node->on_reload_asked([this] { (void)reload(); });  // it logs its problems
+    node->on_reload_asked([this] { (void)reload(source); });  // it logs its problems
+    if (*on_demotion)
+      node->before_planned_stop(
+          [this](std::string why) { return announce_demotion(std::move(why)); });
     node->board().subscribe([this] { observe(*node->board().get()); });
+  }
+
+  void open_log(const config::LogOptions& options) {
+    logs_to_file = !options.dir.empty();
+    const auto own = log.emplace(options).logger();
+    logger = Logger(log->threshold(), [this, own](LogLevel level, std::string_view line) {
+      if (relay) relay->write(level, line);
+      if (!relay || logs_to_file) own.write(level, line);
+    });
   }
 
   void log_problems(const config::Loaded& read) const {
@@ -88,6 +105,7 @@ struct Agent::Impl {
     const auto before = shown.get().standing;
     const auto next = before.after(status, worker.clock().now());
     show(next);
+    demotion_news.notify();
 
     if (const auto due = next.read_due(); due && due != before.read_due()) read_store_at(*due);
   }
@@ -108,20 +126,80 @@ struct Agent::Impl {
       callbacks.post([tell = on_role, before, role] { (*tell)(before, role); });
   }
 
-  Async<void> reload_when_asked() { co_return reload(); }
+  bool serves_as_leader() {
+    const auto status = node->board().get();
+    return status->holds_lock && status->node && status->node->running();
+  }
 
-  Result<void> reload() {
+  // The node runs on during this wait, and cancels it to fence the server.
+  Async<void> announce_demotion(std::string why) {
+    auto& clock = worker.clock();
+    if (!serves_as_leader()) co_return Result<void>();
+
+    post_demotion(why);
+    const auto began = clock.now();
+    for (;;) {
+      // The result of the wait is not enough: the decision that cancels also brings news.
+      const bool cancelled = co_await is_cancelled();
+      if (cancelled) co_return Error(errc::cancelled, "the wait for the demotion callback");
+
+      if (unanswered_demotions == 0 || !serves_as_leader() || clock.now() >= began + patience)
+        break;
+      co_await pause_until(clock, began + patience, demotion_news);
+    }
+
+    if (unanswered_demotions > 0 && patience > Duration{})
+      logger.warning("the demotion callback has not returned; stopping PostgreSQL all the same");
+    co_return Result<void>();
+  }
+
+  void post_demotion(const std::string& why) {
+    ++unanswered_demotions;
+    callbacks.post([self = shared_from_this(), why] {
+      (*self->on_demotion)(why);
+      self->worker.post([impl = self.get()] {
+        --impl->unanswered_demotions;
+        impl->demotion_news.notify();
+      });
+    });
+  }
+
+  Async<void> reload_when_asked(front::AgentSource from) { co_return reload(std::move(from)); }
+
+  Result<void> reload(front::AgentSource from) {
     if (!node) return Error(errc::cancelled, "the agent does not run");
-    auto read = config::load({file}, environment);
+    auto read = from.load();
     log_problems(read);
     if (!read.config)
       return Error(errc::invalid_argument, front::failure_of(read.problems).message);
+
+    source = std::move(from);
+    logs_to_file = !read.config->log.dir.empty();
     log->reload(read.config->log);
     node->apply(std::move(*read.config));
     return {};
   }
 
   // ---- on any thread ----------------------------------------------------------------------------
+  static Expected<Agent> open(front::AgentSource from) {
+    auto impl = std::make_shared<Impl>();
+    impl->source = std::move(from);
+    impl->loaded = impl->source.load();
+    if (!impl->loaded.config) return front::failure_of(impl->loaded.problems);
+    return Agent(std::move(impl));
+  }
+
+  // From the start on, the worker's thread reads the callbacks without a mutex.
+  Expected<void> before_start(const std::function<void()>& set) {
+    Expected<void> out = Failure{Code::conflict, "set the callback before the agent starts"};
+    shown.change([&](const State& state) {
+      if (state.phase != Phase::opened) return;
+      set();
+      out = {};
+    });
+    return out;
+  }
+
   // The work is queued under the mutex of `shown`, so a stop is never queued before the start.
   bool begin(OnRole callback) {
     bool first = false;
@@ -148,10 +226,12 @@ struct Agent::Impl {
     co_return;
   }
 
-  Expected<void> wait(TimeLimit limit) const {
-    const auto state =
-        shown.wait(front::span_of(limit), [](const State& s) { return s.phase == Phase::ended; });
+  Expected<void> wait(TimeLimit limit, const Handle& handle, Failure if_cancelled = {}) const {
+    const auto state = shown.wait(front::span_of(limit), [&](const State& s) {
+      return s.phase == Phase::ended || handle.cancelled;
+    });
     if (state.phase == Phase::ended) return state.end;
+    if (handle.cancelled) return if_cancelled;
     return Failure{Code::timed_out, "the agent has not ended yet"};
   }
 
@@ -161,19 +241,32 @@ struct Agent::Impl {
 
   void close() {
     callbacks.mute();
+    worker.post([this] {
+      patience = {};  // a muted callback never answers
+      demotion_news.notify();
+    });
     ask_to_stop();
-    (void)wait(TimeLimit::max());
+    (void)wait(TimeLimit::max(), Handle());
     worker.close();
     callbacks.close();
+    if (!relay) return;
+
+    relay->callbacks().flush(std::chrono::seconds(1));
+    relay->callbacks().close();
   }
 
   front::Worker worker;
   front::Callbacks callbacks;
   front::Shown<State> shown;
-  std::string file;
-  config::Environment environment;
+  front::AgentSource source;
   config::Loaded loaded;
   std::shared_ptr<const OnRole> on_role;
+  std::shared_ptr<const OnDemotion> on_demotion = std::make_shared<const OnDemotion>();
+  Duration patience{};
+  int unanswered_demotions = 0;
+  Signal demotion_news{worker.executor()};
+  std::unique_ptr<front::LogRelay> relay;  // null without a log callback
+  bool logs_to_file = false;
   std::optional<ReloadableLog> log;
   Logger logger;
   Failure reason{Code::command_failed, "the node could not go on; its log has the reason"};
@@ -182,35 +275,77 @@ struct Agent::Impl {
 
 Expected<Agent> Agent::open(const std::string& file) try {
   if (file.empty()) return Failure{Code::invalid_argument, "the path of the node's file is empty"};
-  auto impl = std::make_shared<Impl>();
-  impl->file = std::filesystem::absolute(file);  // the program can change its directory
-  impl->environment = front::environment();
-  impl->loaded = config::load({impl->file}, impl->environment);
-  if (!impl->loaded.config) return front::failure_of(impl->loaded.problems);
-  return Agent(std::move(impl));
+  return Impl::open(front::AgentSource::file(file));
 } catch (const std::runtime_error& error) {
   return front::no_resources(error);
 }
 
-Agent::Agent(std::shared_ptr<Impl> impl) noexcept : impl_(std::move(impl)) {}
+Expected<Agent> Agent::from_text(const std::string& configuration) try {
+  return Impl::open(front::AgentSource::text(configuration));
+} catch (const std::runtime_error& error) {
+  return front::no_resources(error);
+}
+
+Agent::Agent(std::shared_ptr<Impl> impl)
+    : impl_(std::move(impl)), handle_(std::make_shared<Handle>()) {}
 Agent::Agent(Agent&& other) noexcept = default;
 
 Agent& Agent::operator=(Agent&& other) noexcept {
   if (this == &other) return *this;
-  if (impl_) impl_->close();
+  if (impl_ && !handle_->is_clone) impl_->close();
   impl_ = std::move(other.impl_);
+  handle_ = std::move(other.handle_);
   return *this;
 }
 
 Agent::~Agent() {
-  if (impl_) impl_->close();
+  if (impl_ && !handle_->is_clone) impl_->close();
+}
+
+Expected<void> Agent::on_log(OnLog callback) try {
+  if (!impl_) return front::closed();
+
+  auto next = callback ? std::make_unique<front::LogRelay>(std::move(callback)) : nullptr;
+  return impl_->before_start([&] { impl_->relay.swap(next); });
+} catch (const std::runtime_error& error) {
+  return front::no_resources(error);
+}
+
+Expected<void> Agent::before_demotion(OnDemotion callback, TimeLimit patience) {
+  if (!impl_) return front::closed();
+  if (patience > std::chrono::minutes(1))
+    return Failure{Code::invalid_argument,
+                   "the patience must be at most one minute, because the agent does not replace a "
+                   "failed synchronous standby meanwhile"};
+
+  auto next = std::make_shared<const OnDemotion>(std::move(callback));
+  return impl_->before_start([&] {
+    impl_->on_demotion.swap(next);
+    impl_->patience = front::span_of(patience);
+  });
+}
+
+void Agent::cancel() const noexcept {
+  if (!impl_) return;
+  handle_->cancelled = true;
+  impl_->shown.wake();
+  impl_->worker.wake();
+}
+
+Agent Agent::clone() const {
+  Agent other(impl_);
+  other.handle_->is_clone = true;
+  return other;
 }
 
 // Each function that waits has its own pointer to the state, because a callback can destroy the agent
 // meanwhile.
 Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
+  if (handle->cancelled) return front::cancelled_early();
+
   if (auto fit = check_process(); !fit) {
     impl->shown.change([&](Impl::State& state) {
       if (state.phase == Impl::Phase::opened) state = {.phase = Impl::Phase::ended, .end = fit};
@@ -219,10 +354,12 @@ Expected<void> Agent::start(TimeLimit limit, OnRole on_role) {
   }
   if (!impl->begin(std::move(on_role)))
     return Failure{Code::conflict, "the agent was started or stopped before; open a new one"};
-  const auto state = impl->shown.wait(
-      front::span_of(limit), [](const Impl::State& s) { return s.phase != Impl::Phase::starting; });
+  const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
+    return s.phase != Impl::Phase::starting || handle->cancelled;
+  });
   if (state.phase == Impl::Phase::ready) return {};
   if (state.phase == Impl::Phase::ended) return Impl::ended(state);
+  if (handle->cancelled) return front::cancelled_late();
   return Failure{Code::timed_out,
                  "the node is not ready yet, and keeps trying; its log says what it waits for"};
 }
@@ -245,10 +382,12 @@ std::uint64_t Agent::token() const {
 
 Expected<void> Agent::wait_for(Role role, TimeLimit limit) const {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
-  const auto state = impl->shown.wait(front::span_of(limit), [role](const Impl::State& s) {
-    return s.standing.role() == role || s.phase == Impl::Phase::ended;
+  const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
+    return s.standing.role() == role || s.phase == Impl::Phase::ended || handle->cancelled;
   });
+  if (handle->cancelled) return front::cancelled_early();
   if (state.standing.role() == role) return {};
   if (state.phase == Impl::Phase::ended) return Impl::ended(state);
   return Failure{
@@ -258,23 +397,42 @@ Expected<void> Agent::wait_for(Role role, TimeLimit limit) const {
 
 Expected<void> Agent::wait(TimeLimit limit) const {
   const auto impl = impl_;
-  return impl ? impl->wait(limit) : front::closed();
+  const auto handle = handle_;
+  return impl ? impl->wait(limit, *handle, front::cancelled_early()) : front::closed();
 }
 
 Expected<void> Agent::reload(TimeLimit limit) {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
   return impl->worker.call<void>(
-      limit, [self = impl.get()](TimePoint) { return self->reload_when_asked(); });
+      limit,
+      [self = impl.get()](TimePoint) { return self->reload_when_asked(self->source); },
+      &handle->cancelled);
+}
+
+Expected<void> Agent::reload_text(const std::string& configuration, TimeLimit limit) {
+  const auto impl = impl_;
+  const auto handle = handle_;
+  if (!impl) return front::closed();
+  const auto text = front::AgentSource::text(configuration);
+  return impl->worker.call<void>(
+      limit,
+      [self = impl.get(), text](TimePoint) { return self->reload_when_asked(text); },
+      &handle->cancelled);
 }
 
 Expected<void> Agent::stop(TimeLimit limit) {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
+  if (handle->cancelled) return front::cancelled_early();
+
   const auto deadline = impl->worker.deadline(limit);
   impl->ask_to_stop();
-  auto ended = impl->wait(limit);
-  impl->callbacks.flush(deadline - impl->worker.clock().now());
+  auto ended = impl->wait(limit, *handle, front::cancelled_late());
+  handle->flush(impl->callbacks, impl->worker, deadline);
+  if (impl->relay) handle->flush(impl->relay->callbacks(), impl->worker, deadline);
   return ended;
 }
 

@@ -71,10 +71,11 @@ void Callbacks::post(std::function<void()> callback) {
   state_->changed.notify_all();
 }
 
-void Callbacks::flush(Duration limit) {
-  if (State::of_this_caller != nullptr) return;
+bool Callbacks::flush(Duration limit) {
+  if (State::of_this_caller != nullptr) return true;
   std::unique_lock lock(state_->mutex);
-  state_->changed.wait_for(lock, limit, [this] { return state_->queue.empty() && !state_->busy; });
+  return state_->changed.wait_for(
+      lock, limit, [this] { return state_->queue.empty() && !state_->busy; });
 }
 
 void Callbacks::mute() {

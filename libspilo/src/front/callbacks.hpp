@@ -23,7 +23,8 @@ class Callbacks {
   // exception from it ends the process.
   void post(std::function<void()> callback);
   // Waits until no callback is queued or runs, at most for `limit`. In a callback it does not wait.
-  void flush(Duration limit);
+  // False: the limit has ended the wait.
+  bool flush(Duration limit);
   // Drops the queued callbacks and all later ones.
   void mute();
   // Calls mute(), and waits for the end of the running callback. It does not wait if that

@@ -26,6 +26,14 @@ Failure closed() {
   return {Code::cancelled, "the object was moved from, or is being destroyed"};
 }
 
+Failure cancelled_early() {
+  return {Code::cancelled, "the call was cancelled, and has changed nothing"};
+}
+
+Failure cancelled_late() {
+  return {Code::ambiguous, "the call was cancelled, but its change has begun and goes on"};
+}
+
 Failure no_resources(const std::exception& error) {
   return {Code::unavailable,
           std::string("the system has refused a thread or a file: ") + error.what()};

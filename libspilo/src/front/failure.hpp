@@ -17,6 +17,9 @@ Failure failure_of(const Error& error);
 Failure failure_of(const std::vector<config::Problem>& problems);
 // The answer to a call on an object that was moved from, or is being destroyed.
 Failure closed();
+// The answers to a call that cancel() has ended, before or after its change has begun.
+Failure cancelled_early();
+Failure cancelled_late();
 // The answer if the constructor of Worker or Callbacks has thrown.
 Failure no_resources(const std::exception& error);
 

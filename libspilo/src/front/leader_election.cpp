@@ -6,6 +6,7 @@
 
 #include "callbacks.hpp"
 #include "environment.hpp"
+#include "handle.hpp"
 #include "shown.hpp"
 #include "spilo/election.hpp"
 #include "spilo/ha/times.hpp"
@@ -37,6 +38,8 @@ Expected<config::StoreOptions> store_options(const std::string& store) {
 }
 
 }  // namespace
+
+struct LeaderElection::Handle : front::Handle {};
 
 struct LeaderElection::Impl {
   enum class Phase { opened, started, stopped };
@@ -71,6 +74,9 @@ struct LeaderElection::Impl {
     };
     listener.at_risk = [this](TimePoint) { tell(Event::at_risk, *election->token()); };
     listener.lost = [this](std::uint64_t token, const std::string&) { tell(Event::lost, token); };
+    listener.leader = [this](const NodeName& holder) {
+      if (*on_leader) callbacks.post([to = on_leader, holder] { (*to)(holder.str()); });
+    };
     election.emplace(worker.executor(), *store.store, worker.clock(), options, listener);
     co_return Result<void>();
   }
@@ -149,11 +155,16 @@ struct LeaderElection::Impl {
     return state.phase == Phase::started && left(state) > Duration{} ? state.token : 0;
   }
 
-  Expected<void> stop(TimeLimit limit) {
+  Expected<void> stop(TimeLimit limit, const std::atomic<bool>* cancelled = nullptr) {
     shown.change([](State& state) { state.phase = Phase::stopped; });
     // This also happens if the call below is given up before it begins.
     worker.post([this] { election->stop(); });
-    return worker.call<void>(limit, [this](TimePoint deadline) { return leave(deadline); });
+    auto left = worker.call<void>(
+        limit, [this](TimePoint deadline) { return leave(deadline); }, cancelled);
+    if (left || cancelled == nullptr || !*cancelled) return left;
+    return Failure{Code::ambiguous,
+                   "the call was cancelled, but the participant has left; its lock is free at the "
+                   "latest when the lease expires"};
   }
 
   void close() {
@@ -168,6 +179,7 @@ struct LeaderElection::Impl {
   front::Callbacks callbacks;
   front::Shown<State> shown;
   std::shared_ptr<const OnEvent> on_event;
+  std::shared_ptr<const OnLeader> on_leader = std::make_shared<const OnLeader>();
   OpenedStore store;
   std::optional<Election> election;
   Signal acquired{worker.executor()};
@@ -203,18 +215,46 @@ Expected<LeaderElection> LeaderElection::open(const std::string& store,
   return front::no_resources(error);
 }
 
-LeaderElection::LeaderElection(std::shared_ptr<Impl> impl) noexcept : impl_(std::move(impl)) {}
+LeaderElection::LeaderElection(std::shared_ptr<Impl> impl)
+    : impl_(std::move(impl)), handle_(std::make_shared<Handle>()) {}
 LeaderElection::LeaderElection(LeaderElection&& other) noexcept = default;
 
 LeaderElection& LeaderElection::operator=(LeaderElection&& other) noexcept {
   if (this == &other) return *this;
-  if (impl_) impl_->close();
+  if (impl_ && !handle_->is_clone) impl_->close();
   impl_ = std::move(other.impl_);
+  handle_ = std::move(other.handle_);
   return *this;
 }
 
 LeaderElection::~LeaderElection() {
-  if (impl_) impl_->close();
+  if (impl_ && !handle_->is_clone) impl_->close();
+}
+
+Expected<void> LeaderElection::on_leader(OnLeader callback) {
+  if (!impl_) return front::closed();
+
+  auto next = std::make_shared<const OnLeader>(std::move(callback));
+  Expected<void> out = Failure{Code::conflict, "set the callback before the election starts"};
+  impl_->shown.change([&](const Impl::State& state) {
+    if (state.phase != Impl::Phase::opened) return;
+    impl_->on_leader.swap(next);
+    out = {};
+  });
+  return out;
+}
+
+void LeaderElection::cancel() const noexcept {
+  if (!impl_) return;
+  handle_->cancelled = true;
+  impl_->shown.wake();
+  impl_->worker.wake();
+}
+
+LeaderElection LeaderElection::clone() const {
+  LeaderElection other(impl_);
+  other.handle_->is_clone = true;
+  return other;
 }
 
 // Each function that waits has its own pointer to the state, because a callback can destroy the
@@ -239,19 +279,24 @@ Expected<void> LeaderElection::start(OnEvent on_event) {
 
 Expected<std::uint64_t> LeaderElection::wait_for_lock(TimeLimit limit) const {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
   std::uint64_t held = 0;
   const auto state = impl->shown.wait(front::span_of(limit), [&](const Impl::State& s) {
     held = impl->token(s);
-    return held != 0 || s.phase != Impl::Phase::started;
+    return held != 0 || s.phase != Impl::Phase::started || handle->cancelled;
   });
+  if (handle->cancelled) return front::cancelled_early();
   if (held != 0) return held;
   if (state.phase == Impl::Phase::opened)
     return Failure{Code::invalid_argument, "the election has not begun; call start() first"};
   if (state.phase == Impl::Phase::stopped)
     return Failure{Code::cancelled, "the election was stopped"};
   const auto holder = impl->worker.call<std::string>(
-      0ms, [self = impl.get()](TimePoint now) { return self->leader(now + 500ms); });
+      0ms,
+      [self = impl.get()](TimePoint now) { return self->leader(now + 500ms); },
+      &handle->cancelled);
+  if (handle->cancelled) return front::cancelled_early();
   if (!holder) return Failure{Code::timed_out, "no lock: " + holder.error().message};
   return Failure{Code::timed_out,
                  holder->empty() ? "the lock is free, but this participant has not got it yet"
@@ -271,24 +316,35 @@ std::chrono::milliseconds LeaderElection::time_left() const {
 
 Expected<std::string> LeaderElection::leader(TimeLimit limit) const {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
-  return impl->worker.call<std::string>(
-      limit, [self = impl.get()](TimePoint deadline) { return self->leader(deadline); });
+  auto holder = impl->worker.call<std::string>(
+      limit,
+      [self = impl.get()](TimePoint deadline) { return self->leader(deadline); },
+      &handle->cancelled);
+  if (handle->cancelled) return front::cancelled_early();  // a read changes nothing
+  return holder;
 }
 
 Expected<void> LeaderElection::resign(TimeLimit limit) {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
   return impl->worker.call<void>(
-      limit, [self = impl.get()](TimePoint deadline) { return self->resign(deadline); });
+      limit,
+      [self = impl.get()](TimePoint deadline) { return self->resign(deadline); },
+      &handle->cancelled);
 }
 
 Expected<void> LeaderElection::stop(TimeLimit limit) {
   const auto impl = impl_;
+  const auto handle = handle_;
   if (!impl) return front::closed();
+  if (handle->cancelled) return front::cancelled_early();
+
   const auto deadline = impl->worker.deadline(limit);
-  auto ended = impl->stop(limit);
-  impl->callbacks.flush(deadline - impl->worker.clock().now());
+  auto ended = impl->stop(limit, &handle->cancelled);
+  handle->flush(impl->callbacks, impl->worker, deadline);
   return ended;
 }
 

@@ -1,10 +1,9 @@
 // A value that the worker's thread changes, and that other threads read or wait for.
 #pragma once
 
-#include <condition_variable>
 #include <mutex>
 
-#include "spilo/core/time.hpp"
+#include "bell.hpp"
 
 namespace spilo::front {
 
@@ -31,9 +30,12 @@ class Shown {
     return value_;
   }
 
+  // Lets each waiter test its condition again. A signal handler can call this.
+  void wake() const noexcept { changed_.notify_all(); }
+
  private:
   mutable std::mutex mutex_;
-  mutable std::condition_variable changed_;
+  mutable Bell changed_;
   T value_;
 };
 

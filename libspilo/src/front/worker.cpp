@@ -6,10 +6,10 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/this_coro.hpp>
 #include <boost/system/system_error.hpp>
-#include <condition_variable>
 #include <mutex>
 
 #include "../runtime/forks.hpp"
+#include "bell.hpp"
 #include "quiet_thread.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/runtime/call_set.hpp"
@@ -20,6 +20,7 @@ namespace spilo::front {
 struct Worker::State {
   struct Call {
     CallSet::Id id = 0;  // only the worker's thread uses it
+    bool begun = false;
     bool done = false;
     bool given_up = false;
   };
@@ -43,6 +44,7 @@ struct Worker::State {
       // A call that has returned an error must not begin later.
       const std::lock_guard lock(mutex);
       if (call->given_up) return;
+      call->begun = true;
     }
     call->id = calls->start(perform(std::move(work), call));
   }
@@ -70,7 +72,7 @@ struct Worker::State {
   bool ending = false;
 
   std::mutex mutex;  // protects `closed` and the flags of each Call
-  std::condition_variable changed;
+  Bell changed;
   bool closed = false;
   std::thread thread;
 };
@@ -108,16 +110,25 @@ void Worker::start(Work work) {
   post([this, work = std::move(work)] { state_->begin(work, std::make_shared<State::Call>()); });
 }
 
-Expected<void> Worker::wait_for(TimePoint deadline, Work work) {
+void Worker::wake() noexcept {
+  state_->changed.notify_all();
+}
+
+Expected<void> Worker::wait_for(TimePoint deadline, Work work, const std::atomic<bool>* cancelled) {
+  const auto unwanted = [cancelled] { return cancelled != nullptr && *cancelled; };
+  if (unwanted()) return cancelled_early();
+
   const auto call = std::make_shared<State::Call>();
   post([this, work = std::move(work), call] { state_->begin(work, call); });
   std::unique_lock lock(state_->mutex);
   state_->changed.wait_for(lock, deadline + std::chrono::seconds(1) - clock().now(), [&] {
-    return call->done || state_->closed;
+    return call->done || state_->closed || unwanted();
   });
   if (call->done) return {};
   call->given_up = true;
   if (state_->closed) return closed();
+  if (unwanted()) return call->begun ? cancelled_late() : cancelled_early();
+
   lock.unlock();
   post([this, call] { state_->calls->cancel(call->id); });
   return Failure{Code::timed_out,

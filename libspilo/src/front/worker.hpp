@@ -9,6 +9,7 @@
 //   };
 #pragma once
 
+#include <atomic>
 #include <boost/asio/any_io_executor.hpp>
 #include <boost/asio/awaitable.hpp>
 #include <functional>
@@ -43,15 +44,23 @@ class Worker {
   // `work` gets the deadline and should keep it, because its own error tells more than ours. If it
   // has no result a second later, it is cancelled, and the call returns Code::timed_out. So `work`
   // can outlive the call, and must capture by value. It lives until its coroutine has ended.
+  // To end the wait early, set `*cancelled` and call wake(). Work that has begun then goes on.
   template <class T>
-  Expected<T> call(TimeLimit limit, std::function<Async<T>(TimePoint deadline)> work) {
+  Expected<T> call(TimeLimit limit,
+                   std::function<Async<T>(TimePoint deadline)> work,
+                   const std::atomic<bool>* cancelled = nullptr) {
     const auto result = std::make_shared<std::optional<Result<T>>>();
     const auto until = deadline(limit);
     const auto ended = wait_for(
-        until, [work = std::move(work), result, until] { return keep(work(until), *result); });
+        until,
+        [work = std::move(work), result, until] { return keep(work(until), *result); },
+        cancelled);
     if (!ended) return ended.error();
     return expected_of(std::move(**result));
   }
+
+  // A signal handler can call this.
+  void wake() noexcept;
 
   // Starts `work` on the worker's thread, and returns at once. Any thread can call this. The
   // coroutine runs until it ends or close() cancels it.
@@ -70,7 +79,7 @@ class Worker {
   static boost::asio::awaitable<void> keep(Async<T> work, std::optional<Result<T>>& result) {
     result.emplace(co_await std::move(work));
   }
-  Expected<void> wait_for(TimePoint deadline, Work work);
+  Expected<void> wait_for(TimePoint deadline, Work work, const std::atomic<bool>* cancelled);
 
   struct State;
   std::unique_ptr<State> state_;

@@ -98,6 +98,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   OpenStore open_own_store;  // empty: the store is one of libspilo's
   std::function<void()> reload_asked;
   std::function<void()> ready;
+  std::function<Async<void>(std::string reason)> before_planned_stop;
   bool has_read_resume = false;  // a read before the supervisor's start has shown no pause
   bool alone = false;            // no other agent works in our data directory
   bool stop_asked = false;

@@ -55,6 +55,7 @@ bool Node::Impl::make_parts() {
   registry = std::move(opened->registry);
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
   postgres = std::make_unique<pg::PgController>(executor, clock, config.postgresql, logger);
+  postgres->before_planned_stop(before_planned_stop);
   if (config.guard)
     guard.emplace(executor, node::guard_options(config), logger);
   else
@@ -353,6 +354,9 @@ void Node::on_reload_asked(std::function<void()> reload) {
 }
 void Node::on_ready(std::function<void()> ready) {
   impl_->ready = std::move(ready);
+}
+void Node::before_planned_stop(std::function<Async<void>(std::string reason)> prepare) {
+  impl_->before_planned_stop = std::move(prepare);
 }
 const config::Config& Node::config() const noexcept {
   return impl_->config;

@@ -54,6 +54,7 @@ void Node::Impl::prepare_upgrades() {
 // A controller has learned much about its data and their programs, so other data get a new one.
 void Node::Impl::use_other_data() {
   postgres = std::make_unique<pg::PgController>(executor, clock, pg_options(), logger);
+  postgres->before_planned_stop(before_planned_stop);
   if (const auto& dynamic = upgrades->view().config) postgres->configure(*dynamic);
 }
 

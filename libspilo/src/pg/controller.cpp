@@ -388,6 +388,9 @@ std::string PgController::last_upstream() const {
 std::string PgController::home() const {
   return home_of(impl_->copier.data_location());
 }
+void PgController::before_planned_stop(std::function<Async<void>(std::string reason)> prepare) {
+  impl_->before_planned_stop = std::move(prepare);
+}
 void PgController::reconfigure(PgOptions options) {
   options.data_dir = impl_->local.data_dir;
   options.name = impl_->local.name;

@@ -470,6 +470,7 @@ struct PgController::Impl {
   std::string created;       // identifies the files of the running creation; empty until they exist
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
+  std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
 
   bool refused_start = false;      // the last postmaster ended before it accepted its configuration
   bool started_as_before = false;  // see NodeView::started_as_before

@@ -65,6 +65,11 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     return ha::times::renewal_period(std::min<Duration>(options.ttl, granted));
   }
 
+  void tell_leader() noexcept {
+    const auto leader = holder == options.self && !held ? NodeName() : holder;
+    if (listener.leader && std::exchange(told_leader, leader) != leader) listener.leader(leader);
+  }
+
   void lose(std::string reason) noexcept {
     if (!held) return;
     const auto token = held->era;
@@ -72,6 +77,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
     at_risk_told = false;
     look_again = true;
     listener.lost(token, std::move(reason));
+    tell_leader();
   }
 
   void win(dcs::Version version, SessionId session) noexcept {
@@ -86,6 +92,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
       return;
     }
     listener.acquired(version.era);
+    tell_leader();
   }
 
   // Tells the listener if the lease will expire soon, or has expired. Returns the time of the next
@@ -160,6 +167,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
       else
         co_return Duration{};
     }
+    tell_leader();
     if (entry != nullptr && holder != options.self) co_return Duration{};
     if (clock.now() < stand_back_until) co_return stand_back_until - clock.now();
     if (entry != nullptr) {
@@ -210,6 +218,7 @@ struct Election::Impl : std::enable_shared_from_this<Election::Impl> {
   SessionId held_session;
   Duration granted = Duration::max();
   NodeName holder;
+  std::optional<NodeName> told_leader;
   TimePoint stand_back_until{};
   bool at_risk_told = false;
   bool look_again = false;

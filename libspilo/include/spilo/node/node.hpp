@@ -1,4 +1,4 @@
-// For authors of stores and tests.
+// Advanced API.
 // One complete member of a cluster: the store, PostgreSQL, its guard, the other members, the REST
 // interface, and the supervisor that runs them. spilod is this class with a main(). One process can
 // have several nodes.
@@ -71,6 +71,10 @@ class Node {
   // Sets the function that is called when the node is ready: the REST interface is bound and
   // supervision begins.
   void on_ready(std::function<void()> ready);
+  // Sets a coroutine that runs before a leader stops its server for a handover, for the demotion of
+  // the cluster, for an upgrade, or after stop(). It must limit its own time. It is cancelled when
+  // the lease is about to expire, and must then return errc::cancelled. Call this before run().
+  void before_planned_stop(std::function<Async<void>(std::string reason)> prepare);
 
   const config::Config& config() const noexcept;
   // The status is empty until the node is ready.

@@ -86,6 +86,8 @@ class PgController final : public Postgres {
   // Applies a new version of the node's own configuration file. Paths, name and scope keep their
   // old values. All other changes take effect at the next start or reload of the server.
   void reconfigure(PgOptions options);
+  // See Node::before_planned_stop().
+  void before_planned_stop(std::function<Async<void>(std::string reason)> prepare);
 
  private:
   struct Impl;

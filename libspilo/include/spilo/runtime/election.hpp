@@ -1,4 +1,4 @@
-// For authors of stores and tests.
+// Advanced API.
 // Leader election on any dcs::Store, for programs that need only this part of libspilo. The nodes
 // of a PostgreSQL cluster do not use this class. But they use the same LeaseKeeper, and calculate
 // the deadline in the same way.
@@ -65,6 +65,9 @@ class Election {
     // that must not continue after the deadline.
     std::function<void(TimePoint deadline)> at_risk;
     std::function<void(std::uint64_t token, std::string reason)> lost;
+    // Optional. Gets the holder after the first read of the store, and after each change. It gets
+    // our own name only between `acquired` and `lost`. Empty: no holder is known.
+    std::function<void(const NodeName& holder)> leader = {};
   };
 
   Election(boost::asio::any_io_executor executor,

@@ -367,6 +367,12 @@ bool PgController::Impl::only_read_from() {
 }
 
 Async<void> PgController::Impl::stop_in_order(ha::Task task) {
+  // A stop that fences has no checkpoint, and the rule `lease-expiring` cancels a stop that has one.
+  if (task.checkpoint_first && before_planned_stop) {
+    const auto prepared = co_await before_planned_stop(task.reason);
+    if (prepared.has_error()) co_return prepared.error();
+  }
+
   auto stopped = co_await stop_server(task.mode, task.checkpoint_first, task.timeout);
   if (task.timeout > Duration{}) co_return stopped;
   const auto limit = clock.now() + 1h;
