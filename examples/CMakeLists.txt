@@ -6,7 +6,7 @@ foreach(example IN LISTS examples)
   get_property(targets DIRECTORY ${folder} PROPERTY BUILDSYSTEM_TARGETS)
   foreach(target IN LISTS targets)
     get_target_property(type ${target} TYPE)
-    if(type STREQUAL "EXECUTABLE" AND NOT target MATCHES "^embed_")  # these need no large header
+    if(type STREQUAL "EXECUTABLE" AND NOT target MATCHES "^(embed_|lock_demo|watch_leader)")  # these need no large header
       spilo_precompiled(${target} product)
     endif()
   endforeach()

@@ -13,32 +13,21 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <boost/asio/co_spawn.hpp>
-#include <boost/asio/io_context.hpp>
-#include <boost/asio/signal_set.hpp>
-#include <exception>
+#include <cerrno>
+#include <csignal>
+#include <cstring>
 #include <fstream>
-#include <stdexcept>
+#include <spilo/election.hpp>
 #include <string>
-
-#include "spilo/config/load.hpp"
-#include "spilo/open_store.hpp"
-#include "spilo/runtime/election.hpp"
-#include "spilo/runtime/system_clock.hpp"
 
 namespace {
 
-using namespace spilo;
 using namespace std::chrono_literals;
-using boost::asio::awaitable;
+using Event = spilo::LeaderElection::Event;
 
-void say(const std::string& text) {
-  fmt::print("{}\n", text);
-  std::fflush(stdout);
-}
-
-void rethrow(std::exception_ptr failure) {
-  if (failure) std::rethrow_exception(failure);
+int fail(const std::string& why) {
+  fmt::print(stderr, "lock_demo: {}\n", why);
+  return 1;
 }
 
 struct Count {
@@ -56,72 +45,31 @@ Count read_count(const std::string& file) {
 }
 
 // Appends one line, which is atomic. Checks only afterwards whether the line counts: before the
-// write, another process could still append a line with a greater token.
-void increment(const std::string& file, std::uint64_t token, const std::string& name) {
+// write, another process could still append a line with a greater token. False: see errno.
+bool increment(const std::string& file, std::uint64_t token, const std::string& name) {
   const auto mine = read_count(file).value + 1;
   const auto line = fmt::format("{} {} {}\n", token, mine, name);
+
   const int fd = ::open(file.c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
-  if (fd < 0 || ::write(fd, line.data(), line.size()) != static_cast<ssize_t>(line.size()))
-    throw std::runtime_error("can't write " + file);
-  ::close(fd);
-  const auto now = read_count(file);
-  say(now.token > token ? fmt::format("refused: token {} is older than {}", token, now.token)
-                        : fmt::format("counted {} with token {}", mine, token));
+  if (fd < 0) return false;
+  const auto written = ::write(fd, line.data(), line.size());
+  if (::close(fd) != 0 || written != std::ssize(line)) return false;
+
+  if (const auto now = read_count(file); now.token > token)
+    fmt::print("refused: token {} is older than {}\n", token, now.token);
+  else
+    fmt::print("counted {} with token {}\n", mine, token);
+  return true;
 }
 
-awaitable<void> work(
-    Election& election, Clock& clock, const bool& leaving, std::string file, std::string name) {
-  while (!leaving) {
-    // A real program would call still_held() here, to avoid writes that will be refused. This
-    // program does not, because it shows that the token alone is enough for safety.
-    if (const auto token = election.token()) increment(file, *token, name);
-    co_await sleep_until(clock, clock.now() + 50ms);
-  }
+void print_event(Event event, std::uint64_t token) {
+  if (event == Event::acquired) fmt::print("acquired, token {}\n", token);
+  if (event == Event::at_risk) fmt::print("at risk: the lease was not renewed in time\n");
+  if (event == Event::lost) fmt::print("lost, token {}\n", token);
 }
 
-awaitable<void> leave(Election& election, Clock& clock, bool& leaving) {
-  leaving = true;
-  const auto released = co_await election.resign(clock.now() + 60s);  // enough for a slow disk
-  say(released == Released::yes ? "gave the lock away" : "the lock is free when its lease ends");
-  election.stop();
-}
-
-int run(Result<config::StoreOptions> options, std::string file, std::string name) {
-  boost::asio::io_context io(1);
-  SystemClock clock(io.get_executor());
-  StoreRequest request;
-  if (options.has_value()) request.options = *options;
-  request.options.scope = Scope("lock_demo");
-  auto opened = options.has_value() ? open_store(io.get_executor(), clock, request)
-                                    : Result<OpenedStore>(options.error());
-  if (opened.has_error()) {
-    fmt::print(stderr, "lock_demo: {}\n", opened.error().text());
-    return 1;
-  }
-  Election::Options wanted;
-  wanted.self = NodeName(name);
-  wanted.ttl = 4s;
-  Election::Listener listener;
-  listener.acquired = [](std::uint64_t token) { say(fmt::format("acquired, token {}", token)); };
-  listener.at_risk = [](TimePoint) { say("at risk: the lease was not renewed in time"); };
-  listener.lost = [](std::uint64_t token, std::string why) {
-    say(fmt::format("lost, token {}: {}", token, why));
-  };
-  Election election(io.get_executor(), *opened->store, clock, wanted, listener);
-
-  boost::asio::co_spawn(io, election.run(), [&](std::exception_ptr failure, Result<void> ended) {
-    rethrow(failure);
-    if (ended.has_error()) say(ended.error().text());
-    io.stop();  // otherwise the store keeps waiting for changes
-  });
-  bool leaving = false;
-  boost::asio::co_spawn(io, work(election, clock, leaving, file, name), rethrow);
-  boost::asio::signal_set signals(io, SIGTERM, SIGINT);
-  signals.async_wait([&](boost::system::error_code, int) {
-    boost::asio::co_spawn(io, leave(election, clock, leaving), rethrow);
-  });
-  io.run();
-  return 0;
+void print_leader(const std::string& leader) {
+  fmt::print("{} holds the lock\n", leader.empty() ? "no process" : leader);
 }
 
 }  // namespace
@@ -131,5 +79,32 @@ int main(int argc, char** argv) {
     fmt::print(stderr, "usage: lock_demo STORE_URL FILE NAME\n");
     return 2;
   }
-  return run(config::parse_store_url(argv[1]), argv[2], argv[3]);
+  const std::string file = argv[2];
+  const std::string name = argv[3];
+  std::setvbuf(stdout, nullptr, _IOLBF, 0);
+
+  sigset_t ending;
+  ::sigemptyset(&ending);
+  ::sigaddset(&ending, SIGTERM);
+  ::sigaddset(&ending, SIGINT);
+  ::pthread_sigmask(SIG_BLOCK, &ending, nullptr);
+
+  auto election = spilo::LeaderElection::open(argv[1], "lock_demo", name, 4s);
+  if (!election) return fail(election.error().message);
+  if (const auto set = election->on_leader(print_leader); !set) return fail(set.error().message);
+  if (const auto begun = election->start(print_event); !begun) return fail(begun.error().message);
+
+  for (;;) {
+    const auto token = election->token();
+    // This wait stands for the work between the check of the lock and the write.
+    const timespec work{.tv_sec = 0, .tv_nsec = 50'000'000};
+    if (::sigtimedwait(&ending, nullptr, &work) > 0) break;
+
+    if (token != 0 && !increment(file, token, name))
+      return fail(fmt::format("can't write {}: {}", file, std::strerror(errno)));
+  }
+
+  if (const auto left = election->stop(60s); !left)
+    return fail(left.error().message + "; the lock is free when its lease expires");
+  fmt::print("left the election\n");
 }

@@ -1,6 +1,8 @@
 // one_process_cluster: a whole cluster in one process, on virtual time. It needs no server, port or
 // file, and a minute of the cluster's time takes only a moment.
 //
+// Advanced API: see ../README.md. Most programs need only libspilo/embedding.md.
+//
 //   one_process_cluster          seed 1
 //   one_process_cluster 42       another seed: other delays, another order, perhaps other leaders
 //

@@ -2,6 +2,8 @@
 // supervisor, which normally keeps exactly one PostgreSQL server writable. Here the program takes
 // the place of that server (program.hpp).
 //
+// Advanced API: see ../README.md. Most programs need only libspilo/embedding.md.
+//
 //   mkdir -p /tmp/n1 /tmp/n2
 //   supervise_anything sqlite:///tmp/demo.db demo n1 /tmp/n1 ./worker --verbose
 //   supervise_anything sqlite:///tmp/demo.db demo n2 /tmp/n2 ./worker --verbose

@@ -53,8 +53,8 @@ bool freeze_past_the_lease(Process& holder, Process& other, const TempDir& folde
   REQUIRE(wait_until([&] { return counted_with(file, new_token) >= 5; }, 120s));
   holder.signal(SIGCONT);
   wait_for_text(holder, fmt::format("lost, token {}", old_token));
-  return holder.log().find(fmt::format(
-             "refused: token {} is older than {}", old_token, new_token)) != std::string::npos;
+  const auto refusal = fmt::format("refused: token {} is older than {}", old_token, new_token);
+  return wait_until([&] { return in_order(holder.log(), {refusal}); }, 5s);
 }
 
 }  // namespace
@@ -68,9 +68,8 @@ TEST_CASE("lock_demo: a holder that was frozen past its lease is refused when it
   REQUIRE(wait_until([&] { return counted_with(file, token_of(n1)) >= 5; }, 120s));
   CHECK((token_of(n2) == 0 || n1.log().find("lost, token ") != std::string::npos));
 
-  // One round is not always enough. In one of a thousand rounds, the holder is frozen during a
-  // renewal. When it continues, it first learns that its session has ended, and does not try to
-  // write.
+  // One round is not always enough. A holder that is frozen between a write and its next check of
+  // the lock does not try to write.
   Process* holder = &n1;
   Process* other = &n2;
   bool refused = false;
@@ -88,8 +87,7 @@ TEST_CASE("lock_demo: a holder that was frozen past its lease is refused when it
   holder->signal(SIGTERM);
   REQUIRE(holder->wait(120s));
   CHECK(holder->status() == 0);
-  CHECK(in_order(holder->log(),
-                 {fmt::format("lost, token {}: resigned", before), "gave the lock away"}));
+  CHECK(in_order(holder->log(), {fmt::format("lost, token {}", before), "left the election"}));
   REQUIRE(wait_until([&] { return token_of(*other) > before; }, 120s));
   REQUIRE(wait_until([&] { return counted_with(file, token_of(*other)) >= 1; }, 120s));
   other->signal(SIGTERM);

@@ -1,6 +1,5 @@
 // Tests examples/watch_leader on a store file. The test itself changes the leader key.
 #include <doctest/doctest.h>
-#include <fmt/format.h>
 
 #include <boost/asio/io_context.hpp>
 #include <fstream>
@@ -26,14 +25,14 @@ class Leader {
     options.scope = Scope("demo");
     store_ = std::make_unique<sqlite::SqliteStore>(io_.get_executor(), clock_, std::move(options));
   }
-  // Makes the node `name` the leader, and returns its token.
-  std::uint64_t lead(const std::string& name) {
+  // Makes the node `name` the leader.
+  void lead(const std::string& name) {
     REQUIRE(run(io_, store_->renew(60s, clock_.now() + 30s)).has_value());
     dcs::Transaction take;
+    take.put(keys::initialize, "1");
     take.put(keys::leader, name, dcs::Binding::session);
     const auto done = run(io_, store_->commit(std::move(take), clock_.now() + 30s));
     REQUIRE(done.has_value());
-    return done->version_of(keys::leader)->era;
   }
   void leave() { REQUIRE(run(io_, store_->end_session(clock_.now() + 30s)).has_value()); }
   void disturb() {
@@ -48,7 +47,7 @@ class Leader {
   std::unique_ptr<sqlite::SqliteStore> store_;
 };
 
-// Lines such as "2026-01-31 12:00:00  n1 leads, token 3", without their times.
+// Lines such as "2026-01-31 12:00:00  n1 leads", without their times.
 std::vector<std::string> events_of(const Process& process) {
   std::vector<std::string> events;
   for (const auto& line : lines_of(process.log()))
@@ -58,20 +57,17 @@ std::vector<std::string> events_of(const Process& process) {
 
 void follow_changes(const TempDir& folder, std::vector<std::string> command) {
   Leader leader(folder / "store.db");
-  const auto first = leader.lead("n1");
+  leader.lead("n1");
   Process watcher(std::move(command), folder / "watcher.log");
-  wait_for_text(watcher, fmt::format("n1 leads, token {}", first));
+  wait_for_text(watcher, "n1 leads");
   leader.disturb();
   leader.leave();
   wait_for_text(watcher, "no node leads");
-  const auto second = leader.lead("n2");
-  REQUIRE(second > first);
-  wait_for_text(watcher, fmt::format("n2 leads, token {}", second));
+  leader.lead("n2");
+  wait_for_text(watcher, "n2 leads");
   CHECK(watcher.running());
   // The program must print each change once, and nothing else.
-  CHECK(events_of(watcher) == std::vector<std::string>{fmt::format("n1 leads, token {}", first),
-                                                       "no node leads",
-                                                       fmt::format("n2 leads, token {}", second)});
+  CHECK(events_of(watcher) == std::vector<std::string>{"n1 leads", "no node leads", "n2 leads"});
 }
 
 }  // namespace

@@ -1,0 +1,3 @@
+module go_supervisor
+
+go 1.19
