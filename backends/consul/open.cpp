@@ -51,6 +51,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     const auto& next = std::get<config::ConsulSection>(changed.section);
     return used->use_credentials(next.token, tls_of(next.tls));
   };
+  out.clusters = std::bind_front(&ConsulStore::clusters, store.get());
   out.store = std::move(store);
   return out;
 }

@@ -38,6 +38,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     const auto& next = std::get<config::EtcdSection>(changed.section);
     return used->use_credentials(next.username, next.password, tls_of(next.tls));
   };
+  out.clusters = std::bind_front(&EtcdStore::clusters, store.get());
   out.store = std::move(store);
   return out;
 }

@@ -113,6 +113,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     used->use_credentials(std::move(*next));
     return {};
   };
+  out.clusters = std::bind_front(&KubernetesStore::clusters, store.get());
   out.store = std::move(store);
   return out;
 }

@@ -70,7 +70,10 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   options.log = request.log;
   OpenedStore out;
   out.description = "sqlite " + section.path;
-  out.store = std::make_unique<SqliteStore>(std::move(executor), clock, std::move(options));
+
+  auto store = std::make_unique<SqliteStore>(std::move(executor), clock, std::move(options));
+  out.clusters = std::bind_front(&SqliteStore::clusters, store.get());
+  out.store = std::move(store);
   return out;
 }
 

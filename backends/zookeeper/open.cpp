@@ -145,6 +145,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     used->use_credentials(next->auths, next->acls);
     return {};
   };
+  out.clusters = std::bind_front(&ZookeeperStore::clusters, store.get());
   out.store = std::move(store);
   return out;
 }

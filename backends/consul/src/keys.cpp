@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 #include "store_impl.hpp"
 
@@ -45,6 +46,28 @@ Async<dcs::Snapshot> ConsulStore::Impl::read(dcs::Freshness freshness, TimePoint
   }
   if (linearizable) owners = wire::owners_of(snapshot);
   co_return snapshot;
+}
+
+Async<std::set<std::string>> ConsulStore::clusters(TimePoint deadline) {
+  const auto folder = name_space_of(impl_->options.base);
+  const auto target = impl_->path("/v1/kv/" + net::escaped(folder), {"keys", "consistent"});
+  const auto answer = co_await impl_->servers.call("GET", target, "", Kind::read, deadline);
+  if (answer.has_error()) co_return answer.error();
+
+  std::set<std::string> names;
+  if (answer->response.status() != 200) {
+    const auto allowed = co_await impl_->may_read(deadline);
+    if (allowed.has_error()) co_return allowed.error();
+    co_return names;
+  }
+
+  const auto list = json::parse(answer->response.body());
+  if (list.has_error() || !list->is_array())
+    co_return Error(
+        errc::protocol,
+        fmt::format("consul {}: the keys of {} are not a list", answer->server, folder));
+  for (const auto& key : *list->as_array()) note_cluster(names, folder, key.scalar_text());
+  co_return names;
 }
 
 // Fails if the token may not read the keys. A list leaves out the keys that a token may not see, so

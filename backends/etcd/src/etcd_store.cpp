@@ -8,6 +8,7 @@
 #include <boost/asio/use_awaitable.hpp>
 #include <optional>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "etcd_members.hpp"
 #include "session_lease.hpp"
 #include "spilo/runtime/with_deadline.hpp"
@@ -107,6 +108,22 @@ Async<dcs::Snapshot> EtcdStore::Impl::read(dcs::Freshness freshness, TimePoint d
       "kv/range", wire::range_request(base, serializable), Kind::read, !serializable, deadline);
   if (answer.has_error()) co_return answer.error();
   co_return wire::parse_range(answer->value, base);
+}
+
+Async<std::set<std::string>> EtcdStore::clusters(TimePoint deadline) {
+  const auto folder = name_space_of(impl_->base);
+  std::set<std::string> names;
+  for (auto first = folder;;) {
+    const auto answer = co_await impl_->members.call(
+        "kv/range", wire::keys_request(folder, first), Kind::read, true, deadline);
+    if (answer.has_error()) co_return answer.error();
+    const auto page = wire::parse_range(answer->value, folder);
+    if (page.has_error()) co_return page.error();
+
+    for (const auto& entry : page->all()) note_cluster(names, "", entry.key);
+    if (page->all().empty() || !answer->value.get_bool("more")) co_return names;
+    first = folder + page->all().back().key;
+  }
 }
 
 namespace {

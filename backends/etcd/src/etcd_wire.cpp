@@ -81,6 +81,12 @@ std::string range_request(std::string_view base, bool serializable) {
                      serializable ? R"(,"serializable":true)" : "");
 }
 
+std::string keys_request(std::string_view base, std::string_view first) {
+  return fmt::format(R"({{"key":"{}","range_end":"{}","keys_only":true,"limit":2000}})",
+                     base64(first),
+                     base64(prefix_end(base)));
+}
+
 std::string count_request(std::string_view key) {
   return fmt::format(R"({{"key":"{}","count_only":true}})", base64(key));
 }

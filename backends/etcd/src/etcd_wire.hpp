@@ -23,6 +23,8 @@ std::string prefix_end(std::string_view prefix);
 
 // ---- requests -----------------------------------------------------------------------------------
 std::string range_request(std::string_view base, bool serializable);
+// Asks for one page of the keys below `base`, from the key `first` on, without their values.
+std::string keys_request(std::string_view base, std::string_view first);
 std::string count_request(std::string_view key);  // a linearizable read
 // Deletes a key that never exists. This changes nothing, but it succeeds only if a quorum logs it.
 std::string proof_request(std::string_view base);

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
 #include "store_impl.hpp"
@@ -107,6 +108,37 @@ Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
     // The versions go back if Kubernetes' etcd is restored.
     accept(objects, asked, known == known_before);
     co_return Known(std::move(objects));
+  }
+}
+
+// libspilo and Patroni both show the keys that mark a cluster on the object `<scope>-config`.
+Async<std::set<std::string>> KubernetesStore::clusters(TimePoint deadline) {
+  co_await asio::this_coro::throw_if_cancelled(false);
+  const auto& options = impl_->options;
+  auto labels = options.scope_label;
+  for (const auto& [name, value] : options.labels)
+    if (name != options.scope_label) labels += fmt::format(",{}={}", name, value);
+  // A page must fit into one answer, even if each object has 256 KiB of annotations.
+  const auto first_page = impl_->objects_path() + "?limit=24&labelSelector=" + net::escaped(labels);
+
+  std::set<std::string> names;
+  for (auto page = first_page;;) {
+    const auto answer = co_await impl_->api.get(page, deadline);
+    if (!answer) co_return answer.error();
+    const auto* items = answer->find("items");
+    if (items == nullptr || !items->is_array()) co_return names;
+
+    for (const auto& item : *items->as_array()) {
+      const auto object = object_in(item);
+      const auto scope = value_of(object.labels, options.scope_label);
+      if (object.name == name_of(config_place, scope, options.use_endpoints) &&
+          std::ranges::any_of(object.annotations, marks_a_cluster, &Annotations::value_type::first))
+        names.insert(scope);
+    }
+
+    const auto* next = answer->find_path("metadata.continue");
+    if (next == nullptr || next->scalar_text().empty()) co_return names;
+    page = first_page + "&continue=" + net::escaped(next->scalar_text());
   }
 }
 

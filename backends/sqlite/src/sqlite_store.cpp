@@ -208,6 +208,15 @@ Async<dcs::Snapshot> SqliteStore::read(dcs::Freshness, TimePoint deadline) {
   }
 }
 
+Async<std::set<std::string>> SqliteStore::clusters(TimePoint deadline) {
+  for (int attempt = 0;; ++attempt) {
+    auto ready = co_await impl_->turn("list", deadline, errc::timed_out, attempt);
+    if (!ready.has_value()) co_return ready.error();
+    auto names = impl_->file.clusters();
+    if (names) co_return std::move(*names);
+  }
+}
+
 Async<dcs::Committed> SqliteStore::commit(dcs::Transaction transaction, TimePoint deadline) {
   if (auto refused = impl_->refuse(transaction)) co_return *refused;
   for (int attempt = 0;; ++attempt) {

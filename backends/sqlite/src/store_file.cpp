@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "flusher.hpp"
 #include "spilo/runtime/file_system.hpp"
 
@@ -467,6 +468,17 @@ Attempt<dcs::Snapshot> StoreFile::read() {
       entries.emplace_back(row.text_at(0), row.text_at(1), version, SessionId(row.text_at(4)));
     }
     return Result<dcs::Snapshot>(dcs::Snapshot(std::move(entries), index, true));
+  });
+}
+
+Attempt<std::set<std::string>> StoreFile::clusters() {
+  using Names = std::set<std::string>;
+  return attempt<Names>("list", [&]() -> Attempt<Names> {
+    const auto folder = name_space_of(scope_);
+    Statement paths(tables_->database, "SELECT scope || '/' || key FROM keys");
+    Names names;
+    for (auto row = paths.use(); row.step();) note_cluster(names, folder, row.text_at(0));
+    return Result<Names>(std::move(names));
   });
 }
 

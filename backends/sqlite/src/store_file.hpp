@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -50,6 +51,7 @@ class StoreFile {
   void on_commit(Announce announce, void* context) noexcept;
 
   Attempt<dcs::Snapshot> read();
+  Attempt<std::set<std::string>> clusters();
   Attempt<Written> commit(const dcs::Transaction& transaction, const std::string& session);
   // Opens a new session if `session` is empty, or if `ttl` would shorten it.
   // Error session_lost: `session` has expired.

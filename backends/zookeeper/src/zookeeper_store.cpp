@@ -8,6 +8,7 @@
 #include <set>
 #include <utility>
 
+#include "../../open_store/src/cluster_names.hpp"
 #include "zk_session.hpp"
 
 namespace spilo::zookeeper {
@@ -121,6 +122,7 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
   Async<dcs::Snapshot> read_once(std::shared_ptr<Link> link, bool synced, TimePoint deadline);
   Async<bool> read_root(std::shared_ptr<Link> link, bool synced, Tree& tree, TimePoint deadline);
   Async<void> read_level(std::shared_ptr<Link> link, Tree& tree, TimePoint deadline);
+  Async<std::set<std::string>> clusters(TimePoint deadline);
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);
   Async<void> look(std::shared_ptr<Link> link,
                    const dcs::Transaction& transaction,
@@ -271,6 +273,38 @@ Async<dcs::Snapshot> ZookeeperStore::Impl::read(dcs::Freshness freshness, TimePo
     if (!slept) co_return Error(errc::cancelled, "zookeeper: read");
     if (clock.now() >= deadline) co_return Error(errc::unavailable, error.detail());
   }
+}
+
+Async<std::set<std::string>> ZookeeperStore::Impl::clusters(TimePoint deadline) {
+  const auto link = co_await session->link(deadline);
+  if (link.has_error()) co_return link.error();
+
+  const auto prefix = name_space_of(base);
+  const auto folder = prefix.substr(0, std::max<std::size_t>(prefix.size() - 1, 1));
+  const auto outer = (*link)->batch();
+  (*link)->sync(outer, folder);
+  (*link)->children(outer, folder, false);
+  const auto listed = co_await outer->wait(deadline);
+  if (listed.has_error()) co_return listed.error();
+  const Reply& scopes = outer->replies.back();
+  if (scopes.rc != ZOK && scopes.rc != ZNONODE)
+    co_return error_of(scopes.rc, scopes.sent, false, "list " + folder);
+
+  const auto inner = (*link)->batch();
+  for (const auto& scope : scopes.names) (*link)->children(inner, prefix + scope, false);
+  const auto answered = co_await inner->wait(deadline);
+  if (answered.has_error()) co_return answered.error();
+
+  std::set<std::string> names;
+  for (std::size_t i = 0; i < scopes.names.size(); ++i) {
+    const Reply& reply = inner->replies[i];
+    const auto scope = prefix + scopes.names[i];
+    // The server's own folder has a child `config`, too.
+    if (reply.rc == ZNONODE || reply.rc == ZNOAUTH || scope == "/zookeeper") continue;
+    if (reply.rc != ZOK) co_return error_of(reply.rc, reply.sent, false, "list " + scope);
+    if (std::ranges::any_of(reply.names, marks_a_cluster)) names.insert(scopes.names[i]);
+  }
+  co_return names;
 }
 
 // ---- writing -----------------------------------------------------------------------------------
@@ -491,6 +525,9 @@ Async<void> ZookeeperStore::end_session(TimePoint deadline) {
 }
 Async<dcs::Index> ZookeeperStore::changed_since(dcs::Index seen, TimePoint deadline) {
   return with(impl_, &Impl::changed_since, seen, deadline);
+}
+Async<std::set<std::string>> ZookeeperStore::clusters(TimePoint deadline) {
+  return with(impl_, &Impl::clusters, deadline);
 }
 void ZookeeperStore::use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls) {
   impl_->session->use_credentials(auths, acls);

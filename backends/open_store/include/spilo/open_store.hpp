@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <set>
 #include <string>
 
 #include "spilo/config/config.hpp"
@@ -43,6 +44,8 @@ struct OpenedStore {
   // The credentials that come from other files than the node's, such as a kubeconfig. This secret text
   // only serves to notice a change.
   std::string outside_credentials = {};
+  // Lists the clusters in the name space of `store`. Empty: the store can't do that.
+  std::function<Async<std::set<std::string>>(TimePoint deadline)> clusters = {};
 };
 
 // Does not connect yet. With must_exist it only checks that the SQLite file exists. The executor

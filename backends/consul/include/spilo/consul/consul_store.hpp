@@ -9,6 +9,7 @@
 #include <boost/asio/any_io_executor.hpp>
 #include <cstdint>
 #include <memory>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -126,6 +127,9 @@ class ConsulStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+
+  // The names of the clusters in the same name space.
+  Async<std::set<std::string>> clusters(TimePoint deadline);
 
   // Replaces these options. The session goes on. Fails if the certificates can't be read.
   Result<void> use_credentials(std::string token, net::TlsOptions tls);

@@ -14,6 +14,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -69,6 +70,9 @@ class KubernetesStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+
+  // The names of the clusters in the same name space.
+  Async<std::set<std::string>> clusters(TimePoint deadline);
 
   // Replaces Options::access, except its server. The session goes on.
   void use_credentials(Access access);

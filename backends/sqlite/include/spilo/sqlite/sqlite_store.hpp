@@ -6,6 +6,7 @@
 
 #include <boost/asio/any_io_executor.hpp>
 #include <memory>
+#include <set>
 #include <string>
 
 #include "spilo/core/ids.hpp"
@@ -83,6 +84,9 @@ class SqliteStore final : public dcs::Store {
   Async<dcs::Lease> renew(Duration ttl, TimePoint deadline) override;
   Async<void> end_session(TimePoint deadline) override;
   Async<dcs::Index> changed_since(dcs::Index seen, TimePoint deadline) override;
+
+  // The names of the clusters in the same name space.
+  Async<std::set<std::string>> clusters(TimePoint deadline);
 
  private:
   class Impl;
