@@ -11,9 +11,9 @@
 #include "control/cluster.hpp"
 #include "control/member_request.hpp"
 #include "control/reinit.hpp"
+#include "control/reload.hpp"
 #include "control/restart.hpp"
 #include "control/withdraw.hpp"
-#include "spilo/model/codec.hpp"
 
 namespace spilo::cli {
 namespace {
@@ -50,10 +50,7 @@ RestartPlan plan_restart(App& app, const VerbOptions& options, const ClusterView
                  fmt::format("Unable to parse scheduled timestamp ({}). It should be in an "
                              "unambiguous format, e.g. 2026-05-06T07:08+02:00",
                              options.scheduled));
-    if (view.config && view.config->pause)
-      throw Stop(Exit::error, "Can't schedule restart in the paused state");
-    plan.body.set("schedule", codec::dump_wall_time(*at));
-    plan.scheduled = true;
+    schedule_restart(plan, view, *at);
   }
   if (!options.restart_timeout.empty()) plan.body.set("timeout", options.restart_timeout);
   return plan;
@@ -160,25 +157,10 @@ Exit reload(App& app, const VerbOptions& options) {
   show_members(app, cluster, picture);
   const auto members = select_members(cluster, picture.view, options.role, member_words(options));
   ask_consent(app, options, "reload", members);
-  const auto loop_wait =
-      picture.view.config ? picture.view.config->timing.loop_wait : Timing{}.loop_wait;
   const InterruptNotice notice(request_goes_on, app.options().compat);
   Exit code = Exit::done;
-  for (const auto& member : members) {
-    const auto answer = ask_member(cluster, member, "POST", "/reload", {}, 10s);
-    if (answer.has_error()) {
-      code = worse(code, app.tell(unanswered("reload", member, answer.error())));
-    } else if (answer->status == 200) {
-      app.say(fmt::format("No changes to apply on member {}", member.name.str()));
-    } else if (answer->status == 202) {
-      app.say(fmt::format(
-          "Reload request received for member {} and will be processed within {} seconds",
-          member.name.str(),
-          std::chrono::ceil<std::chrono::seconds>(loop_wait).count()));
-    } else {
-      code = worse(code, app.tell(declined(app, "reload", member, *answer)));
-    }
-  }
+  for (const auto& member : members)
+    code = worse(code, app.tell(reload_member(cluster, picture.view, member)));
   return code;
 }
 
@@ -208,29 +190,23 @@ Exit reinit(App& app, const VerbOptions& options) {
 
   const InterruptNotice notice(request_goes_on, app.options().compat);
   Exit code = Exit::done;
+  const auto insists = [&](const std::string& refusal) {
+    return app.confirm(fmt::format("{}. Do you want to cancel it and reinitialize anyway{}?",
+                                   refusal,
+                                   outside ? ", even if the external server lacks commits" : ""));
+  };
   std::vector<Awaited> waiting;
   for (const auto& member : members) {
     auto before = before_copy(cluster, member);
-    json::Value body = json::Value::object();
-    body.set("force", options.force);
-    body.set("from_leader", options.from_leader);
-    auto answer = ask_member(cluster, member, "POST", "/reinitialize", body, 15s);
-    if (answer.has_value() && answer->code == ReplyCode::busy && !options.force &&
-        app.confirm(fmt::format("{}. Do you want to cancel it and reinitialize anyway{}?",
-                                brief(*answer),
-                                outside ? ", even if the external server lacks commits" : ""))) {
-      body.set("force", true);
-      answer = ask_member(cluster, member, "POST", "/reinitialize", body, 15s);
+    if (const auto refusal =
+            order_copy(cluster, member, {options.force, options.from_leader, insists})) {
+      code = worse(code, app.tell(*refusal));
+      continue;
     }
-    if (answer.has_error()) {
-      code = worse(code, app.tell(unanswered("reinitialize", member, answer.error())));
-    } else if (!answer->ok()) {
-      code = worse(code, app.tell(declined(app, "reinitialize", member, *answer)));
-    } else {
-      app.say("Success: reinitialize for member " + member.name.str());
-      waiting.push_back(std::move(before));
-    }
+    app.say("Success: reinitialize for member " + member.name.str());
+    waiting.push_back(std::move(before));
   }
+
   const bool waits = app.options().compat ? options.wait : !options.no_wait;
   if (!waits || waiting.empty()) return code;
   const Duration limit = options.timeout_s > 0 ? from_seconds(options.timeout_s) : Duration(24h);
@@ -239,7 +215,11 @@ Exit reinit(App& app, const VerbOptions& options) {
     for (const auto& one : waiting) list.push_back(one.member);
     return names_of(list);
   }()));
-  return worse(code, await_reinit(cluster, std::move(waiting), limit));
+  const CopyListener listener{
+      .progress = [&](const auto& member, const auto& task) { app.say(member + ": " + task); },
+      .outcome = [&](const Report& report) { code = worse(code, app.tell(report)); }};
+  await_reinit(cluster, std::move(waiting), limit, listener);
+  return code;
 }
 
 namespace {
@@ -253,22 +233,7 @@ Exit flush_restarts(App& app,
   ask_consent(app, options, "flush scheduled restart of", members);
   const InterruptNotice notice(request_goes_on, app.options().compat);
   Exit code = Exit::done;
-  for (const auto& member : members) {
-    // The store shows a new schedule with a delay. So also ask a member that seems to have none.
-    const bool shown = !member.scheduled_restart.is_null();
-    const auto answer = ask_member(cluster, member, "DELETE", "/restart", {}, shown ? 10s : 3s);
-    if (!shown && (answer.has_error() || (answer->status != 200 && answer->status != 421))) {
-      app.say("No scheduled restart for member " + member.name.str());
-      continue;
-    }
-    if (answer.has_error()) {
-      code = worse(code, app.tell(unanswered("flush scheduled restart", member, answer.error())));
-    } else if (answer->status == 200 || answer->status == 404) {
-      app.say("Success: flush scheduled restart for member " + member.name.str());
-    } else {
-      code = worse(code, app.tell(declined(app, "flush scheduled restart", member, *answer)));
-    }
-  }
+  for (const auto& member : members) code = worse(code, app.tell(flush_restart(cluster, member)));
   return code;
 }
 

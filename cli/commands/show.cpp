@@ -10,6 +10,7 @@
 #include "control/cluster.hpp"
 #include "control/member_word.hpp"
 #include "control/overview.hpp"
+#include "control/versions.hpp"
 #include "spilo/ha/machine.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
@@ -168,31 +169,22 @@ Exit version(App& app, const VerbOptions& options) {
   const Picture picture = cluster.load();
   const auto members = select_members(cluster, picture.view, "", member_words(options));
   app.say("");
-  const auto answers = ask_all(cluster, members, "/patroni", 3s);
   std::map<std::string, std::vector<std::string>> by_version;
   Exit code = Exit::done;
-  for (std::size_t i = 0; i < members.size(); ++i) {
-    const auto name = members[i].name.str();
-    const auto& answer = answers[i];
-    const auto status = status_in(answer);
-    const auto* about = status.find("patroni");
-    if (!about) {
-      app.say(fmt::format("{}: failed to get version: {}",
-                          name,
-                          answer.has_error() ? answer.error().text() : brief(*answer)));
+  for (const auto& one : ask_versions(cluster, members)) {
+    if (!one.problem.empty()) {
+      app.say(fmt::format("{}: failed to get version: {}", one.member, one.problem));
       code = app.refused(Exit::error);
       continue;
     }
-    const auto server = status.get_int("server_version");
-    const auto* own = app.options().compat ? nullptr : status.find("spilo");
-    const auto library = own == nullptr ? std::string() : own->get_string("version");
-    const auto patroni = "Patroni " + about->get_string("version");
+    const auto library = app.options().compat ? std::string() : one.libspilo;
+    const auto patroni = "Patroni " + one.patroni;
     app.say(fmt::format(
         "{}: {}{}",
-        name,
+        one.member,
         library.empty() ? patroni : fmt::format("libspilo {} (speaks {})", library, patroni),
-        server ? " PostgreSQL " + server_version(*server) : ""));
-    by_version[library.empty() ? patroni : "libspilo " + library].push_back(name);
+        one.postgres != 0 ? " PostgreSQL " + server_version(one.postgres) : ""));
+    by_version[library.empty() ? patroni : "libspilo " + library].push_back(one.member);
   }
   if (by_version.size() > 1 && !app.options().compat) {
     app.say("\nThe members run different versions:");

@@ -1,6 +1,5 @@
 // The command `why`: prints the decisions of all nodes in one list, ordered by time.
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <ctime>
@@ -10,13 +9,11 @@
 #include "cli/yaml_text.hpp"
 #include "control/cluster.hpp"
 #include "control/overview.hpp"
-#include "control/phase_watch.hpp"
+#include "control/why.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::cli {
 namespace {
-
-using namespace std::chrono_literals;
 
 // Formats the time as local time with milliseconds. The date is needed because a decision can be
 // older than a day.
@@ -65,21 +62,6 @@ void print_story(App& app, const std::vector<Decision>& decisions, bool extended
   }
 }
 
-// Says if members keep `fast_failover` from working. Only a read of the store shows this.
-void tell_missing_fence(App& app, const ClusterView& view) {
-  const auto& config = view.config;
-  if (!config || !config->synchronous_mode || !config->fast_failover) return;
-  std::vector<std::string> older;
-  for (const auto& member : view.members)
-    if (!member.can_fence && member.key_version != dcs::Version{})
-      older.push_back(member.name.str());
-  if (older.empty() || config->standby_cluster) return;
-  app.note(fmt::format(
-      "fast_failover is off, so a failover waits for the lease. These members run Patroni or an "
-      "older libspilo, and can't fence: {}",
-      fmt::join(older, ", ")));
-}
-
 }  // namespace
 
 Exit why(App& app, const VerbOptions& options) {
@@ -97,24 +79,8 @@ Exit why(App& app, const VerbOptions& options) {
                              options.since));
   }
 
-  std::vector<std::unique_ptr<Pending<std::vector<Decision>>>> answers;
-  for (const auto& member : members)
-    answers.push_back(app.start(read_decisions(cluster, member, 0, app.in(3s))));
-  std::vector<Decision> story;
-  std::vector<Decision> present;  // the last decision of each node, which is still in force
-  std::vector<std::string> silent;
-  for (std::size_t i = 0; i < members.size(); ++i) {
-    auto decisions = answers[i]->get();
-    if (decisions.has_error()) {
-      silent.push_back(fmt::format(
-          "{} ({}): {}", members[i].name.str(), members[i].api_url, decisions.error().text()));
-      continue;
-    }
-    if (!decisions->empty()) present.push_back(decisions->back());
-    for (auto& decision : *decisions)
-      if (!since || decision.time >= *since) story.push_back(std::move(decision));
-  }
-  sort_decisions(story);
+  auto [story, present, silent] = ask_why(cluster, members);
+  if (since) std::erase_if(story, [&](const Decision& one) { return one.time < *since; });
   const auto lines = static_cast<std::size_t>(std::max(options.lines, 0));
   if (lines > 0 && story.size() > lines)
     story.erase(story.begin(), story.end() - static_cast<std::ptrdiff_t>(lines));
@@ -137,9 +103,9 @@ Exit why(App& app, const VerbOptions& options) {
   } else {
     app.terminal().err(of_cluster);
   }
-  tell_missing_fence(app, picture.view);
+  if (const auto text = missing_fence(picture.view); !text.empty()) app.note(text);
   if (story.empty() && silent.empty()) app.note("No decision is recorded in that time.");
-  for (const auto& line : silent) app.note("No answer from " + line);
+  for (const auto& line : silent) app.note(line);
   return silent.size() == members.size() ? Exit::error : Exit::done;
 }
 

@@ -12,6 +12,17 @@ void terminate_as_stuck() noexcept {
   }
 }
 
+void cancel_and_await(boost::asio::io_context& io, CallSet& calls) {
+  calls.cancel_all();
+  while (!calls.idle()) {
+    if (io.stopped()) io.restart();
+    if (io.run_one_for(std::chrono::milliseconds(10)) > 0) continue;
+    if (io.stopped()) terminate_as_stuck();
+    // A coroutine misses a cancellation that comes between two of its waits.
+    calls.cancel_all();
+  }
+}
+
 bool Caller::run_until(const std::function<bool()>& condition, TimePoint until) {
   // run_one() waits until something happens. This timer ends the wait at `until` at the latest.
   struct Timer {
@@ -20,11 +31,12 @@ bool Caller::run_until(const std::function<bool()>& condition, TimePoint until) 
       co_return Result<void>();
     }
   };
-  Pending<void> timer(io_, Timer::run(clock_, until));
+  Pending<void> timer(*io_, Timer::run(clock_, until));
   while (!condition()) {
+    if (is_cancelled()) throw Cancelled();
     if (timer.done()) return condition();
-    if (io_.stopped()) io_.restart();
-    io_.run_one();
+    if (io_->stopped()) io_->restart();
+    io_->run_one();
   }
   return true;
 }

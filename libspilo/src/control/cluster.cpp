@@ -7,6 +7,7 @@
 #include <cctype>
 
 #include "control/cluster_document.hpp"
+#include "control/counted_store.hpp"
 #include "control/uncoded_answer.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/net/http_peers.hpp"
@@ -100,7 +101,7 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
                            cure_for(opened.error(), false)),
                opened.error());
   where_ = opened->description;
-  owned_ = std::move(opened->store);
+  owned_ = std::make_unique<CountedStore>(caller, std::move(opened->store));
   store_ = std::make_unique<ClusterStore>(*owned_, caller.clock());
 }
 
@@ -215,22 +216,56 @@ Async<Answer> Cluster::call(std::string api_url,
     if (status.has_value()) refusal.body = codec::other_node(*status, member, Scope(scope_));
     if (!refusal.body.empty()) co_return std::move(refusal);
   }
+
   const bool has_body = !body.empty();
   net::HttpRequest request(std::move(method), std::move(path), std::move(body));
   if (has_body) request.header("Content-Type", "application/json");
   if (!member.empty())
     request.header(std::string(net::member_header), fmt::format("{}/{}", scope_, member.str()));
   if (changes && !authorization_.empty()) request.header("Authorization", authorization_);
+
+  if (caller_.is_cancelled()) co_return Error(errc::cancelled);
+  if (changes) caller_.count_change();
   Result<net::HttpResponse> response =
       co_await http_->request(std::move(*url), std::move(request), deadline);
-  if (response.has_error()) co_return response.error();
+  if (response.has_error()) {
+    if (changes && is_certain(response.error())) caller_.uncount_change();
+    co_return response.error();
+  }
+
   Answer answer;
   answer.status = response->status();
   answer.body = response->body();
   answer.reason = response->header("X-Spilo-Reason");
   const auto code = parse_reply_code(response->header(reply_code_header));
   answer.code = code ? *code : code_of_uncoded(answer);
+  if (changes && !answer.ok() && !may_be_done(answer) && answer.code != ReplyCode::failed)
+    caller_.uncount_change();
   co_return std::move(answer);
+}
+
+std::vector<std::string> list_clusters(Caller& caller,
+                                       const Settings& settings,
+                                       TimePoint deadline) {
+  StoreRequest request;
+  request.options = settings.store;
+  request.options.scope = Scope("any");  // a store is opened for a scope, which need not exist
+  request.must_exist = true;
+  const auto opened = open_store(caller.io().get_executor(), caller.clock(), request);
+  if (opened.has_error())
+    throw Stop(Exit::error, "The store can't be opened: " + opened.error().text(), opened.error());
+
+  Result<std::set<std::string>> names = Error(errc::unsupported, "this store has no such list");
+  if (opened->clusters) names = caller.wait(opened->clusters(deadline));
+  if (names.has_value()) return {names->begin(), names->end()};
+  throw Stop(Exit::error,
+             fmt::format("The clusters of {} can't be listed: {}\n{}",
+                         opened->description,
+                         names.error().text(),
+                         names.error().is(errc::denied)
+                             ? "The user of the store must be allowed to read the whole namespace."
+                             : cure_for(names.error(), false)),
+             names.error());
 }
 
 bool is_leader(const Member& member, const ClusterView& view) noexcept {

@@ -90,6 +90,11 @@ class Cluster {
   std::unique_ptr<net::HttpClient> http_;
 };
 
+// Returns the sorted names of the clusters in the store and namespace of `settings`, or throws Stop.
+std::vector<std::string> list_clusters(Caller& caller,
+                                       const Settings& settings,
+                                       TimePoint deadline);
+
 // Returns the members that a command works on. `names` and `role` (option -r) restrict the choice.
 // If one of them is empty, it does not restrict anything. Throws Stop if the cluster has no
 // members, if a name is not a member, or if no member is left.

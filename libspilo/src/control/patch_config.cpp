@@ -132,7 +132,8 @@ void replace_config(Cluster& cluster, const Picture& picture, const json::Value&
             written.error().text(),
             is_certain(written.error())
                 ? ""
-                : "\nThe change may still have been written: check with `spiloctl show-config`."));
+                : "\nThe change may still have been written: check with `spiloctl show-config`."),
+        written.error());
 }
 
 std::optional<Answer> patch_config(Cluster& cluster,

@@ -29,11 +29,28 @@ Awaited before_copy(Cluster& cluster, const Member& member) {
   return {member, status.get_string("postmaster_start_time"), last_copy(status).first};
 }
 
-Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit) {
+std::optional<Report> order_copy(Cluster& cluster, const Member& member, const CopyOrder& order) {
+  const auto send = [&](bool force) {
+    auto body = json::Value::object();
+    body.set("force", force).set("from_leader", order.from_leader);
+    return ask_member(cluster, member, "POST", "/reinitialize", body, 15s);
+  };
+  auto answer = send(order.force);
+  const bool busy = answer.has_value() && answer->code == ReplyCode::busy;
+  if (busy && !order.force && order.insists && order.insists(brief(*answer))) answer = send(true);
+
+  if (answer.has_error()) return unanswered("reinitialize", member, answer.error());
+  if (!answer->ok()) return declined(cluster.caller(), "reinitialize", member, *answer);
+  return std::nullopt;
+}
+
+void await_reinit(Cluster& cluster,
+                  std::vector<Awaited> waiting,
+                  Duration limit,
+                  const CopyListener& listener) {
   auto& caller = cluster.caller();
   const TimePoint until = caller.in(limit);
   std::map<std::string, std::string> told;
-  Exit code = Exit::done;
   while (!waiting.empty() && caller.clock().now() < until) {
     const auto now = caller.wait(cluster.read(caller.in(2s)));
     for (auto it = waiting.begin(); it != waiting.end();) {
@@ -42,8 +59,8 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
       const auto started = status.get_string("postmaster_start_time");
       const auto [copy, problem] = last_copy(status);
       if (copy != it->copy && !problem.empty()) {
-        caller.say(fmt::format("Failed: reinitialize for member {}: {}", name, problem));
-        code = std::max(code, Exit::failed);
+        listener.outcome(
+            {Exit::failed, fmt::format("Failed: reinitialize for member {}: {}", name, problem)});
         it = waiting.erase(it);
         continue;
       }
@@ -56,13 +73,14 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
       if (copied && is_new) {
         // An agent reports each copy that has ended, until it restarts. Patroni reports none.
         if (own == nullptr || caller.compat() || (copy != 0 && copy != it->copy)) {
-          caller.say("Reinitialize is completed on: " + name);
+          listener.outcome({Exit::done, "Reinitialize is completed on: " + name});
         } else {
-          caller.say(fmt::format(
-              "{} runs again, but may still have its old data: its agent reports no new copy, as "
-              "after a restart during the copy. Read its log, or repeat this command.",
-              name));
-          code = std::max(code, Exit::unknown);
+          listener.outcome(
+              {Exit::unknown,
+               fmt::format("{} runs again, but may still have its old data: its agent reports no "
+                           "new copy, as "
+                           "after a restart during the copy. Read its log, or repeat this command.",
+                           name)});
         }
         it = waiting.erase(it);
         continue;
@@ -70,7 +88,7 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
       auto task = own ? own->get_string("task") : std::string();
       if (status.is_null() && now.has_value() && now->view.member(it->member.name) == nullptr)
         task = "its agent has left the cluster. Read its log, and start it again";
-      if (!task.empty() && told[name] != task) caller.say(name + ": " + (told[name] = task));
+      if (!task.empty() && told[name] != task) listener.progress(name, told[name] = task);
       ++it;
     }
     if (waiting.empty()) break;
@@ -82,13 +100,14 @@ Exit await_reinit(Cluster& cluster, std::vector<Awaited> waiting, Duration limit
     // The progress of a copy is not in the store, so also ask the members once a second.
     caller.wait(cluster.changed(seen, std::min(until, caller.in(1s)))).value();
   }
-  if (waiting.empty()) return code;
+  if (waiting.empty()) return;
+
   std::vector<Member> left;
   for (const auto& one : waiting) left.push_back(one.member);
-  caller.say(
-      fmt::format("Not yet completed on: {}. It goes on; `spiloctl list` shows when it is done.",
-                  names_of(left)));
-  return Exit::unknown;
+  listener.outcome(
+      {Exit::unknown,
+       fmt::format("Not yet completed on: {}. It goes on; `spiloctl list` shows when it is done.",
+                   names_of(left))});
 }
 
 std::string last_copy_warning(const ClusterView& view, const std::vector<Member>& copied) {

@@ -12,7 +12,13 @@ struct RestartPlan {
   bool no_wait = false;
 };
 
+// Makes `plan` one for the time `at`. Throws Stop if the cluster is paused.
+void schedule_restart(RestartPlan& plan, const ClusterView& view, WallTime at);
+// Withdraws the member's scheduled restart, if it has one.
+Report flush_restart(Cluster& cluster, const Member& member);
+
 // Reports the member's decisions to the cluster's caller until the server runs again.
+// First waits for a member that is changing its role, as the old leader is after a switchover.
 Report restart_member(Cluster& cluster,
                       const ClusterView& view,
                       const RestartPlan& plan,

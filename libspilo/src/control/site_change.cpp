@@ -4,9 +4,11 @@
 
 #include <algorithm>
 
+#include "control/lost_slots.hpp"
 #include "control/member_word.hpp"
 #include "control/patch_config.hpp"
 #include "control/phase_watch.hpp"
+#include "control/promotion_losses.hpp"
 
 namespace spilo::control {
 namespace {
@@ -81,8 +83,9 @@ SiteReport await_goal(Cluster& cluster, const Picture& before, const SiteOrder& 
   const bool follows = !caller.compat();
   if (follows) watch.begin();
   dcs::Index seen = before.view.index;
-  while (caller.clock().now() < start + limit) {
-    caller.wait(cluster.changed(seen, std::min(start + limit, caller.in(1s)))).value();
+  const TimePoint until = caller.in(limit);
+  while (caller.clock().now() < until) {
+    caller.wait(cluster.changed(seen, std::min(until, caller.in(1s)))).value();
     if (follows) watch.report_new(1s);
     const auto word = word_of(cluster, leader);
     if (goal.standby && word.rule == refusing_rule) return {take_back(cluster, word)};
@@ -150,13 +153,35 @@ bool demotion_is_pending(const ClusterView& view) {
 }
 
 Report site_refusal(Cluster& cluster, const Goal& goal, const Answer& refusal) {
-  return {
+  return refusal_of(
       exit_of_refusal(cluster.caller(), refusal),
       fmt::format(
-          "Failed: {} cluster, status code={}, ({})", goal.verb, refusal.status, brief(refusal))};
+          "Failed: {} cluster, status code={}, ({})", goal.verb, refusal.status, brief(refusal)),
+      refusal);
 }
 
 }  // namespace
+
+json::Value standby_section(const std::string& host,
+                            const std::string& port,
+                            const std::string& restore_command,
+                            const std::string& slot,
+                            const std::string& discard) {
+  auto section = json::Value::object();
+  const std::pair<const char*, const std::string&> given[] = {{"host", host},
+                                                              {"port", port},
+                                                              {"restore_command", restore_command},
+                                                              {"primary_slot_name", slot},
+                                                              {"discard", discard}};
+  for (const auto& [key, text] : given)
+    if (!text.empty()) section.set(key, text);
+
+  // In the configuration, a port is usually a number and not a text. So convert it if possible.
+  const bool number =
+      !port.empty() && port.size() < 6 && port.find_first_not_of("0123456789") == std::string::npos;
+  if (number) section.set("port", std::int64_t{std::stoi(port)});
+  return section;
+}
 
 Picture load_settled(Cluster& cluster, const SiteOrder& order) {
   const Goal& goal = order.goal;
@@ -215,6 +240,17 @@ const Member& check_order(const ClusterView& view, const SiteOrder& order) {
   if (goal.standby ? follows && !order.discards : !follows && !configured)
     throw Stop(Exit::error, "Cluster is already in the required state");
   return *leader;
+}
+
+std::vector<std::string> losses_of_order(Cluster& cluster,
+                                         const ClusterView& view,
+                                         const Goal& goal,
+                                         const Member& leader) {
+  const bool follows = leader.role == demotion.role;
+  if (goal.standby && !follows) return slots_lost_by_demotion(cluster, leader);
+  if (!goal.standby && (follows || view.term.follows_outside))
+    return commits_lost_by_promotion(cluster, view, leader);
+  return {};
 }
 
 SiteReport give_order(Cluster& cluster, const Picture& picture, const SiteOrder& order) {

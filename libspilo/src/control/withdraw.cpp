@@ -95,7 +95,8 @@ Report withdraw_handover(Cluster& cluster, const ClusterView& view) {
                fmt::format("{}he request could not be deleted from {}: {}",
                            scheduled ? "No node answers, and t" : "T",
                            cluster.where(),
-                           cleared.error().text()));
+                           cleared.error().text()),
+               cleared.error());
   return report_deletion(cluster, view);
 }
 
