@@ -52,7 +52,8 @@ endforeach()
 # spilo_control, an operator's commands. Its headers are not installed: spiloctl and spilo_client use them.
 spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
 target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
-spilo_component(client FILES front/client.cpp front/client_open.cpp front/client_state.cpp front/client_watch.cpp PRIVATE spilo_control spilo_front)
+file(GLOB client_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/src src/front/client*.cpp)
+spilo_component(client FILES ${client_files} front/cancel_switch.cpp PRIVATE spilo_control spilo_front)
 
 # libspilo.so.1, the C interface. It contains the libraries above, and exports only the functions of spilo/spilo.h.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/c/*.cpp)

@@ -7,4 +7,14 @@ if(SPILO_BUILD_PROGRAMS)
   spilo_test(cli_runs SOURCES ${runs} LIBS spilo_client spilo_etcd spilo_sqlite LABELS rest integration TIMEOUT 900 COST 150)
   target_compile_definitions(cli_runs PRIVATE SPILOCTL_PROGRAM="$<TARGET_FILE:spiloctl>")
   add_dependencies(cli_runs spiloctl)
+
+  spilo_test(client_stores SOURCES client_stores.cpp LIBS spilo_client spilo_open_store LABELS slow TIMEOUT 600 COST 20)
+  target_compile_definitions(client_stores PRIVATE SPILOCTL_PROGRAM="$<TARGET_FILE:spiloctl>"
+                             SPILO_KUBE_API_SERVER="${CMAKE_SOURCE_DIR}/examples/kube_api_server.sh")
+  # The test examples_embedding does the same on etcd.
+  foreach(store sqlite consul zookeeper)
+    add_test(NAME client_cluster_${store} COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/client_cluster.sh $<TARGET_FILE_DIR:spilod> ${store})
+    set_tests_properties(client_cluster_${store} PROPERTIES LABELS slow TIMEOUT 900 COST 40)
+    spilo_long(client_cluster_${store})
+  endforeach()
 endif()

@@ -1,9 +1,6 @@
 // Tests spilo::Client on a store file, and on REST interfaces whose answers the test defines.
-#include <condition_variable>
-#include <future>
-
+#include "client_world.hpp"
 #include "played_agents.hpp"
-#include "spilo/client.hpp"
 #include "support/certificates.hpp"
 #include "support/etcd_server.hpp"
 #include "support/no_free_descriptor.hpp"
@@ -11,69 +8,6 @@
 using namespace spilo;
 using namespace spilo::test;
 using namespace std::chrono_literals;
-
-namespace {
-
-using Seen = Expected<Client::State>;
-
-template <class T>
-T value(Expected<T> result) {
-  REQUIRE_MESSAGE(bool(result), result.error().message);
-  if constexpr (!std::is_void_v<T>) return *std::move(result);
-}
-
-template <class T>
-bool fails(const Expected<T>& result, Code code, const std::string& text = {}) {
-  const bool as_told = !result && result.error().code == code && has(result.error().message, text);
-  if (!as_told) MESSAGE(static_cast<int>(result.error().code), " ", result.error().message);
-  return as_told;
-}
-
-Client client_of(const CliWorld& world) {
-  return value(Client::from_file(world.config()));
-}
-
-long changes_at(StubApi& api) {
-  return std::ranges::count_if(api.requests(), [](const auto& one) { return one.method != "GET"; });
-}
-
-// What a watch has reported.
-class Reports {
- public:
-  auto callback() {
-    return [this](const Seen& seen) {
-      const std::lock_guard lock(mutex_);
-      all_.push_back(seen);
-      changed_.notify_all();
-    };
-  }
-  // Waits until the latest report has this leader, or is "no cluster" or "outage". Returns the number
-  // of reports.
-  std::size_t await(const std::string& leader) {
-    std::unique_lock lock(mutex_);
-    REQUIRE(changed_.wait_for(lock, 120s, [&] {
-      if (all_.empty()) return false;
-      const auto& last = all_.back();
-      if (last) return last->leader == leader;
-      return leader == (last.error().code == Code::not_found ? "no cluster" : "outage");
-    }));
-    return all_.size();
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable changed_;
-  std::vector<Seen> all_;
-};
-
-template <class T>
-T awaited(std::promise<T>& promise) {
-  auto future = promise.get_future();
-  REQUIRE(future.wait_for(120s) == std::future_status::ready);
-  return future.get();
-}
-
-}  // namespace
 
 TEST_CASE("a client shows the members and the leader") {
   CliWorld world;
@@ -303,48 +237,4 @@ TEST_CASE("a client reaches etcd with TLS, and reports its outage" * doctest::sk
   CHECK(fails(client.pause(1s), Code::unavailable));
   watch = {};
   etcd.process().signal(SIGCONT);
-}
-
-// examples/embedding_test.sh runs this case. It begins with the leader n2.
-TEST_CASE("a client operates a real cluster" * doctest::skip()) {
-  const char* file = std::getenv("NODE_FILE");
-  REQUIRE(file != nullptr);
-  const auto client = value(Client::from_file(file));
-  Reports reports;
-  const auto watch = value(client.watch(reports.callback()));
-  reports.await("n2");
-
-  std::string phases;
-  std::optional doomed = client;
-  const auto on_phase = [&](const HandoverPhase& phase) {
-    phases += phase.member + " " + phase.name + "; ";
-    CHECK(bool(client.state(60s)));
-    doomed.reset();
-  };
-  CHECK(value(doomed->switchover("n1", {.leader = "n2", .on_phase = on_phase, .limit = 120s})) ==
-        "n1");
-  CHECK_MESSAGE(has(phases, "n1 promoting"), phases);
-  reports.await("n1");
-  CHECK(value(client.leader()).port > 0);
-
-  value(client.pause(120s));
-  CHECK(value(client.state()).paused);
-  value(client.resume(120s));
-  value(client.patch_config(R"({"postgresql": {"parameters": {"work_mem": "5MB"}}})"));
-  CHECK(has(value(client.config()), "5MB"));
-
-  const auto await_streaming = [&] {
-    std::promise<void> streams;
-    const auto waiting = value(client.watch([&streams, told = false](const Seen& seen) mutable {
-      const bool ready = seen && seen->members.back().state == "streaming";
-      if (ready && !std::exchange(told, true)) streams.set_value();
-    }));
-    awaited(streams);
-  };
-  await_streaming();
-  value(client.restart("n2"));
-  await_streaming();
-  CHECK(value(client.risks("n2")).commits.empty());
-  CHECK(value(client.failover("n2", {.limit = 120s})) == "n2");
-  reports.await("n2");
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# embedding_test.sh BIN LIBRARY_DIR: runs the programs of examples/embedding, and the cases of cli/client_run.cpp and front/c_test.c that need
+# embedding_test.sh BIN LIBRARY_DIR: runs the programs of examples/embedding, and the cases of cli/client_stores.cpp and front/c_test.c that need
 # a cluster. They share two nodes with PostgreSQL and etcd.
 set -uo pipefail
 BIN=$1 STORE=etcd TTL=30 RETRY_TIMEOUT=10
@@ -27,7 +27,7 @@ need "n1 streams" soon replicas_stream
 check "the supervisor has seen its promotion" soon last_line_is roles primary
 check "and no other change" test "$(xargs <"$WORK/roles")" = "replica primary"
 
-check "all calls of Client work" env NODE_FILE="$WORK/n1.yml" "$BIN/cli_runs" --no-skip --test-case='a client operates a real cluster'
+check "all calls of Client work" env NODE_FILE="$WORK/n1.yml" "$BIN/client_stores" --no-skip --test-case='a client operates a real cluster'
 need "n2 leads again" soon leader_is n2
 need "n1 streams" soon replicas_stream
 

@@ -174,9 +174,10 @@ static void put_cluster(void) {
   sql("INSERT INTO keys(scope, key, value, era, count) VALUES"
       "('demo', 'config', '{\"ttl\":30}', 1, 1), ('demo', 'leader', 'n2', 1, 1),"
       "('demo', 'members/n1', '{\"state\":\"running\",\"role\":\"replica\",\"xlog_location\":900,"
-      "\"pending_restart\":true}', 1, 1),"
+      "\"pending_restart\":true,\"tags\":{\"rack\":7}}', 1, 1),"
       "('demo', 'members/n2', '{\"state\":\"running\",\"role\":\"primary\",\"timeline\":7,"
       "\"conn_url\":\"postgres://db.invalid:5433/postgres\"}', 1, 1),"
+      "('demo', 'history', '[[6,100,\"why\",\"1970-01-01T00:00:02+00:00\",\"n2\"]]', 1, 1),"
       "('demo', 'status', '{\"optime\":1000}', 1, 1)");
 }
 
@@ -216,6 +217,65 @@ static void client_shows_the_cluster(void) {
   REFUSED(spilo_client_upgrade(client, 99, NULL, NULL, patience, &text, &error), "too new");
   FAILS(spilo_client_check_upgrade(client, 18, patience, &text, &error), SPILO_CONFLICT, "n1 runs");
   FAILS(spilo_client_abort_upgrade(client, patience, &error), SPILO_NOT_FOUND, "No upgrade");
+  spilo_client_close(client);
+}
+
+static void client_lists_and_cancels(void) {
+  spilo_client *all = client_of(SPILO_ANY_CLUSTER), *client, *clone;
+  spilo_names* clusters;
+  spilo_history* history;
+  spilo_explanation* why;
+  char* name;
+  WORKS(spilo_client_clusters(all, patience, &clusters, &error));
+  CHECK(clusters->count == 1);
+  WORKS(spilo_client_for_cluster(all, clusters->names[0], &client, &error));
+  spilo_names_free(clusters);
+  WORKS(spilo_client_clone(client, &clone, &error));
+  WORKS(spilo_client_cluster(clone, &name, &error));
+  CHECK(text_was(name, "demo"));
+
+  pthread_t thread;
+  void* state;
+  CHECK(pthread_create(&thread, NULL, read_state, client) == 0);
+  spilo_client_cancel(all);
+  spilo_client_close(all);
+  pthread_join(thread, &state);
+  spilo_state_free(state);
+  FAILS(spilo_client_why(client, patience, &why, &error), SPILO_CANCELLED, "nothing was changed");
+  CHECK(why == NULL);
+
+  WORKS(spilo_client_history(clone, patience, &history, &error));
+  const spilo_timeline_switch* last = history->switches[history->count - 1];
+  CHECK(last->timeline == 6 && last->lsn == 100 && last->at_ms == 2000);
+  CHECK(!strcmp(last->reason, "why") && !strcmp(last->new_leader, "n2"));
+  spilo_history_free(history);
+  spilo_client_close(client);
+  spilo_client_close(clone);
+}
+
+static void client_gives_orders(void) {
+  spilo_client* client = client_of("demo");
+  const int64_t at = (time(NULL) + 3600) * INT64_C(1000);
+  WORKS(spilo_client_schedule_switchover(client, at, "n2", "n1", patience, &error));
+  spilo_state* state = read_state(client);
+  CHECK(state->switchover_at_ms == at && !strcmp(state->switchover_candidate, "n1"));
+  const char* const* tags = state->members[0]->tags;
+  CHECK(!strcmp(tags[0], "rack") && !strcmp(tags[1], "7") && !tags[2] && !state->leader->tags[0]);
+  spilo_state_free(state);
+  WORKS(spilo_client_flush_switchover(client, patience, &error));
+
+  const char* options[] = {"start_timeout", "9s", NULL};
+  REFUSED(spilo_client_restart_with(client, "n1", options, NULL, NULL, 0, &error), "seconds");
+  REFUSED(spilo_client_demote_cluster(client, options, 0, NULL, NULL, 0, &error), "no option");
+  REFUSED(spilo_client_schedule_restart(client, INT64_MAX, "n1", NULL, 0, &error), "`at_ms`");
+  REFUSED(spilo_client_reinit(client, "n1", 4, NULL, NULL, 0, &error), "flags");
+  FAILS(spilo_client_promote_cluster(client, 0, NULL, NULL, patience, &error),
+        SPILO_CONFLICT,
+        "already");
+  FAILS(spilo_client_reload(client, "n9", patience, &error), SPILO_NOT_FOUND, "n9");
+  FAILS(spilo_client_flush_restart(client, "n9", patience, &error), SPILO_NOT_FOUND, "n9");
+  WORKS(spilo_client_replace_config(client, "{\"ttl\":40}", patience, NULL, &error));
+  FAILS(spilo_client_remove(client, NULL, patience, &error), SPILO_CONFLICT, "n2");
   spilo_client_close(client);
 }
 
@@ -310,6 +370,7 @@ static void null_is_refused(void) {
   CHECK(spilo_election_token(NULL) == 0 && spilo_election_time_left(NULL) == 0);
   spilo_client_close(client);
   spilo_client_close(NULL);
+  spilo_client_cancel(NULL);
   spilo_watch_close(NULL);
   spilo_state_free(NULL);
   spilo_election_close(NULL);
@@ -357,6 +418,19 @@ static void note_streaming(void* context, int code, const spilo_state* state, co
   if (strcmp(replica->state, "streaming") == 0) note(replica->name), note(context);
 }
 
+static void ask_the_members(spilo_client* client) {
+  spilo_explanation* why;
+  WORKS(spilo_client_why(client, patience, &why, &error));
+  CHECK(why->current_count == 2 && !strcmp(why->current[1]->member, "n2") && !*why->notes);
+  CHECK(why->decision_count > 2 && why->decisions[0]->at_ms > 0 && *why->decisions[0]->sentence);
+  spilo_explanation_free(why);
+
+  spilo_versions* versions;
+  WORKS(spilo_client_versions(client, patience, &versions, &error));
+  CHECK(versions->count == 2 && versions->members[1]->postgres >= 130000);
+  spilo_versions_free(versions);
+}
+
 static void operate_cluster(const char* file) {
   spilo_agent* agent = NULL;
   spilo_client* client = NULL;
@@ -375,6 +449,7 @@ static void operate_cluster(const char* file) {
   CHECK(spilo_agent_role(agent) == SPILO_ROLE_PRIMARY && spilo_agent_may_write(agent));
   CHECK(spilo_agent_token(agent) > 0);
   CHECK(noted("n1;streams;"));
+  ask_the_members(client);
 
   WORKS(spilo_client_pause(client, patience, &error));
   spilo_state* state = read_state(client);
@@ -420,6 +495,8 @@ int main(int argc, char** argv) {
   callback_closes_its_watch("dome", "no cluster;");
   callback_closes_its_watch("demo", "n2 leads;");
   client_shows_the_cluster();
+  client_lists_and_cancels();
+  client_gives_orders();
   election_waits_for_its_store();
   close_ends_the_callbacks();
   sqlite3_close(store);

@@ -26,3 +26,7 @@ endforeach()
 # These times are Patroni's defaults.
 with_kubernetes(idle_load 450 "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} idle_load)
 spilo_long(kubernetes_idle_load)
+
+with_kubernetes(client 20 "" $<TARGET_FILE:client_stores> --no-skip --test-case=*Kubernetes)
+with_kubernetes(client_cluster 60 "" ${CMAKE_CURRENT_SOURCE_DIR}/../cli/client_cluster.sh $<TARGET_FILE_DIR:spilod> kubernetes)
+spilo_long(kubernetes_client_cluster)

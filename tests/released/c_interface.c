@@ -29,6 +29,34 @@ int spilo_client_patch_config(spilo_client*, const char*, int64_t, char**, char*
 int spilo_client_check_upgrade(spilo_client*, int, int64_t, char**, char**);
 int spilo_client_upgrade(spilo_client*, int, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_abort_upgrade(spilo_client*, int64_t, char**);
+void spilo_client_cancel(spilo_client*);
+int spilo_client_clone(spilo_client*, spilo_client**, char**);
+int spilo_client_cluster(spilo_client*, char**, char**);
+int spilo_client_clusters(spilo_client*, int64_t, spilo_names**, char**);
+void spilo_names_free(spilo_names*);
+int spilo_client_for_cluster(spilo_client*, const char*, spilo_client**, char**);
+int spilo_client_history(spilo_client*, int64_t, spilo_history**, char**);
+void spilo_history_free(spilo_history*);
+int spilo_client_why(spilo_client*, int64_t, spilo_explanation**, char**);
+void spilo_explanation_free(spilo_explanation*);
+int spilo_client_versions(spilo_client*, int64_t, spilo_versions**, char**);
+void spilo_versions_free(spilo_versions*);
+int spilo_client_schedule_switchover(
+    spilo_client*, int64_t, const char*, const char*, int64_t, char**);
+int spilo_client_flush_switchover(spilo_client*, int64_t, char**);
+int spilo_client_restart_with(
+    spilo_client*, const char*, const char* const*, spilo_on_phase, void*, int64_t, char**);
+int spilo_client_schedule_restart(
+    spilo_client*, int64_t, const char*, const char* const*, int64_t, char**);
+int spilo_client_flush_restart(spilo_client*, const char*, int64_t, char**);
+int spilo_client_reload(spilo_client*, const char*, int64_t, char**);
+int spilo_client_reinit(
+    spilo_client*, const char*, unsigned, spilo_on_phase, void*, int64_t, char**);
+int spilo_client_replace_config(spilo_client*, const char*, int64_t, char**, char**);
+int spilo_client_demote_cluster(
+    spilo_client*, const char* const*, unsigned, spilo_on_phase, void*, int64_t, char**);
+int spilo_client_promote_cluster(spilo_client*, unsigned, spilo_on_phase, void*, int64_t, char**);
+int spilo_client_remove(spilo_client*, const char*, int64_t, char**);
 int spilo_agent_open(const char*, spilo_agent**, char**);
 void spilo_agent_close(spilo_agent*);
 int spilo_agent_start(spilo_agent*, spilo_on_role, void*, int64_t, char**);
@@ -69,6 +97,8 @@ NUMBER(SPILO_MEMBER_STANDBY_LEADER, 2);
 NUMBER(SPILO_MEMBER_SYNC_STANDBY, 3);
 NUMBER(SPILO_MEMBER_QUORUM_STANDBY, 4);
 NUMBER(SPILO_ACCEPT_LOSS, 1);
+NUMBER(SPILO_REINIT_FORCE, 1);
+NUMBER(SPILO_REINIT_FROM_LEADER, 2);
 NUMBER(SPILO_ROLE_NONE, 0);
 NUMBER(SPILO_ROLE_REPLICA, 1);
 NUMBER(SPILO_ROLE_STANDBY_LEADER, 2);
@@ -93,6 +123,8 @@ struct member {
   int64_t timeline;
   int64_t lag;
   int pending_restart;
+  const char* const* tags;
+  int64_t restart_at_ms;
 };
 MEMBER(member, name);
 MEMBER(member, host);
@@ -103,14 +135,95 @@ MEMBER(member, api_url);
 MEMBER(member, timeline);
 MEMBER(member, lag);
 MEMBER(member, pending_restart);
+MEMBER(member, tags);
+MEMBER(member, restart_at_ms);
 
 struct state {
   const spilo_member* leader;
   const spilo_member* const* members;
   size_t member_count;
   int paused;
+  int64_t switchover_at_ms;
+  const char* switchover_candidate;
 };
 MEMBER(state, leader);
 MEMBER(state, members);
 MEMBER(state, member_count);
 MEMBER(state, paused);
+MEMBER(state, switchover_at_ms);
+MEMBER(state, switchover_candidate);
+
+struct names {
+  const char* const* names;
+  size_t count;
+};
+MEMBER(names, names);
+MEMBER(names, count);
+
+struct timeline_switch {
+  int64_t timeline;
+  uint64_t lsn;
+  const char* reason;
+  int64_t at_ms;
+  const char* new_leader;
+};
+MEMBER(timeline_switch, timeline);
+MEMBER(timeline_switch, lsn);
+MEMBER(timeline_switch, reason);
+MEMBER(timeline_switch, at_ms);
+MEMBER(timeline_switch, new_leader);
+
+struct history {
+  const spilo_timeline_switch* const* switches;
+  size_t count;
+};
+MEMBER(history, switches);
+MEMBER(history, count);
+
+struct decision {
+  int64_t at_ms;
+  const char* member;
+  const char* rule;
+  const char* sentence;
+  const char* event;
+  const char* inputs;
+};
+MEMBER(decision, at_ms);
+MEMBER(decision, member);
+MEMBER(decision, rule);
+MEMBER(decision, sentence);
+MEMBER(decision, event);
+MEMBER(decision, inputs);
+
+struct explanation {
+  const spilo_decision* const* decisions;
+  size_t decision_count;
+  const spilo_decision* const* current;
+  size_t current_count;
+  const char* notes;
+};
+MEMBER(explanation, decisions);
+MEMBER(explanation, decision_count);
+MEMBER(explanation, current);
+MEMBER(explanation, current_count);
+MEMBER(explanation, notes);
+
+struct member_version {
+  const char* member;
+  const char* libspilo;
+  const char* patroni;
+  int postgres;
+  const char* problem;
+};
+MEMBER(member_version, member);
+MEMBER(member_version, libspilo);
+MEMBER(member_version, patroni);
+MEMBER(member_version, postgres);
+MEMBER(member_version, problem);
+
+struct versions {
+  const spilo_member_version* const* members;
+  size_t count;
+};
+MEMBER(versions, members);
+MEMBER(versions, count);

@@ -10,7 +10,9 @@
 
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -39,7 +41,7 @@ struct ClientOptions {
   bool store_tls = false;
 };
 
-/// A step of a switchover, a failover or an upgrade, as a member has recorded it.
+/// A step of a long operation, such as a switchover, as a member has recorded it.
 struct HandoverPhase {
   std::string member;    ///< The member that has made the step.
   std::string name;      ///< Such as "handing over". A later release can have other phases.
@@ -58,6 +60,54 @@ struct HandoverOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// The call can take five seconds more, to find out what became of its request.
   TimeLimit limit = std::chrono::seconds(30);
+};
+
+/// Options of Client::restart() and Client::schedule_restart(). The member tests the conditions when
+/// the restart is due.
+struct RestartOptions {
+  /// Restart only if a changed parameter needs it.
+  bool if_pending = false;
+  /// Restart only if the running PostgreSQL is older than this version, such as "17.4".
+  std::string if_older_than = {};
+  /// A primary that needs longer to start is failed over. Zero: `primary_start_timeout`.
+  std::chrono::seconds start_timeout = {};
+  /// Gets each decision of the member, as in HandoverOptions.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time the call gives Code::ambiguous, and the restart goes on.
+  TimeLimit limit = std::chrono::minutes(5);
+};
+
+/// Options of Client::reinit().
+struct ReinitOptions {
+  /// Cancel a running task of the member, and delete even commits that the leader lacks.
+  bool force = false;
+  /// Take the base backup from the leader, whatever the tag `clonefrom` says.
+  bool from_leader = false;
+  /// Gets the phase "requested", and "copying" for each progress, as in HandoverOptions.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time the call gives Code::ambiguous, and the base backup goes on.
+  TimeLimit limit = std::chrono::hours(24);
+};
+
+/// The source of a standby cluster's WAL. It needs `host`, `port` or `restore_command`.
+struct StandbySource {
+  std::string host = {};               ///< Of several, separated by commas, the primary is used.
+  std::string port = {};               ///< One port, or one for each host. Empty: 5432.
+  std::string restore_command = {};    ///< Gets WAL from an archive.
+  std::string primary_slot_name = {};  ///< The replication slot on the external server.
+  /// Lose the commits that only this cluster has after this position, such as "2@0/5000148". A
+  /// refused demotion names the position.
+  std::string discard = {};
+};
+
+/// Options of Client::promote_cluster() and Client::demote_cluster().
+struct SiteOptions {
+  /// Go on although commits of the other site, or logical slots of this site, may be lost.
+  bool accept_loss = false;
+  /// Gets each decision of the members, as in HandoverOptions.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time the call gives Code::ambiguous, and the cluster keeps the order.
+  TimeLimit limit = std::chrono::minutes(2);
 };
 
 /// Options of Client::upgrade().
@@ -92,6 +142,9 @@ struct UpgradeResult {
 /// cluster gives Code::not_found.
 class Client {
  public:
+  /// A date and time, such as `std::chrono::system_clock::now() + 1h`.
+  using Time = std::chrono::system_clock::time_point;
+
   /// The part that a member has in the cluster. The numbers do not change.
   enum class Role {
     replica,         ///< Commits do not wait for this member.
@@ -112,8 +165,19 @@ class Client {
     std::int64_t timeline = 0;     ///< 0: unknown.
     std::int64_t lag = -1;         ///< The bytes of WAL that it lacks. -1: unknown, or the primary.
     bool pending_restart = false;  ///< A changed parameter takes effect only after restart().
+    /// Its tags, such as {"nofailover", "true"}. A value that is not a string is written as JSON.
+    std::map<std::string, std::string> tags = {};
+    std::optional<Time> scheduled_restart = {};  ///< See schedule_restart().
     /// Compares all fields.
     bool operator==(const Member&) const = default;
+  };
+
+  /// See schedule_switchover().
+  struct ScheduledSwitchover {
+    Time at;                ///< When the switchover begins.
+    std::string candidate;  ///< Empty: the best member.
+    /// Compares all fields.
+    bool operator==(const ScheduledSwitchover&) const = default;
   };
 
   /// The cluster at one moment.
@@ -121,8 +185,44 @@ class Client {
     std::string leader;           ///< The name of the member that holds the lock. Empty: none.
     bool paused = false;          ///< See pause().
     std::vector<Member> members;  ///< In the order of their names.
+    std::optional<ScheduledSwitchover> scheduled_switchover = {};  ///< At most one is pending.
     /// Compares all fields.
     bool operator==(const State&) const = default;
+  };
+
+  /// The end of a timeline. Each promotion ends one.
+  struct TimelineSwitch {
+    std::int64_t timeline = 0;  ///< The timeline that has ended.
+    std::uint64_t lsn = 0;      ///< Its last WAL position, in bytes.
+    std::string reason;         ///< From PostgreSQL's history file.
+    std::optional<Time> time;   ///< Empty: unknown.
+    std::string new_leader;     ///< The member that has begun the next timeline. Empty: unknown.
+  };
+
+  /// A decision of a member's agent.
+  struct Decision {
+    Time time;             ///< By the member's clock.
+    std::string member;    ///< The member that has decided.
+    std::string rule;      ///< One of the names that `spiloctl rules` lists.
+    std::string sentence;  ///< What the member does, and why.
+    std::string event;     ///< The event that has caused the decision.
+    std::string inputs;    ///< The facts that the rule has seen, as JSON.
+  };
+
+  /// The answer of why().
+  struct Explanation {
+    std::vector<Decision> decisions;  ///< Of all members, the oldest first.
+    std::vector<Decision> current;    ///< The decision in force on each member that has answered.
+    std::vector<std::string> notes;   ///< For example, that a member or the store does not answer.
+  };
+
+  /// The software that a member runs.
+  struct MemberVersion {
+    std::string member;    ///< The name of the member.
+    std::string libspilo;  ///< Such as "0.3.0". Empty: the member runs Patroni.
+    std::string patroni;   ///< The version of Patroni that the member runs, or is compatible with.
+    int postgres = 0;      ///< As `server_version_num`, such as 170004. 0: unknown.
+    std::string problem;   ///< Why the versions are unknown. Empty: the member has answered.
   };
 
   /// What the cluster is known to lose if a candidate becomes the leader.
@@ -157,6 +257,8 @@ class Client {
   static constexpr TimeLimit to_read = std::chrono::seconds(10);
   /// The default limit of a call that changes the configuration.
   static constexpr TimeLimit to_change = std::chrono::seconds(30);
+  /// In place of a cluster's name: the client serves only for clusters() and for_cluster().
+  static constexpr const char* any_cluster = "*";
 
   /// Reads the file of a node or of `spiloctl`, and the variables `SPILO_*` and `PATRONI_*`. They
   /// have the store, the passwords and the certificates. Does not connect yet.
@@ -177,12 +279,35 @@ class Client {
   Client& operator=(const Client&) = default;
   /// @}
 
+  /// Ends the running and all later calls of this client, of its copies, and of the clients that
+  /// for_cluster() makes from them. Such a call gives Code::cancelled if it has changed nothing, and
+  /// Code::ambiguous if it has sent a change: the cluster may then complete the operation. Watches go
+  /// on. This function does not wait, and is safe in any thread and in a signal handler.
+  void cancel() const noexcept;
+  /// A client with the same settings that is not cancelled, and that has its own cancel(). Make a
+  /// call on a clone to cancel that call alone.
+  [[nodiscard]] Client clone() const;
+
+  /// The name of the cluster.
+  std::string cluster() const;
+  /// The names of the clusters in this client's store and namespace, in alphabetical order.
+  Expected<std::vector<std::string>> clusters(TimeLimit limit = to_read) const;
+  /// A client of another cluster, with the same store, passwords and certificates.
+  [[nodiscard]] Client for_cluster(const std::string& name) const;
+
   /// Reads the cluster from the store.
   Expected<State> state(TimeLimit limit = to_read) const;
   /// The members of state().
   Expected<std::vector<Member>> members(TimeLimit limit = to_read) const;
   /// The member that holds the lock, with its address. Code::not_found: no member leads.
   Expected<Member> leader(TimeLimit limit = to_read) const;
+  /// The promotions of the past, the oldest first.
+  Expected<std::vector<TimelineSwitch>> history(TimeLimit limit = to_read) const;
+  /// Asks the members what they have decided, and why. A client from a node's file also gets this
+  /// answer while the store is unavailable. Fails if no member tells its decisions.
+  Expected<Explanation> why(TimeLimit limit = to_read) const;
+  /// Asks the members for their versions.
+  Expected<std::vector<MemberVersion>> versions(TimeLimit limit = to_read) const;
 
   /// Calls `on_change` with the present state, and then after each change. A change of only `lag`
   /// does not count, and a state that lasts only a moment can be left out. If the store can't be
@@ -202,10 +327,29 @@ class Client {
   /// writes. Code::conflict if commits are at risk, unless HandoverOptions::accept_loss is set.
   Expected<std::string> failover(const std::string& candidate,
                                  const HandoverOptions& options = {}) const;
+  /// Orders a switchover for the time `at`, and returns when the cluster has stored the order.
+  Expected<void> schedule_switchover(Time at,
+                                     const std::string& candidate = {},
+                                     const HandoverOptions& options = {}) const;
+  /// Withdraws the scheduled or pending change of the leader, if there is one.
+  Expected<void> flush_switchover(TimeLimit limit = to_change) const;
 
-  /// Restarts the PostgreSQL server of a member, and waits until it runs again.
+  /// Restarts the PostgreSQL server of a member, and waits until it runs again. If the member is
+  /// still changing its role, as after a switchover, the call waits for that first.
   Expected<void> restart(const std::string& member,
                          TimeLimit limit = std::chrono::minutes(5)) const;
+  /// The same with options. Code::conflict: a condition does not hold.
+  Expected<void> restart(const std::string& member, const RestartOptions& options) const;
+  /// Orders a restart for the time `at`. Code::conflict: the member has such an order already.
+  Expected<void> schedule_restart(Time at,
+                                  const std::string& member,
+                                  const RestartOptions& options = {}) const;
+  /// Withdraws the scheduled restart of a member, if there is one.
+  Expected<void> flush_restart(const std::string& member, TimeLimit limit = to_change) const;
+  /// Makes a member read its configuration file again.
+  Expected<void> reload(const std::string& member, TimeLimit limit = to_change) const;
+  /// Replaces the data of a replica with a new base backup, and waits until its server runs again.
+  Expected<void> reinit(const std::string& member, const ReinitOptions& options = {}) const;
 
   /// Turns automatic failover off, and waits until all members have confirmed this. The cluster may
   /// be paused already. Code::ambiguous names the members that have not confirmed in time.
@@ -219,6 +363,20 @@ class Client {
   /// example about a value that the nodes adjust. Code::invalid_argument names each wrong setting.
   Expected<std::vector<std::string>> patch_config(const std::string& patch,
                                                   TimeLimit limit = to_change) const;
+  /// Replaces the whole configuration with a JSON object. Otherwise like patch_config().
+  Expected<std::vector<std::string>> replace_config(const std::string& config,
+                                                    TimeLimit limit = to_change) const;
+
+  /// Makes the cluster a standby of an external server, and waits until its leader follows.
+  /// Code::conflict names each logical slot that would be lost, unless SiteOptions::accept_loss is set.
+  Expected<void> demote_cluster(const StandbySource& source, const SiteOptions& options = {}) const;
+  /// Gives a standby cluster a primary, and waits until the primary runs. Demote or stop the other
+  /// site first: two sites do not fence each other. Code::conflict names each known risk to commits,
+  /// unless SiteOptions::accept_loss is set.
+  Expected<void> promote_cluster(const SiteOptions& options = {}) const;
+  /// Deletes all keys of the cluster from the store. The databases stay. Stop the nodes first:
+  /// while a member leads, the call gives Code::conflict unless `leader` is that member.
+  Expected<void> remove(const std::string& leader = {}, TimeLimit limit = to_change) const;
 
   /// Lets each member check whether it can move to the major version `to` of PostgreSQL, and changes
   /// nothing. Returns notes on what would be lost. Code::conflict names each problem. If an upgrade

@@ -20,7 +20,8 @@
 ///
 /// **Signals.** A callback runs with the signal mask of the thread that has passed it to the library.
 ///
-/// **Time.** `limit_ms` is the longest wait in milliseconds; see spilo::TimeLimit.
+/// **Time.** `limit_ms` is the longest wait in milliseconds; see spilo::TimeLimit. A date, such as
+/// `at_ms`, is in milliseconds since 1970-01-01 00:00 UTC.
 ///
 /// **Later releases** add functions, numbers and flags, and members at the end of a struct. So only
 /// the library allocates a struct, and a list has pointers to structs.
@@ -43,7 +44,7 @@ enum spilo_code {
   SPILO_UNAVAILABLE = 4,        ///< A server could not be reached. Nothing was done.
   SPILO_AMBIGUOUS = 5,          ///< The work may have been done. Also after a lack of memory.
   SPILO_TIMED_OUT = 6,          ///< The time limit has passed.
-  SPILO_CANCELLED = 7,          ///< The object was stopped or closed.
+  SPILO_CANCELLED = 7,          ///< The object was stopped, closed or cancelled.
   SPILO_DENIED = 8,             ///< Authentication or authorisation has failed.
   SPILO_PROTOCOL = 9,           ///< A server's answer cannot be understood.
   SPILO_INVALID_ARGUMENT = 10,  ///< The call or the configuration is wrong.
@@ -84,6 +85,9 @@ typedef struct spilo_member {
   int64_t timeline;     ///< 0: unknown.
   int64_t lag;          ///< The bytes of WAL that it lacks. -1: unknown, or the primary.
   int pending_restart;  ///< 1: a changed parameter takes effect only after a restart.
+  /// Names and values in turn, and then null. Since 0.3.0.
+  const char* const* tags;
+  int64_t restart_at_ms;  ///< The date of its scheduled restart. 0: none. Since 0.3.0.
 } spilo_member;
 
 /// The cluster at one moment.
@@ -92,6 +96,10 @@ typedef struct spilo_state {
   const spilo_member* const* members;  ///< In the order of their names.
   size_t member_count;                 ///< The length of `members`.
   int paused;                          ///< 1: automatic failover is off.
+  /// The date of the scheduled switchover. 0: none. Since 0.3.0.
+  int64_t switchover_at_ms;
+  /// The candidate of that switchover. Empty: the best member. Since 0.3.0.
+  const char* switchover_candidate;
 } spilo_state;
 
 /// Gets #SPILO_OK and the state, or a failure and its sentence. The other pointer is null.
@@ -99,13 +107,13 @@ typedef void (*spilo_on_change)(void* context,
                                 int code,
                                 const spilo_state* state,
                                 const char* error);
-/// Gets a spilo::HandoverPhase, on the thread that waits for the handover or the upgrade.
+/// Gets a spilo::HandoverPhase, on the thread that waits for the operation.
 typedef void (*spilo_on_phase)(
     void* context, const char* member, const char* name, const char* sentence, int64_t after_ms);
 
-/// The flags of spilo_client_failover().
+/// The flags of spilo_client_failover(), and of the promotion and demotion of a cluster.
 enum spilo_failover_flag {
-  SPILO_ACCEPT_LOSS = 1  ///< Fail over although commits would be lost.
+  SPILO_ACCEPT_LOSS = 1  ///< Go on although commits or logical slots would be lost.
 };
 
 /// Reads the file of a node or of `spiloctl`. If `cluster` is null, the file names the cluster.
@@ -191,6 +199,185 @@ int spilo_client_upgrade(spilo_client* client,
                          char** error);
 /// Makes the running upgrade go back to the old version.
 int spilo_client_abort_upgrade(spilo_client* client, int64_t limit_ms, char** error);
+/// @}
+
+/// \name Client: cancellation, and further operations
+/// Since 0.3.0. Each `on_phase` can be null.
+/// @{
+
+/// In place of a cluster's name: the client only lists clusters, and makes clients for them.
+#define SPILO_ANY_CLUSTER "*"
+
+/// A list of names.
+typedef struct spilo_names {
+  const char* const* names;  ///< In alphabetical order.
+  size_t count;              ///< The length of `names`.
+} spilo_names;
+
+/// The end of a timeline. Each promotion ends one. No text is null.
+typedef struct spilo_timeline_switch {
+  int64_t timeline;        ///< The timeline that has ended.
+  uint64_t lsn;            ///< Its last WAL position, in bytes.
+  const char* reason;      ///< From PostgreSQL's history file.
+  int64_t at_ms;           ///< The date. 0: unknown.
+  const char* new_leader;  ///< The member that has begun the next timeline. Empty: unknown.
+} spilo_timeline_switch;
+
+/// The promotions of the past.
+typedef struct spilo_history {
+  const spilo_timeline_switch* const* switches;  ///< The oldest first.
+  size_t count;                                  ///< The length of `switches`.
+} spilo_history;
+
+/// A decision of a member's agent. No text is null.
+typedef struct spilo_decision {
+  int64_t at_ms;         ///< The date, by the member's clock.
+  const char* member;    ///< The member that has decided.
+  const char* rule;      ///< One of the names that `spiloctl rules` lists.
+  const char* sentence;  ///< What the member does, and why.
+  const char* event;     ///< The event that has caused the decision.
+  const char* inputs;    ///< The facts that the rule has seen, as JSON.
+} spilo_decision;
+
+/// What the members have decided.
+typedef struct spilo_explanation {
+  const spilo_decision* const* decisions;  ///< Of all members, the oldest first.
+  size_t decision_count;                   ///< The length of `decisions`.
+  const spilo_decision* const* current;    ///< In force on each member that has answered.
+  size_t current_count;                    ///< The length of `current`.
+  const char* notes;                       ///< A line for each note, as on a silent member.
+} spilo_explanation;
+
+/// The software that a member runs. No text is null.
+typedef struct spilo_member_version {
+  const char* member;    ///< The name of the member.
+  const char* libspilo;  ///< Such as "0.3.0". Empty: the member runs Patroni.
+  const char* patroni;   ///< The version of Patroni that the member runs, or is compatible with.
+  int postgres;          ///< As `server_version_num`, such as 170004. 0: unknown.
+  const char* problem;   ///< Why the versions are unknown. Empty: the member has answered.
+} spilo_member_version;
+
+/// The software of all members.
+typedef struct spilo_versions {
+  const spilo_member_version* const* members;  ///< In the order of their names.
+  size_t count;                                ///< The length of `members`.
+} spilo_versions;
+
+/// The flags of spilo_client_reinit().
+enum spilo_reinit_flag {
+  SPILO_REINIT_FORCE = 1,       ///< Cancel a running task; delete commits that the leader lacks.
+  SPILO_REINIT_FROM_LEADER = 2  ///< Take the base backup from the leader.
+};
+
+/// Ends the running and all later calls of this client. Such a call gives #SPILO_CANCELLED if it has
+/// changed nothing, and #SPILO_AMBIGUOUS if it has sent a change. Watches go on. This function does
+/// not wait, and is safe in any thread and in a signal handler.
+void spilo_client_cancel(spilo_client* client);
+/// Makes a client with the same settings that is cancelled separately. It is cheap: make a call on a
+/// clone to cancel that call alone.
+int spilo_client_clone(spilo_client* client, spilo_client** clone, char** error);
+/// Gives the name of the client's cluster.
+int spilo_client_cluster(spilo_client* client, char** name, char** error);
+/// Lists the clusters in the client's store and namespace.
+int spilo_client_clusters(spilo_client* client,
+                          int64_t limit_ms,
+                          spilo_names** names,
+                          char** error);
+/// Frees a result of spilo_client_clusters().
+void spilo_names_free(spilo_names* names);
+/// Makes a client of another cluster in the same store. Cancelling one of the two cancels both.
+int spilo_client_for_cluster(spilo_client* client,
+                             const char* cluster,
+                             spilo_client** other,
+                             char** error);
+
+/// Reads the promotions of the past.
+int spilo_client_history(spilo_client* client,
+                         int64_t limit_ms,
+                         spilo_history** history,
+                         char** error);
+/// Frees a result of spilo_client_history().
+void spilo_history_free(spilo_history* history);
+/// Asks the members what they have decided, and why.
+int spilo_client_why(spilo_client* client,
+                     int64_t limit_ms,
+                     spilo_explanation** explanation,
+                     char** error);
+/// Frees a result of spilo_client_why().
+void spilo_explanation_free(spilo_explanation* explanation);
+/// Asks the members for their versions.
+int spilo_client_versions(spilo_client* client,
+                          int64_t limit_ms,
+                          spilo_versions** versions,
+                          char** error);
+/// Frees a result of spilo_client_versions().
+void spilo_versions_free(spilo_versions* versions);
+
+/// Orders a switchover for a date. `leader` and `candidate` are as for spilo_client_switchover().
+int spilo_client_schedule_switchover(spilo_client* client,
+                                     int64_t at_ms,
+                                     const char* leader,
+                                     const char* candidate,
+                                     int64_t limit_ms,
+                                     char** error);
+/// Withdraws the scheduled or pending change of the leader, if there is one.
+int spilo_client_flush_switchover(spilo_client* client, int64_t limit_ms, char** error);
+/// Like spilo_client_restart(). `options` is null, or has names and values in turn and then null. The
+/// names follow spilo::RestartOptions: `if_pending` ("0" or "1"), `if_older_than`, and
+/// `start_timeout` (seconds).
+int spilo_client_restart_with(spilo_client* client,
+                              const char* member,
+                              const char* const* options,
+                              spilo_on_phase on_phase,
+                              void* context,
+                              int64_t limit_ms,
+                              char** error);
+/// Orders a restart for a date. `options` is as for spilo_client_restart_with().
+int spilo_client_schedule_restart(spilo_client* client,
+                                  int64_t at_ms,
+                                  const char* member,
+                                  const char* const* options,
+                                  int64_t limit_ms,
+                                  char** error);
+/// Withdraws the scheduled restart of a member, if there is one.
+int spilo_client_flush_restart(spilo_client* client,
+                               const char* member,
+                               int64_t limit_ms,
+                               char** error);
+/// Makes a member read its configuration file again.
+int spilo_client_reload(spilo_client* client, const char* member, int64_t limit_ms, char** error);
+/// Replaces the data of a replica with a new base backup, and waits until its server runs again.
+/// `flags` is 0, or combines values of #spilo_reinit_flag.
+int spilo_client_reinit(spilo_client* client,
+                        const char* member,
+                        unsigned flags,
+                        spilo_on_phase on_phase,
+                        void* context,
+                        int64_t limit_ms,
+                        char** error);
+/// Replaces the whole configuration with a JSON object. `*warnings` has a line for each warning.
+int spilo_client_replace_config(
+    spilo_client* client, const char* json, int64_t limit_ms, char** warnings, char** error);
+
+/// Makes the cluster a standby of an external server. `source` has names and values in turn and then
+/// null. The names follow spilo::StandbySource: `host`, `port`, `restore_command`,
+/// `primary_slot_name` and `discard`. `flags` is 0 or #SPILO_ACCEPT_LOSS.
+int spilo_client_demote_cluster(spilo_client* client,
+                                const char* const* source,
+                                unsigned flags,
+                                spilo_on_phase on_phase,
+                                void* context,
+                                int64_t limit_ms,
+                                char** error);
+/// Gives a standby cluster a primary. `flags` is 0 or #SPILO_ACCEPT_LOSS.
+int spilo_client_promote_cluster(spilo_client* client,
+                                 unsigned flags,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** error);
+/// Deletes all keys of the cluster from the store. `leader` can be null, unless a member leads.
+int spilo_client_remove(spilo_client* client, const char* leader, int64_t limit_ms, char** error);
 /// @}
 
 /// \name Agent

@@ -4,10 +4,8 @@
 #include <optional>
 #include <vector>
 
-#include "boundary.hpp"
-#include "spilo/client.hpp"
+#include "client_handle.hpp"
 
-struct spilo_client : spilo::Client {};
 struct spilo_watch : spilo::Client::Watch {};
 
 namespace spilo::c {
@@ -19,31 +17,42 @@ static_assert(SPILO_MEMBER_QUORUM_STANDBY == static_cast<int>(Client::Role::quor
 class OwnedState : public spilo_state {
  public:
   explicit OwnedState(Client::State state) : spilo_state{}, state_(std::move(state)) {
-    rows_.reserve(state_.members.size());  // so that no row moves
     for (const auto& one : state_.members) {
-      rows_.push_back({.name = one.name.c_str(),
-                       .host = one.host.c_str(),
-                       .port = one.port,
-                       .role = static_cast<int>(one.role),
-                       .state = one.state.c_str(),
-                       .api_url = one.api_url.c_str(),
-                       .timeline = one.timeline,
-                       .lag = one.lag,
-                       .pending_restart = one.pending_restart});
-      list_.push_back(&rows_.back());
-      if (one.name == state_.leader) leader = &rows_.back();
+      auto& tags = tags_.emplace_back();
+      for (const auto& [name, value] : one.tags) {
+        tags.push_back(name.c_str());
+        tags.push_back(value.c_str());
+      }
+      tags.push_back(nullptr);
+
+      const auto* row = rows_.add({.name = one.name.c_str(),
+                                   .host = one.host.c_str(),
+                                   .port = one.port,
+                                   .role = static_cast<int>(one.role),
+                                   .state = one.state.c_str(),
+                                   .api_url = one.api_url.c_str(),
+                                   .timeline = one.timeline,
+                                   .lag = one.lag,
+                                   .pending_restart = one.pending_restart,
+                                   .tags = tags.data(),
+                                   .restart_at_ms = date_in_ms(one.scheduled_restart)});
+      if (one.name == state_.leader) leader = row;
     }
-    members = list_.data();
-    member_count = list_.size();
+
+    members = rows_.data();
+    member_count = rows_.size();
     paused = state_.paused;
+    const auto& scheduled = state_.scheduled_switchover;
+    switchover_at_ms = scheduled ? date_in_ms(scheduled->at) : 0;
+    switchover_candidate = scheduled ? scheduled->candidate.c_str() : "";
   }
   OwnedState(const OwnedState&) = delete;
   OwnedState& operator=(const OwnedState&) = delete;
 
  private:
   Client::State state_;
-  std::vector<spilo_member> rows_;
-  std::vector<const spilo_member*> list_;
+  Rows<spilo_member> rows_;
+  std::deque<std::vector<const char*>> tags_;
 };
 
 void tell_change(spilo_on_change on_change, void* context, const Expected<Client::State>& seen) {
@@ -54,12 +63,10 @@ void tell_change(spilo_on_change on_change, void* context, const Expected<Client
   spilo_free(error);
 }
 
-void set_client_option(ClientOptions& options, const std::string& name, const char* value) {
-  if (value == nullptr) refuse("the option `" + name + "` has no value");
+bool set_client_option(ClientOptions& options, const std::string& name, const std::string& value) {
   if (name == "store_tls") {
-    options.store_tls = value == std::string("1");
-    if (!options.store_tls && value != std::string("0")) refuse("`store_tls` must be 0 or 1");
-    return;
+    options.store_tls = option_is_on(name, value);
+    return true;
   }
   static constexpr std::pair<const char*, std::string Access::*> fields[] = {
       {"user", &Access::user},
@@ -72,20 +79,9 @@ void set_client_option(ClientOptions& options, const std::string& name, const ch
     const bool of_store = name == std::string("store.") + word;
     if (!of_store && name != std::string("members.") + word) continue;
     (of_store ? options.store : options.members).*field = value;
-    return;
+    return true;
   }
-  refuse("there is no option `" + name + "`; spilo/spilo.h lists the options");
-}
-
-auto phase_callback(spilo_on_phase on_phase, void* context) {
-  return [on_phase, context](const HandoverPhase& phase) {
-    if (on_phase == nullptr) return;
-    on_phase(context,
-             phase.member.c_str(),
-             phase.name.c_str(),
-             phase.sentence.c_str(),
-             phase.after.count());
-  };
+  return false;
 }
 
 HandoverOptions handover_options(const char* leader,
@@ -95,12 +91,6 @@ HandoverOptions handover_options(const char* leader,
   return {.leader = or_empty(leader),
           .on_phase = phase_callback(on_phase, context),
           .limit = TimeLimit(limit_ms)};
-}
-
-std::string as_lines(const std::vector<std::string>& sentences) {
-  std::string out;
-  for (const auto& sentence : sentences) out += sentence + '\n';
-  return out;
 }
 
 }  // namespace
@@ -126,8 +116,7 @@ int spilo_client_from_url(const char* url,
   const auto open = [&] {
     auto& out = *given(client, "client");
     ClientOptions read;
-    for (auto* pair = options; pair != nullptr && pair[0] != nullptr; pair += 2)
-      set_client_option(read, pair[0], pair[1]);
+    read_options(options, std::bind_front(set_client_option, std::ref(read)));
     out = new spilo_client{
         value_of(Client::from_url(given(url, "url"), given(cluster, "cluster"), read))};
   };
@@ -136,6 +125,34 @@ int spilo_client_from_url(const char* url,
 
 void spilo_client_close(spilo_client* client) {
   delete client;
+}
+
+void spilo_client_cancel(spilo_client* client) {
+  if (client != nullptr) client->cancel();
+}
+
+int spilo_client_clone(spilo_client* client, spilo_client** clone, char** error) {
+  const auto make = [&] {
+    auto& out = *given(clone, "clone");
+    out = new spilo_client{given(client, "client")->clone()};
+  };
+  return guarded(error, make, clone);
+}
+
+int spilo_client_for_cluster(spilo_client* client,
+                             const char* cluster,
+                             spilo_client** other,
+                             char** error) {
+  const auto make = [&] {
+    auto& out = *given(other, "other");
+    out = new spilo_client{given(client, "client")->for_cluster(given(cluster, "cluster"))};
+  };
+  return guarded(error, make, other);
+}
+
+int spilo_client_cluster(spilo_client* client, char** name, char** error) {
+  const auto read = [&] { give_text(name, given(client, "client")->cluster()); };
+  return guarded(error, read, name);
 }
 
 int spilo_client_state(spilo_client* client, int64_t limit_ms, spilo_state** state, char** error) {
@@ -218,10 +235,8 @@ int spilo_client_failover(spilo_client* client,
                           int64_t limit_ms,
                           char** error) {
   return guarded(error, [&] {
-    if ((flags & ~unsigned{SPILO_ACCEPT_LOSS}) != 0)
-      refuse("this release knows only the flag SPILO_ACCEPT_LOSS");
     auto options = handover_options(leader, on_phase, context, limit_ms);
-    options.accept_loss = (flags & SPILO_ACCEPT_LOSS) != 0;
+    options.accept_loss = accepts_loss(flags);
     value_of(given(client, "client")->failover(given(candidate, "candidate"), options));
   });
 }
@@ -255,6 +270,16 @@ int spilo_client_patch_config(
     give_text(warnings, as_lines(said));
   };
   return guarded(error, patch, warnings);
+}
+
+int spilo_client_replace_config(
+    spilo_client* client, const char* json, int64_t limit_ms, char** warnings, char** error) {
+  const auto replace = [&] {
+    const auto said =
+        value_of(given(client, "client")->replace_config(given(json, "json"), TimeLimit(limit_ms)));
+    give_text(warnings, as_lines(said));
+  };
+  return guarded(error, replace, warnings);
 }
 
 int spilo_client_check_upgrade(

@@ -1,0 +1,108 @@
+// The calls of spilo::Client that only show a cluster.
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+#include <sstream>
+
+#include "client_call.hpp"
+#include "control/overview.hpp"
+#include "control/versions.hpp"
+#include "control/why.hpp"
+
+namespace spilo {
+
+using front::call_cluster;
+using front::ClientCall;
+
+namespace {
+
+Client::Decision client_decision(const control::Decision& one, const std::string& sentence) {
+  return {front::client_time(one.time),
+          one.node,
+          one.rule,
+          sentence,
+          one.event,
+          json::dump(one.inputs)};
+}
+
+Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
+  control::Overview overview(caller, caller.settings, caller.cluster_name());
+  const auto picture = overview.load();
+  auto& cluster = overview.cluster();
+  const auto state = front::state_of(picture.view, caller.settings.store.scope, cluster.where());
+  if (!state) return state.error();
+  control::require_members(cluster, picture.view);
+
+  const auto why = control::ask_why(cluster, picture.view.members);
+  if (why.silent.size() == picture.view.members.size())
+    return Failure{Code::unavailable, fmt::format("{}", fmt::join(why.silent, "\n"))};
+
+  Client::Explanation out;
+  for (const auto& one : why.story) out.decisions.push_back(client_decision(one, one.sentence));
+  for (const auto& one : why.present)
+    out.current.push_back(client_decision(one, one.last_sentence));
+
+  out.notes = why.silent;
+  std::istringstream outage(overview.outage());
+  for (std::string line; std::getline(outage >> std::ws, line);) out.notes.push_back(line);
+  out.notes.push_back(picture.document.get_string("upgrade"));
+  out.notes.push_back(control::missing_fence(picture.view));
+  std::erase(out.notes, std::string());
+  return out;
+}
+
+}  // namespace
+
+Expected<std::vector<std::string>> Client::clusters(TimeLimit limit) const {
+  return front::run_call<front::ClientCaller>(*impl_, limit, [](front::ClientCaller& caller) {
+    return Expected(control::list_clusters(caller, caller.settings, caller.deadline));
+  });
+}
+
+Expected<Client::State> Client::state(TimeLimit limit) const {
+  return call_cluster(
+      *impl_, limit, [](ClientCall& call) { return Expected(std::move(call.state)); });
+}
+
+Expected<std::vector<Client::Member>> Client::members(TimeLimit limit) const {
+  auto now = state(limit);
+  if (!now) return now.error();
+  return std::move(now->members);
+}
+
+Expected<Client::Member> Client::leader(TimeLimit limit) const {
+  const auto now = state(limit);
+  if (!now) return now.error();
+  const auto found = std::ranges::find(now->members, now->leader, &Member::name);
+  if (found != now->members.end()) return *found;
+  return Failure{Code::not_found, "no member leads; `spiloctl why` shows the reason"};
+}
+
+Expected<std::vector<Client::TimelineSwitch>> Client::history(TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [](ClientCall& call) {
+    std::vector<TimelineSwitch> out;
+    for (const auto& line : call.picture.view.history.value_or(std::vector<HistoryLine>()))
+      out.push_back({to_int(line.timeline),
+                     to_int(line.switch_lsn),
+                     line.reason,
+                     front::parse_client_time(line.timestamp),
+                     line.new_leader});
+    return Expected(std::move(out));
+  });
+}
+
+Expected<Client::Explanation> Client::why(TimeLimit limit) const {
+  return front::run_call<front::ClientCaller>(*impl_, limit, explain_cluster);
+}
+
+Expected<std::vector<Client::MemberVersion>> Client::versions(TimeLimit limit) const {
+  return call_cluster(*impl_, limit, [](ClientCall& call) {
+    std::vector<MemberVersion> out;
+    for (const auto& one : control::ask_versions(call.cluster, call.picture.view.members))
+      out.push_back({one.member, one.libspilo, one.patroni, one.postgres, one.problem});
+    return Expected(std::move(out));
+  });
+}
+
+}  // namespace spilo
