@@ -107,6 +107,7 @@ inline std::vector<std::string> row_ids() {
   std::vector<std::string> out;
   for (const auto& floor : floors) out.emplace_back(floor.id);
   for (const auto& fault : faults()) out.emplace_back(fault.id);
+  out.emplace_back("cancel");
   out.emplace_back("idle");
   return out;
 }

@@ -24,6 +24,7 @@
 #include <thread>
 
 #include "bench.hpp"
+#include "cancel.hpp"
 #include "client.hpp"
 #include "cluster.hpp"
 #include "faults.hpp"
@@ -67,6 +68,7 @@ class Bench {
       if (wanted(floor.id)) measure_floor(floor);
     for (const auto& fault : faults())
       if (wanted(fault.id) && results_.find(fault.id) == nullptr) measure_outages(fault.settings);
+    if (wanted("cancel")) measure_cancellation(store_, arguments_.rounds, results_);
     if (wanted("idle")) measure_idle();
   }
   const std::string& store() const noexcept { return store_; }
