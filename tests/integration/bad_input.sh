@@ -110,7 +110,7 @@ programs() {
   chmod 755 "$WORK/postgres99"
   edit bad "s#^  bin_dir: .*#&\n  bin_name: {postgres: $WORK/postgres99}\n  colour: blue#"
   check "a PostgreSQL that is too new is found by --validate-config" validates 1 bad
-  check "with the cure" has "error: postgresql.bin_dir: PostgreSQL 99 is too new: this version of libspilo supports 13 to 18. Set "
+  check "with the cure" has "error: postgresql.bin_dir: PostgreSQL 99 is too new: this version of libspilo supports 13 to 19. Set "
   check "spilod refuses to start" said 1 "$BIN/spilod" "$WORK/bad.yml"
   check "and says why" has "CRITICAL: PostgreSQL 99 is too new"
   check "the log has the severity of a problem once" eval 'has "postgresql.colour: unknown key" && [[ $OUT != *"warning: "* ]]'

@@ -10,10 +10,10 @@ declare -A INODES
 
 # ---- programs -----------------------------------------------------------------------------------
 
-programs_of() { local given=PROGRAMS_$1 && echo "${!given:-$majors_root/$1/bin}"; }
+programs_of() { local given=PROGRAMS_$1 && echo "${!given:-$(major_programs "$1")}"; }
 # link_programs DIRECTORY VERSION: makes DIRECTORY/VERSION/bin. It has a link for each program, so that a scenario can replace single ones.
 link_programs() {
-  [ "$(programs_of "$2")" != "$majors_root/$2/bin" ] || install_postgres_major "$2" || skip "PostgreSQL $2 could not be installed, see above"
+  [ "$(programs_of "$2")" != "$(major_programs "$2")" ] || install_postgres_major "$2" || skip "PostgreSQL $2 could not be installed, see above"
   mkdir -p "$1/$2/bin"
   ln -s "$(programs_of "$2")"/{*db,pg*,post*,psql} "$1/$2/bin"
 }
@@ -140,6 +140,12 @@ create table stock (id int primary key using index tablespace space, amount int)
 insert into stock select n, n from generate_series(1, 2000) n;
 delete from stock where id % 3 = 0;
 vacuum freeze stock;
+-- These rows get a multixact. An upgrade to version 19 rewrites pg_multixact, and the replicas need the new files.
+begin;
+select from orders where id < 10 for share;
+savepoint locked;
+update orders set note = 'locked' where id < 10;
+commit;
 create unlogged table carts (id int primary key);
 insert into carts select generate_series(1, 100);
 select lo_from_bytea(4711, convert_to(repeat('an invoice ', 1000), 'UTF8'));

@@ -4,5 +4,6 @@
 set -eu
 source "$(dirname "$0")/../support/install.sh"
 install_postgres_major "$1" || { echo "skipped: PostgreSQL $1 could not be installed, see above"; exit 77; }
-export SPILO_TEST_PG_BIN=$majors_root/$1/bin
+PG_BIN=$(major_programs "$1")
+export PG_BIN SPILO_TEST_PG_BIN=$PG_BIN
 exec "${@:2}"

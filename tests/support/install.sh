@@ -90,30 +90,31 @@ other_sources() {
         else if (field == "components") { if (has("main")) main = 1 }
         else if (field == "enabled") { if (has("no")) disabled = 1 }
         else stanza = stanza $0 "\n" }
-      END { flush() }' "$file" >"$into/other.sources"
-    [ ! -s "$into/other.sources" ] || return 0
+      END { flush() }' "$file" >"$into/$suite.sources"
+    [ ! -s "$into/$suite.sources" ] || return 0
   done
-  rm -f "$into/other.sources"
+  rm -f "$into/$suite.sources"
   for file in /etc/apt/sources.list /etc/apt/sources.list.d/*.list; do
     [ -r "$file" ] || continue
     awk -v codename="$codename" -v suite="$suite" -v component="$component" '
       $1 == "deb" { at = 2; options = ""
         if ($2 ~ /^\[/) { while (at <= NF) { options = options $at " "; if ($at ~ /\]$/) break; at++ }; at++ }
         if ($(at + 1) != codename) next
-        for (i = at + 2; i <= NF; i++) if ($i == "main") { print "deb " options $at " " suite " " component; exit } }' "$file" >"$into/other.list"
-    [ ! -s "$into/other.list" ] || return 0
+        for (i = at + 2; i <= NF; i++) if ($i == "main") { print "deb " options $at " " suite " " component; exit } }' "$file" >"$into/$suite.list"
+    [ ! -s "$into/$suite.list" ] || return 0
   done
-  rm -f "$into/other.list"
+  rm -f "$into/$suite.list"
   return 1
 }
 
 # other_suite SUITE: sets `work`, a new directory, and `apt`, an apt-get command that knows only the packages of SUITE and regards none as
-# installed.
+# installed. The suite experimental is not complete, so it comes with unstable.
 other_suite() {
   work=$(mktemp -d)
   chmod 755 "$work"
   mkdir -p "$work/sources" "$work/lists/partial" "$work/cache/archives/partial"
   other_sources "$1" "$work/sources" || { rm -rf "$work"; return 1; }
+  [ "$1" != experimental ] || other_sources unstable "$work/sources"
   apt=(apt-get -q -o Dir::Etc::sourcelist=/dev/null -o "Dir::Etc::sourceparts=$work/sources" -o "Dir::State::lists=$work/lists"
     -o Dir::State::status=/dev/null -o "Dir::Cache=$work/cache" -o APT::Sandbox::User= -o APT::Get::List-Cleanup=0
     -o Acquire::Retries=1 -o Acquire::http::Timeout=30)
@@ -152,6 +153,7 @@ install_consul() {
 # Unpacks servers of other releases, without installing them. If they can't be had, the tests that need them are skipped, so this function
 # never fails.
 newer_root=$consul_cache/newer
+next_root=$consul_cache/next
 s3_root=$consul_cache/s3
 install_newer() {
   unpack_from forky "$newer_root" unpack_newer "PostgreSQL 18, etcd, ZooKeeper and Patroni"
@@ -177,16 +179,28 @@ unpack_from() {
   }
   rm -rf "$work"
 }
-# The programs use the C library and the other libraries of their own release, because those of this machine's release may be too old.
 unpack_newer() {
-  local packages file loader libraries
+  local packages
   mapfile -t packages < <("${apt[@]}" -s --no-install-recommends install postgresql-18 |
     awk '$1 == "Inst" && $2 ~ /^(lib|zlib1g$|postgresql-(client-)?18$)/ && $2 !~ /^lib(perl|systemd-shared)/ { print $2 }')
-  "${apt[@]}" download "${packages[@]}" etcd-server libzookeeper-java patroni || return 1
+  unpack_postgres 18 "$newer_root" "${packages[@]}" etcd-server libzookeeper-java patroni
+}
+# In these suites, apt often finds no set of packages that can be installed together. So this function only follows the dependencies.
+unpack_next() {
+  local packages
+  mapfile -t packages < <(apt-cache "${apt[@]:1}" depends --recurse --important -o APT::Cache::ShowOnlyFirstOr=true postgresql-19 |
+    awk '/^(lib|zlib1g$)/ && !/perl|systemd-shared|^libpq5$/')
+  unpack_postgres 19 "$next_root" "${packages[@]}" postgresql-19 postgresql-client-19 libpq5/experimental
+}
+# unpack_postgres MAJOR DIRECTORY PACKAGE…: the programs use the C library and the other libraries of their own release, because those of this
+# machine's release may be too old.
+unpack_postgres() {
+  local file loader libraries
+  "${apt[@]}" download "${@:3}" || return 1
   for file in *.deb; do dpkg -x "$file" root || return 1; done
-  loader=$(patchelf --print-interpreter root/usr/lib/postgresql/18/bin/postgres) && libraries=$(find root/usr/lib -name libc.so.6) || return 1
-  for file in root/usr/lib/postgresql/18/bin/*; do
-    patchelf --set-interpreter "$newer_root/usr$loader" --force-rpath --set-rpath "$newer_root${libraries:4:-10}" "$file" || return 1
+  loader=$(patchelf --print-interpreter "root/usr/lib/postgresql/$1/bin/postgres") && libraries=$(find root/usr/lib -name libc.so.6) || return 1
+  for file in "root/usr/lib/postgresql/$1"/bin/*; do
+    patchelf --set-interpreter "$2/usr$loader" --force-rpath --set-rpath "$2${libraries:4:-10}" "$file" || return 1
   done
 }
 # moto runs with the Python of this machine's release, so the packages that moto imports come from the same release.
@@ -200,11 +214,17 @@ unpack_s3() {
   PYTHONPATH=$PWD/root/usr/lib/python3/dist-packages /usr/bin/python3 -c 'import moto.server'
 }
 
-# install_postgres_major MAJOR: installs this version of PostgreSQL from conda-forge into $majors_root/MAJOR, unless it is there already. Says
-# why if it fails. The programs contain their own path, so they are installed in place.
+# install_postgres_major MAJOR: installs this version of PostgreSQL, unless it is there already. Says why if it fails. Version 19 comes from Debian's
+# experimental, and the others from conda-forge. Their programs contain their own path, so they are installed in place.
 majors_root=$consul_cache/majors
+major_programs() { if [ "$1" = 19 ]; then echo "$next_root/usr/lib/postgresql/19/bin"; else echo "$majors_root/$1/bin"; fi; }
 install_postgres_major() {
   local target=$majors_root/$1
+  if [ "$1" = 19 ]; then
+    unpack_from experimental "$next_root" unpack_next "PostgreSQL 19"
+    "$(major_programs 19)/postgres" --version
+    return
+  fi
   [ ! -e "$target/complete" ] || return 0
   command -v micromamba >/dev/null || { echo "there is no micromamba to install PostgreSQL $1 with"; return 1; }
   mkdir -p "$majors_root" 2>/dev/null || sudo install -d -o "$(id -u)" "$majors_root" || return 1

@@ -495,8 +495,8 @@ TEST_CASE("validate: the version of PostgreSQL, scripts, and the system's tools"
   const auto install = [&](const std::string& version) {
     directory.write("postgres", "#!/bin/sh\necho 'postgres (PostgreSQL) " + version + "'\n", 0700);
   };
-  install("19beta1");
-  CHECK(says("error: postgresql.bin_dir: PostgreSQL 19 is too new"));
+  install("99beta1");
+  CHECK(says("error: postgresql.bin_dir: PostgreSQL 99 is too new"));
   install("9.6.24");
   CHECK(says("error: postgresql.bin_dir: PostgreSQL 9 is too old"));
   install("18.1");

@@ -65,6 +65,34 @@ TEST_CASE("control file: checksum, and the end of a checkpoint record across pag
   CHECK(checkpoint_record_end(data) == Lsn{});
 }
 
+TEST_CASE("control file: PostgreSQL 19") {
+  // Written by initdb of 19rc1. The expected values are those of pg_controldata and pg_waldump.
+  const std::uint32_t words[] = {
+      248664922,  1798949855, 1905,      202610061,  1,          0,          1798949856, 0,
+      24444632,   0,          24444632,  0,          1,          1,          1,          1,
+      0,          0,          662,       0,          13738,      1,          1,          0,
+      654,        1,          1,         1,          1798949856, 0,          0,          0,
+      0,          0,          1000,      0,          0,          0,          0,          0,
+      0,          0,          0,         0,          0,          1,          0,          100,
+      8,          10,         0,         128,        0,          8,          0,          1093850759,
+      8192,       131072,     32,        8192,       16777216,   64,         32,         1996,
+      2048,       1,          1,         1,          802088449,  2579207196, 877841699,  1235946775,
+      3470962255, 1932149318, 670028579, 4047530692, 30,         3894592676};
+  const std::string_view bytes(reinterpret_cast<const char*>(words), sizeof words);
+  const auto data = parse_control_file(bytes).value();
+  CHECK(data.shut_down());
+  CHECK(data.checkpoint == parse_lsn("0/0174FED8").value());
+  CHECK(checkpoint_record_end(data) == Lsn{0x174FF58});
+  CHECK(data.min_recovery_point == Lsn{});
+  CHECK_FALSE(data.minimal_wal);
+  CHECK(data.max_connections == 100);
+  CHECK(data.max_locks_per_xact == 128);
+  CHECK(data.wal_block_size == 8192);
+  CHECK(data.wal_segment_size == 16 << 20);
+  CHECK(data.checksums);
+  CHECK(parse_control_file(bytes.substr(0, 300)).error().is(errc::protocol));
+}
+
 TEST_CASE("control file: a server that was stopped during crash recovery is no standby") {
   const auto stopped_in_recovery = [](std::uint64_t min_recovery_point) {
     std::string bytes(8192, '\0');

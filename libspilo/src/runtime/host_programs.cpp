@@ -13,7 +13,7 @@ namespace spilo {
 // The limits are those of the formats that pg/datadir/control_file.cpp and pg/wal/log_end.cpp read.
 std::string unsupported_version(int major) {
   constexpr int oldest = 13;
-  constexpr int newest = 18;
+  constexpr int newest = 19;
   if (major >= oldest && major <= newest) return {};
   return fmt::format("PostgreSQL {} is too {}: this version of libspilo supports {} to {}",
                      major,

@@ -1,6 +1,6 @@
 // Internal.
 // Reads the file global/pg_control directly, so that an observation of the server need not start
-// the program pg_controldata. The layout is that of PostgreSQL 13 to 18 on a 64-bit little-endian
+// the program pg_controldata. The layout is that of PostgreSQL 13 to 19 on a 64-bit little-endian
 // machine. A file with another layout is recognized by its version or its checksum.
 #pragma once
 
@@ -58,7 +58,7 @@ Result<ControlData> read_control_file(const std::string& data_dir);
 
 // Returns the end of the checkpoint record that begins at `data.checkpoint`. If the server was shut
 // down, this is the end of its log: a replica that has received the log up to this position has
-// every commit. The record has the same size in PostgreSQL 13 to 18. If it crosses a page boundary,
+// every commit. The record's size depends on `data.catalog_version`. If it crosses a page boundary,
 // the page header inside it is added.
 Lsn checkpoint_record_end(const ControlData& data) noexcept;
 

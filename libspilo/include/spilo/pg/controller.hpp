@@ -1,6 +1,6 @@
 // Internal.
 // The Postgres port for a real PostgreSQL server on this node, with libpq, signals, child programs
-// and files. It supports PostgreSQL 13 to 18. The server runs as the agent's user, which must not
+// and files. It supports PostgreSQL 13 to 19. The server runs as the agent's user, which must not
 // be root.
 #pragma once
 

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstring>
@@ -13,12 +14,19 @@
 namespace spilo::pg {
 namespace {
 
-// Returns the offset of the checksum in pg_control. 0: this pg_control_version is unknown.
-// PostgreSQL 18 has one more field before the checksum. All other offsets that are used here are
-// the same in PostgreSQL 13 to 18.
-constexpr std::size_t checksum_offset(std::uint32_t version) noexcept {
-  return version == 1300 || version == 1700 ? 288 : version == 1800 ? 292 : 0;
-}
+// The sizes and offsets in pg_control that differ between PostgreSQL 13 and 19 (catalog/pg_control.h).
+struct ControlLayout {
+  std::uint32_t version;        // pg_control_version
+  std::size_t checkpoint_size;  // sizeof(CheckPoint)
+  std::size_t wal_sizes;        // xlog_blcksz, and then xlog_seg_size
+  std::size_t data_checksums;
+  std::size_t crc;
+};
+constexpr ControlLayout layout_of_18{1800, 88, 224, 252, 292};
+constexpr ControlLayout layout_of_19{1905, 96, 236, 268, 308};
+constexpr std::array<ControlLayout, 4> control_layouts = {
+    {{1300, 88, 224, 252, 288}, {1700, 88, 224, 252, 288}, layout_of_18, layout_of_19}};
+constexpr std::uint32_t catalog_version_of_18 = 202506291;
 
 constexpr std::array<std::string_view, 7> states = {"starting up",
                                                     "shut down",
@@ -67,14 +75,15 @@ Result<ControlData> parse_control_file(std::string_view bytes) {
   if (bytes.size() < size_min)
     return Error(errc::protocol, fmt::format("pg_control has only {} bytes", bytes.size()));
   const auto version = at<std::uint32_t>(bytes, 8);
-  const auto crc_offset = checksum_offset(version);
-  if (crc_offset == 0)
+  const auto layout = std::ranges::find(control_layouts, version, &ControlLayout::version);
+  if (layout == control_layouts.end())
     return Error(
         errc::unsupported,
         fmt::format("pg_control has version {}, of a PostgreSQL that is not known here: 13 "
-                    "to 18 are",
+                    "to 19 are",
                     version));
-  if (at<std::uint32_t>(bytes, crc_offset) != crc32c(bytes.substr(0, crc_offset)))
+  if (bytes.size() < layout->crc + 4 ||
+      at<std::uint32_t>(bytes, layout->crc) != crc32c(bytes.substr(0, layout->crc)))
     return Error(errc::protocol, "pg_control has a wrong checksum");
   const auto state = at<std::uint32_t>(bytes, 16);
   if (state >= states.size())
@@ -88,23 +97,25 @@ Result<ControlData> parse_control_file(std::string_view bytes) {
   data.redo = Lsn{at<std::uint64_t>(bytes, 40)};
   data.timeline = TimelineId{at<std::uint32_t>(bytes, 48)};
   data.prev_timeline = TimelineId{at<std::uint32_t>(bytes, 52)};
-  data.min_recovery_point = Lsn{at<std::uint64_t>(bytes, 136)};
-  data.min_recovery_timeline = TimelineId{at<std::uint32_t>(bytes, 144)};
+
+  const auto rest = bytes.substr(40 + layout->checkpoint_size);  // after the copy of the checkpoint
+  data.min_recovery_point = Lsn{at<std::uint64_t>(rest, 8)};
+  data.min_recovery_timeline = TimelineId{at<std::uint32_t>(rest, 16)};
   // From PostgreSQL 15 on, a stop during crash recovery leaves the state of a stopped standby, but no minimum recovery point.
   // The data files are still those of a crashed primary: they depend on all its WAL.
   if (data.shut_down_in_recovery() && data.min_recovery_point == Lsn{})
     data.state = "in crash recovery";
-  data.backup_start = Lsn{at<std::uint64_t>(bytes, 152)};
-  data.minimal_wal = at<std::int32_t>(bytes, 172) == 0;
-  data.wal_log_hints = at<std::uint8_t>(bytes, 176) != 0;
-  data.max_connections = at<std::int32_t>(bytes, 180);
-  data.max_worker_processes = at<std::int32_t>(bytes, 184);
-  data.max_wal_senders = at<std::int32_t>(bytes, 188);
-  data.max_prepared_xacts = at<std::int32_t>(bytes, 192);
-  data.max_locks_per_xact = at<std::int32_t>(bytes, 196);
-  data.wal_block_size = at<std::uint32_t>(bytes, 224);
-  data.wal_segment_size = at<std::uint32_t>(bytes, 228);
-  data.checksums = at<std::uint32_t>(bytes, 252) != 0;
+  data.backup_start = Lsn{at<std::uint64_t>(rest, 24)};
+  data.minimal_wal = at<std::int32_t>(rest, 44) == 0;
+  data.wal_log_hints = at<std::uint8_t>(rest, 48) != 0;
+  data.max_connections = at<std::int32_t>(rest, 52);
+  data.max_worker_processes = at<std::int32_t>(rest, 56);
+  data.max_wal_senders = at<std::int32_t>(rest, 60);
+  data.max_prepared_xacts = at<std::int32_t>(rest, 64);
+  data.max_locks_per_xact = at<std::int32_t>(rest, 68);
+  data.wal_block_size = at<std::uint32_t>(bytes, layout->wal_sizes);
+  data.wal_segment_size = at<std::uint32_t>(bytes, layout->wal_sizes + 4);
+  data.checksums = at<std::uint32_t>(bytes, layout->data_checksums) != 0;
   return data;
 }
 
@@ -124,7 +135,8 @@ Result<ControlData> read_control_file(const std::string& data_dir) {
 
 Lsn checkpoint_record_end(const ControlData& data) noexcept {
   // A checkpoint record consists of the XLogRecord header, the short data header and CheckPoint.
-  constexpr std::uint64_t record = 24 + 2 + 88;
+  const auto& layout = data.catalog_version > catalog_version_of_18 ? layout_of_19 : layout_of_18;
+  const std::uint64_t record = 24 + 2 + layout.checkpoint_size;
   constexpr std::uint64_t short_header = 24;
   constexpr std::uint64_t long_header = 40;
   if (data.wal_block_size == 0 || data.wal_segment_size == 0) return Lsn{};

@@ -25,8 +25,8 @@ WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type
     UNION
     (SELECT a.pid FROM startup, pg_stat_activity a
       WHERE startup.wait_event IN ('RecoveryConflictSnapshot', 'RecoveryConflictTablespace',
-          'BufferPin') AND a.backend_type = 'client backend' AND a.backend_xmin IS NOT NULL
-        AND a.pid <> pg_backend_pid()
+          'BufferPin', 'BufferCleanup') AND a.backend_type = 'client backend'
+        AND a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
       ORDER BY age(a.backend_xmin) DESC LIMIT 1))
 SELECT pid FROM blockers WHERE pg_terminate_backend(pid))";
 

@@ -7,14 +7,15 @@
 namespace spilo::pg {
 using namespace std::chrono_literals;
 
-Async<void> Checkpoints::run(TimePoint deadline) {
+Async<void> Checkpoints::run(TimePoint deadline, bool unlogged) {
   const auto file = postmaster_.live();
   if (!file) co_return Error(errc::unavailable, "CHECKPOINT: PostgreSQL is not running");
   const auto params = session_.params(*file, false);
   const auto attempt = std::min(deadline, clock_.now() + 5s);
   auto connection = co_await Connection::open(clock_, params, attempt);
   if (connection.has_error()) co_return connection.error().in("CHECKPOINT");
-  auto done = co_await (*connection)->query("CHECKPOINT", deadline);
+  const char* statement = unlogged ? "CHECKPOINT (FLUSH_UNLOGGED)" : "CHECKPOINT";
+  auto done = co_await (*connection)->query(statement, deadline);
   if (done.has_error()) co_return done.error().in("CHECKPOINT");
   co_return Result<void>{};
 }

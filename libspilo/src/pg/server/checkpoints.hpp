@@ -23,7 +23,8 @@ class Checkpoints {
         background_(background),
         log_(std::move(log)) {}
 
-  Async<void> run(TimePoint deadline);
+  // `unlogged`: also write the unlogged tables, as a shutdown must. This needs PostgreSQL 19.
+  Async<void> run(TimePoint deadline, bool unlogged = false);
   // Starts a checkpoint in the background, unless an earlier one that was started here still runs.
   // `why`: a text for the log.
   void start(std::string why);

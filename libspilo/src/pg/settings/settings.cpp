@@ -140,9 +140,12 @@ void set_parameters(Settings& out, const PgOptions& options, Layers& layers, int
   out.fixed.emplace_back("listen_addresses", options.listen);
   out.fixed.emplace_back("port", std::to_string(options.port));
   out.fixed.emplace_back("cluster_name", options.scope.str());
-  for (const auto& parameter : shared_parameters())
+  for (auto parameter : shared_parameters()) {
+    // PostgreSQL 19 needs twice the value for the same number of locks.
+    if (major >= 19 && parameter.name == "max_locks_per_transaction") parameter.fallback = "128";
     if (!parameter.name.starts_with("wal_keep_"))
       out.fixed.emplace_back(std::string(parameter.name), shared_value(out, parameter, layers));
+  }
   for (const auto& [name, value] : layers.plain) out.parameters.emplace_back(name, value);
   if (major >= 13) fix_wal_keep(out, layers);
   std::sort(out.parameters.begin(), out.parameters.end());
@@ -441,6 +444,8 @@ std::vector<std::string> postmaster_arguments(const Settings& settings,
   // Disable promote_trigger_file. A standby that finds such a file would promote itself, even
   // without the leader lock.
   if (major < 16) out.emplace_back("--promote_trigger_file=");
+  // A switchover and an upgrade rely on a clean stop that sends all WAL to the replicas.
+  if (major >= 19) out.emplace_back("--wal_sender_shutdown_timeout=-1");
   for (const auto& [name, value] : settings.fixed) {
     std::string used = value;
     for (const auto& [other, higher] : raised)

@@ -19,6 +19,7 @@
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
 #include "spilo/pg/control_file.hpp"
+#include "upgrade/versions.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -61,6 +62,11 @@ void clear_outdated_synced_flag(std::string& state, bool postgres_syncs) {
   state[synced] = 0;
   const auto sum = crc32c(std::string_view(state).substr(version));
   std::memcpy(state.data() + checksum, &sum, sizeof sum);
+}
+
+// Since PostgreSQL 19, logical slots also work with wal_level=replica.
+bool allows_logical_slots(const std::string* wal_level, const Places& places) {
+  return wal_level == nullptr || *wal_level == "logical" || major_of_data(places.data_dir()) >= 19;
 }
 
 std::string missing_wal(const std::string& slot, Lsn from) {
@@ -237,7 +243,7 @@ void SlotFiles::remove(const std::vector<SlotCopy>& copies) const {
 
 void SlotFiles::remove_without_logical_wal(const std::vector<LogicalSlot>& permanent) const {
   const auto* level = settings_.fixed_value("wal_level");
-  if (level == nullptr || *level == "logical") return;
+  if (allows_logical_slots(level, places_)) return;
   const auto slots = places_.data_dir() + "/pg_replslot";
   for (const auto& name : names_in(slots)) {
     if (std::ranges::count(permanent, name, &LogicalSlot::name) > 0) continue;
@@ -275,7 +281,7 @@ std::vector<Assignment> SlotFiles::raised_parameters() const {
   if (most != nullptr && std::atoi(most->c_str()) < count)
     raise("max_replication_slots", std::to_string(count));
   const auto* level = settings_.fixed_value("wal_level");
-  if (logical && level != nullptr && *level != "logical") raise("wal_level", "logical");
+  if (logical && !allows_logical_slots(level, places_)) raise("wal_level", "logical");
   return out;
 }
 

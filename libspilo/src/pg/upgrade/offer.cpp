@@ -244,7 +244,8 @@ std::string offer_secret(const std::string& in_store, const PgOptions& options) 
 }
 
 std::string with_secret_of_data(const std::string& secret, const Workspace& space) {
-  // The 32 bytes of mock_authentication_nonce begin at offset 256, and since version 18 at 257.
+  // The 32 bytes of mock_authentication_nonce begin at offset 256, in version 18 at 257, and in
+  // version 19 at 273.
   constexpr std::size_t begin = 257;
   constexpr std::size_t end = 288;
   const auto control = read_file(space.data() + "/global/pg_control");

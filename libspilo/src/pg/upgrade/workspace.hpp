@@ -33,7 +33,7 @@
 
 namespace spilo::pg {
 
-// The entries of a data directory that make up a cluster in PostgreSQL 13 to 18.
+// The entries of a data directory that make up a cluster in PostgreSQL 13 to 19.
 inline constexpr std::array<std::string_view, 18> cluster_entries = {"base",
                                                                      "pg_commit_ts",
                                                                      "pg_dynshmem",

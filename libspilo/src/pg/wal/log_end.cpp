@@ -22,7 +22,7 @@
 namespace spilo::pg {
 namespace {
 
-// Sizes and flags of XLogPageHeaderData and XLogRecord. They are the same in PostgreSQL 13 to 18.
+// Sizes and flags of XLogPageHeaderData and XLogRecord. They are the same in PostgreSQL 13 to 19.
 constexpr std::size_t short_header = 24;
 constexpr std::size_t long_header = 40;  // on the first page of a segment
 constexpr std::size_t record_header = 24;
