@@ -20,9 +20,10 @@ set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME spilo)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_RECOMMENDS postgresql)
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS pgbackrest)
 set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - agent and command line
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
-and spiloctl operates the cluster.")
+spiloctl operates the cluster, and spilo-backup makes its backups.")
 
 set(CPACK_DEBIAN_SHARED_PACKAGE_NAME libspilo1)
 set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)

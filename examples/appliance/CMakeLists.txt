@@ -3,7 +3,7 @@
 #   container/  checks the container, and runs its processes
 add_library(spilo_appliance_core STATIC
   container/image_check.cpp container/machine.cpp container/supervise.cpp
-  settings/access.cpp settings/backup.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
+  settings/access.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
   settings/new_cluster.cpp settings/passed_on.cpp settings/shown.cpp settings/variables.cpp settings/written.cpp)
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS) # of all stores, from backends/CMakeLists.txt
 list(JOIN sections "\", \"" sections)

@@ -35,25 +35,14 @@
 #include "common/postgres/data_directory.hpp"
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
+#include "common/system/process.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/version.hpp"
-
-extern char** environ;
 
 namespace {
 
 namespace fs = std::filesystem;
 using namespace appliance;
-
-spilo::config::Environment read_environment() {
-  spilo::config::Environment out;
-  for (char** entry = environ; *entry != nullptr; ++entry) {
-    const std::string text(*entry);
-    if (const auto at = text.find('='); at != text.npos)
-      out.emplace(text.substr(0, at), text.substr(at + 1));
-  }
-  return out;
-}
 
 // Removes the variables that the agent does not need, because its configuration file has all
 // settings. So the programs that the agent starts see no secrets, and libpq's variables (PGHOST,

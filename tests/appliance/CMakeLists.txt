@@ -1,7 +1,8 @@
-# Tests of the program that writes the configuration in the container image.
+# Tests of the program that writes the configuration in the container image, and of spilo-backup, which shares its code.
 if(SPILO_BUILD_PROGRAMS)
   spilo_test(appliance_tests SOURCES backup_test.cpp configure_test.cpp contract_test.cpp kubernetes_test.cpp machine_test.cpp
-    processes_test.cpp schedule_test.cpp tls_test.cpp wal_test.cpp written_test.cpp LIBS spilo_appliance_core LABELS sanitized)
+    node_backups_test.cpp processes_test.cpp schedule_test.cpp tls_test.cpp wal_test.cpp written_test.cpp
+    LIBS spilo_appliance_core spilo_backup_core LABELS sanitized)
   target_compile_definitions(appliance_tests PRIVATE APPLIANCE_PAGE="${CMAKE_SOURCE_DIR}/examples/appliance/README.md")
 endif()
 # Tests of the image in real containers, which are made with kernel namespaces. The test `files` creates the files of the image, and the other tests

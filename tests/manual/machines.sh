@@ -27,6 +27,7 @@ apt() { [ "${*: -1}" != etcd-server ] || systemctl start etcd; }
 systemctl() {
   local unit=${*: -1} user=postgres pid
   local start="exec spilod /etc/spilo/${unit#*@}.yml"
+  [[ $unit != spilo-backup@* ]] || start="exec spilo-backup -c /etc/spilo/${unit#*@}.yml run"
   [ "$unit" != etcd ] || user=etcd start="set -a; . /etc/default/etcd; exec etcd --data-dir /var/lib/etcd"
   # shellcheck disable=SC2024 # the caller is root
   case $1 in
@@ -37,6 +38,7 @@ systemctl() {
     *) return 1 ;;
   esac
 }
-# The manual's abbreviation.
+# The manual's abbreviations.
 spiloctl() { sudo -u postgres spiloctl -c "/etc/spilo/n$MACHINE.yml" "$@"; }
-export -f sudo apt systemctl spiloctl
+spilo-backup() { sudo -u postgres spilo-backup -c "/etc/spilo/n$MACHINE.yml" "$@"; }
+export -f sudo apt systemctl spiloctl spilo-backup

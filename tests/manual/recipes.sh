@@ -13,7 +13,7 @@ source "$here/machines.sh"
 # All files are in memory, and vanish with the namespaces. Copy first, because the source tree can lie below /mnt.
 stage=$(mktemp -d)
 mount -t tmpfs -o mode=755 tmpfs "$stage"
-install -D -t "$stage/bin" "$1"/{spilod,spiloctl,spilo-guard} "$here/merge_yaml.py"
+install -D -t "$stage/bin" "$1"/{spilod,spiloctl,spilo-backup,spilo-guard} "$here/merge_yaml.py"
 mkdir "$stage"/{blocks,home}
 install -d -o postgres "$stage/backups"
 for page in install operating replication connecting monitoring security backup; do
@@ -28,7 +28,7 @@ unset TMPDIR
 exec </dev/null
 
 die() { echo "FAILED: $*" >&2; exit 1; }
-trap '[ $? = 0 ] || tail -n 25 /mnt/machine*/spilod*.log /mnt/last.log' EXIT
+trap '[ $? = 0 ] || tail -n 25 /mnt/machine*/spilo*.log /mnt/last.log' EXIT
 soon() {
   local end=$((SECONDS + 180))
   until "$@" >/mnt/last.log 2>&1; do
@@ -43,7 +43,7 @@ block() {
   mapfile -t files < <(grep -lF -- "$3" "/mnt/blocks/$2".*)
   [ ${#files[@]} != 0 ] || die "$2.md has no block with '$3'"
   echo "${files[0]}" >>/mnt/used
-  sed -E "s/\bn1\b/n$1/g; s/NAME=e1/NAME=e$1/; /connect_address|_URLS=/s/10\.0\.0\.1/10.0.0.$1/; s/2026-05-06 07:08:00\+00/${target:-}/" "${files[0]}"
+  sed -E "s/\bn1\b/n$1/g; s/NAME=e1/NAME=e$1/; /connect_address|_URLS=/s/10\.0\.0\.1/10.0.0.$1/; s/2027-01-03 04:33:20\+00/${target:-}/" "${files[0]}"
 }
 run() { # run N PAGE TEXT
   local commands
@@ -123,40 +123,34 @@ security() {
 }
 
 backups() {
-  each run backup /etc/pgbackrest.conf
-  run 2 backup stanza-create
-  soon listed 3 archive_mode
+  each add backup repository:
+  each run backup spilo-backup@
+  soon listed 3 'running.*archive_mode|streaming.*archive_mode'
+  soon listed 1 'archive_mode is still off'
   run 2 backup --pending
-  run 2 backup 'pgbackrest info'
-  each run backup /etc/cron.d
-  each on 'sudo -u postgres /usr/local/bin/backup-demo'
-  [ "$(on 1 'sudo -u postgres pgbackrest info' | grep -c 'full backup')" = 2 ] || die "the job has not made exactly one backup"
-  each add_and_reload backup backup_status
   soon on 9 'curl --cacert ca.crt https://10.0.0.2:8008/metrics | grep ^spilo_backup_age_seconds'
+  run 2 backup 'now --type'
+  [ "$(on 1 'spilo-backup list' | grep -c ' full ')" -ge 1 ] || die "a replica does not list the backups"
 }
 
 point_in_time_recovery() {
   application 'INSERT INTO orders VALUES (101)'
   target=$(application 'SELECT now()')
   application 'DROP TABLE orders'
-  on 2 'sudo -u postgres pgbackrest --stanza=main check'
-  block 1 backup 'scope: rescue' | on 1 'sudo -u postgres cp /etc/spilo/{n1,rescue}.yml; merge_yaml.py /etc/spilo/rescue.yml'
-  run 1 backup --type=time
-  soon on 1 "spiloctl list rescue | grep 'Leader *| running'"
+  run 1 backup 'restore --time'
   run 1 backup pg_dump
   shows 2 'SELECT count(*) FROM orders' 101
 }
 
 whole_restore() {
-  on 2 'sudo -u postgres pgbackrest --stanza=main check'
+  run 2 backup 'pgbackrest check'
   for n in 1 3 2; do run $n backup demo.before-restore; done
   run 1 backup 'spiloctl remove' <<<$'demo\nYes I am aware'
-  soon listed 1 'Leader +\| running'
+  shows 1 'SELECT pg_is_in_recovery()' f
   run 1 backup --replace
   for n in 2 3; do on $n "systemctl start spilod@n$n"; done
   has_quorum
   on 1 'spiloctl restart --pending --force'
-  on 1 'sudo -u postgres /usr/local/bin/backup-demo'
   each shows 'SELECT count(*) FROM orders' 101
 }
 

@@ -48,6 +48,7 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 [ "$(dpkg-deb --ctrl-tarfile "$package" | tar -t | grep -cE 'inst$|rm$')" = 0 ] || die "the package has scripts"
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
   grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
+grep -q '^ExecStart=/usr/bin/spilo-backup ' "$files/usr/lib/systemd/system/spilo-backup@.service" || die "the package lacks the unit for backups"
 
 flags() { PKG_CONFIG_PATH=$(dirname "$(find "$files" -name spilo.pc)") pkg-config "$@"; }
 mkdir "$work/programs"

@@ -87,6 +87,7 @@ constexpr PageSection page_sections[] = {{"The node", ""},
                                          {"`ctl`", "ctl"},
                                          {"`postgresql`", "postgresql"},
                                          {"`bootstrap`", "bootstrap"},
+                                         {"`backup`", "backup"},
                                          {"`watchdog`", "watchdog"},
                                          {"`log`", "log"}};
 

@@ -182,7 +182,7 @@ std::string socket_directory(const Draft& draft) {
   return text.substr(0, text.find(','));
 }
 
-// Sets the options for archiving, backups and clones that backup.cpp returns. Values that the user
+// Sets the options for archiving, backups and clones that backup/settings.cpp returns. Values that the user
 // has set are kept, except for archive_mode.
 void set_backups(Draft& draft) {
   Server server;

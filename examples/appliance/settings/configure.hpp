@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "appliance/settings/backup.hpp"
+#include "common/backup/settings.hpp"
 #include "common/postgres/tls.hpp"
 #include "common/system/schedule.hpp"
 #include "spilo/config/load.hpp"

@@ -68,7 +68,7 @@ void complete_initdb(Draft& draft) {
 
 void set_clone(Draft& draft) {
   const std::string_view needed[] = {"CLONE_HOST", "CLONE_USER", "CLONE_PASSWORD"};
-  // This function handles only CLONE_WITH_BASEBACKUP. backup.cpp handles the other methods.
+  // This function handles only CLONE_WITH_BASEBACKUP. backup/settings.cpp handles the other methods.
   const auto* method = draft.given("CLONE_METHOD");
   if (method == nullptr || *method != "CLONE_WITH_BASEBACKUP") return;
   for (const auto name : needed)

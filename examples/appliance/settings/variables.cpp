@@ -3,7 +3,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
+
+#include "common/backup/plan.hpp"
 
 namespace appliance {
 namespace {
@@ -245,7 +246,7 @@ constexpr Variable table[] = {
      "Encrypts the repository. It can't be changed later, and without it no backup can be read."},
     {"BACKUP_SCHEDULE",
      Type::text,
-     "0 1 * * *",
+     nightly_schedule,
      "",
      "When full backups are made, as in a crontab, in UTC."},
     {"BACKUP_SCHEDULE_DIFF",
@@ -415,17 +416,6 @@ std::span<const Variable> variables() noexcept {
 const Variable* find_variable(std::string_view name) noexcept {
   const auto* found = std::ranges::find(table, name, &Variable::name);
   return found == std::end(table) ? nullptr : found;
-}
-
-bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings) {
-  return std::ranges::any_of(beginnings,
-                             [&](auto beginning) { return name.starts_with(beginning); });
-}
-
-bool is_service_link(std::string_view name, std::string_view text) {
-  return text.starts_with("tcp://") || text.starts_with("udp://") ||
-         std::ranges::any_of(std::array{"_SERVICE_", "_TCP", "_UDP"},
-                             [&](const char* part) { return name.find(part) != name.npos; });
 }
 
 const Foreign* find_foreign(std::string_view name) noexcept {

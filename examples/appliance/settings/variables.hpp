@@ -2,7 +2,6 @@
 // the table in README.md come from it.
 #pragma once
 
-#include <initializer_list>
 #include <span>
 #include <string>
 #include <string_view>
@@ -31,12 +30,6 @@ struct Variable {
 
 std::span<const Variable> variables() noexcept;
 const Variable* find_variable(std::string_view name) noexcept;
-
-bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings);
-
-// Returns true for a variable that Kubernetes sets for a service, such as
-// ETCD_PORT=tcp://10.0.0.1:2379 for the service etcd. It does not configure this program.
-bool is_service_link(std::string_view name, std::string_view text);
 
 // A variable of the Spilo image that is not supported here. If the name ends in '*', it stands for
 // all variables that begin with the text before the '*'.

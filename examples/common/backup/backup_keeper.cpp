@@ -74,8 +74,6 @@ class Keeper {
   Keeper(const Backups& plan, bool json) : plan_(plan), server_(plan.server), json_(json) {}
 
   [[noreturn]] void work() {
-    // For psql and pgBackRest, because the rules in pg_hba can require a password on the socket.
-    if (!server_.password.empty()) ::setenv("PGPASSWORD", server_.password.c_str(), 1);
     for (;;) {
       if (plan_.from_replica) serve_leader();
       look_at_server();
@@ -84,7 +82,7 @@ class Keeper {
         if (primary_) prepare_repository();
         look_at_repository();
         look_for_lost_wal();
-        start_backup();
+        if (archives_) start_backup();
       }
       look_for_refusal();
       report();
@@ -94,30 +92,23 @@ class Keeper {
 
  private:
   void say(std::string_view kind, std::string_view sentence) const {
-    write_log(json_, fmt::format("{}backup: {}", kind, sentence));
+    write_log(json_, fmt::format("{}backup: {}", kind, plan_.reword(std::string(sentence))));
   }
   Words own(const Words& more) const { return pgbackrest(own_conf(server_.run_dir), more); }
-  Words psql(const std::string& target, const std::string& query) const {
-    return {server_.bin_dir + "/psql", "-XAtqw", "-d", target, "-c", query};
-  }
-  std::string local_target() const {
-    return fmt::format("host={} port={} user='{}' dbname=postgres connect_timeout=5",
-                       server_.socket_dir,
-                       server_.port,
-                       server_.user);
-  }
 
   void look_at_server() {
+    set_login(server_);
     const auto answer =
-        run(psql(local_target(),
+        run(psql(server_,
+                 local_target(server_),
                  "SELECT pg_is_in_recovery(), system_identifier, bytes_per_wal_segment, CASE WHEN "
                  "pg_is_in_recovery() THEN '-' ELSE pg_walfile_name(pg_current_wal_lsn()) END, "
                  "extract(epoch FROM last_archived_time)::bigint, (SELECT count(*) FROM "
-                 "pg_stat_progress_basebackup) FROM pg_control_system(), pg_control_init(), "
-                 "pg_stat_archiver"),
+                 "pg_stat_progress_basebackup), current_setting('archive_mode') FROM "
+                 "pg_control_system(), pg_control_init(), pg_stat_archiver"),
             10s);
-    std::array<std::string, 6> columns;
-    std::istringstream line(one_line(answer.output));
+    std::array<std::string, 7> columns;
+    std::istringstream line(answer.last_line());
     for (auto& column : columns) std::getline(line, column, '|');
     answers_ = answer.ok() && !columns[3].empty();
     answer_ = answer.words();
@@ -137,6 +128,7 @@ class Keeper {
     archived_.reset();
     if (!columns[4].empty()) archived_ = std::stoll(columns[4]);
     gives_copy_ = columns[5] != "0";
+    archives_ = columns[6] != "off";
   }
 
   // The server has answered for the first time, or after a major upgrade.
@@ -163,17 +155,15 @@ class Keeper {
       refused_since_ = Clock::now();
     } else if (Clock::now() >= refused_since_ + login_patience) {
       refused_since_ = Clock::now();
-      refusal_ = leads() ? "no backup can be made, because PostgreSQL refuses the superuser on its "
-                           "socket: " +
-                               answer_
-                         : "";
+      refusal_ = leads()
+                     ? "no backup can be made, because PostgreSQL refuses the superuser: " + answer_
+                     : "";
     }
   }
 
   // Returns the members as `spiloctl list` prints them, or null if they cannot be read.
   json::Value members() const {
-    const auto listed =
-        run({"spiloctl", "--compat", "-c", server_.node_file, "list", "-f", "json"}, 20s);
+    const auto listed = run(spiloctl(server_.node_file, {"--compat", "list", "-f", "json"}), 20s);
     auto out = json::parse(listed.output);
     return listed.ok() && out.has_value() && out->as_array() != nullptr ? std::move(*out)
                                                                         : json::Value();
@@ -290,7 +280,8 @@ class Keeper {
     if (backup_ != 0 || Clock::now() < backup_at_ || !repository_is_ours()) return;
     auto type = due_backup(plan_, catalog_, wall_now());
     if (type.empty() && wal_is_lost_) type = "incr";
-    if (type.empty()) return;
+    // An operator may have made the backup that has failed here.
+    if (type.empty()) return backup_problem_.clear();
     const auto leads_for =
         std::chrono::duration_cast<std::chrono::seconds>(Clock::now() - prepared_at_);
     if (first_backup_waits(catalog_, leads_for, gives_copy_)) {
@@ -333,15 +324,15 @@ class Keeper {
   // to the leader, because a backup starts and ends there. The leader's certificate and key are
   // read through PostgreSQL, so only a client with the superuser's password gets them.
   bool add_leader(Words& command) {
-    const auto address = run({"spiloctl", "-c", server_.node_file, "dsn"}, 20s);
+    const auto address = run(spiloctl(server_.node_file, {"dsn"}), 20s);
     const auto where = one_line(address.output);  // host=… port=…
     const auto space = where.find(" port=");
     const auto file = server_.run_dir + "/leader-tls.pem";
     if (!address.ok() || !where.starts_with("host=") || space == where.npos) return false;
-    const auto given =
-        run(psql(fmt::format("{} user='{}' dbname=postgres connect_timeout=5", where, server_.user),
-                 fmt::format("SELECT pg_read_file('{}')", tls_file())),
-            20s);
+    const auto given = run(psql(server_,
+                                where + " dbname=postgres connect_timeout=5",
+                                fmt::format("SELECT pg_read_file('{}')", tls_file())),
+                           20s);
     if (!given.ok() || !write_private(file, given.output)) {
       failed(fmt::format("the leader can't be asked for its certificate: {}", given.words()));
       return false;
@@ -465,6 +456,7 @@ class Keeper {
     if (!refusal_.empty()) return refusal_;
     if (!repository_problem_.empty()) return repository_problem_;
     if (!list_problem_.empty()) return list_problem_;
+    if (!archives_) return archiving_is_off;
     if (auto late = wal_problem(); !late.empty()) return late;
     if (!backup_problem_.empty()) return backup_problem_;
     if (!repository_is_ours()) return {};
@@ -503,7 +495,7 @@ class Keeper {
     const auto* last = repository_is_ours() ? backup_before(catalog_, wall_now() + 1h) : nullptr;
     status.set("last", last == nullptr ? json::Value() : json::Value(last->stop));
     if (last != nullptr) status.set("type", last->type);
-    if (!now_wrong.empty()) status.set("problem", now_wrong);
+    if (!now_wrong.empty()) status.set("problem", plan_.reword(now_wrong));
     const auto rest = json::dump(status);
     // The agent writes each change of this report to the store. If only the time of the last
     // archived WAL has changed, write the report at most once a minute.
@@ -528,6 +520,7 @@ class Keeper {
   std::string refusal_;
   Clock::time_point refused_since_ = Clock::now();
   bool primary_ = false;
+  bool archives_ = true;  // a change of archive_mode needs a restart
   std::string system_id_;
   Clock::time_point data_since_{};  // when the server has first shown this identifier
   std::uint64_t segment_size_ = 0;
@@ -564,9 +557,9 @@ class Keeper {
 
 }  // namespace
 
-void keep_backups(const Backups& plan, bool json) {
-  if (plan.own.variable.empty()) return;
-  if (::fork() != 0) return;
+pid_t keep_backups(const Backups& plan, bool json) {
+  if (plan.own.variable.empty()) return 0;
+  if (const pid_t child = ::fork(); child != 0) return child;
   ::prctl(PR_SET_PDEATHSIG, SIGKILL);
   for (;;) {
     const pid_t worker = ::fork();

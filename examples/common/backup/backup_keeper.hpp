@@ -5,8 +5,9 @@
 
 namespace appliance {
 
-// Starts the process that makes the backups. If it fails, it is started again. It ends with the
-// container. `json`: write the log's lines as JSON objects.
-void keep_backups(const Backups& plan, bool json);
+// Starts the process that makes the backups. If it fails, it is started again. It ends with this
+// process. `json`: write the log's lines as JSON objects. Returns the result of fork(), or 0 without a
+// repository.
+pid_t keep_backups(const Backups& plan, bool json);
 
 }  // namespace appliance

@@ -1,5 +1,6 @@
 #include "common/backup/catalog.hpp"
 
+#include <fmt/chrono.h>
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -89,12 +90,11 @@ std::string failure_in(const spilo::json::Value& about) {
     const auto reason = one_line(whole.substr(0, whole.find('\n', whole.find('\n') + 1)));
     const bool garbled =
         reason.find("CryptoError") != reason.npos || reason.find("FormatError") != reason.npos;
-    return fmt::format("status {} of pgBackRest: {}{}",
-                       *code,
-                       reason,
-                       garbled ? "; check BACKUP_PASSPHRASE, or CLONE_BACKUP_PASSPHRASE for a "
-                                 "clone's source"
-                               : "");
+    return fmt::format(
+        "status {} of pgBackRest: {}{}",
+        *code,
+        reason,
+        garbled ? "; check BACKUP_PASSPHRASE" + std::string(clone_passphrase_advice) : "");
   }
   return {};
 }
@@ -223,6 +223,16 @@ bool backups_are_late(const Backups& plan, const Catalog& catalog, spilo::WallTi
   };
   return late(plan.full, "full") || late(plan.differential, "full diff") ||
          late(plan.incremental, "full diff incr");
+}
+
+std::optional<spilo::WallTime> time_with_zone(const std::string& text) {
+  const auto clock = text.find(':');
+  const bool zone = clock != text.npos && text.find_first_of("+-Zz", clock) != text.npos;
+  return zone ? spilo::codec::parse_wall_time(text) : std::nullopt;
+}
+
+std::string utc_text(std::int64_t seconds) {
+  return fmt::format("{:%Y-%m-%d %H:%M:%S}+00", fmt::gmtime(static_cast<std::time_t>(seconds)));
 }
 
 }  // namespace appliance

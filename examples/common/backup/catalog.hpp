@@ -33,6 +33,10 @@ struct Catalog {
   std::vector<Backup> earlier;  // from before the last major upgrade, in the same order
 };
 
+// Ends the error about a repository that can't be decrypted. Only the image has this setting.
+inline constexpr std::string_view clone_passphrase_advice =
+    ", or CLONE_BACKUP_PASSPHRASE for a clone's source";
+
 // These functions read the output of `pgbackrest info --output=json` and of `wal-g backup-list
 // --detail --json`, which can also have log lines. The catalog is empty only if the tool says that
 // the repository is empty. For wal-g, a backup has only `label` and `stop`.
@@ -63,5 +67,10 @@ std::vector<std::string> last_wal_of_leaders(const Backup& backup,
 
 // Returns true if the last two scheduled backups are missing.
 bool backups_are_late(const Backups& plan, const Catalog& catalog, spilo::WallTime now);
+
+// Reads a recovery target. Returns nothing if the text has no time zone.
+std::optional<spilo::WallTime> time_with_zone(const std::string& text);
+// Writes seconds since 1970 in a form that time_with_zone() reads.
+std::string utc_text(std::int64_t seconds);
 
 }  // namespace appliance

@@ -1,6 +1,8 @@
 // Describes the backups of one node: its server, the repository and the schedules.
 #pragma once
 
+#include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
@@ -14,21 +16,28 @@ namespace appliance {
 inline constexpr const char* stanza = "main";
 inline constexpr int backup_port = 8432;  // port of pgBackRest's server, for backups from a replica
 
-struct Server {  // the PostgreSQL of this container
+inline constexpr const char* nightly_schedule = "0 1 * * *";
+
+// Messages name the settings by the image's variables. Such a function gives them other names.
+using Reword = std::function<std::string(std::string)>;
+
+struct Server {  // the PostgreSQL of this node
   std::string scope;
   std::string name;  // of this node
   std::string run_dir;
   std::string data_dir;
   std::string bin_dir;
   std::string port;
-  std::string socket_dir;
-  std::string address;  // host under which the other nodes reach it
+  std::string socket_dir;  // empty: `login` names the host
+  std::string address;     // host under which the other nodes reach it
   std::string user;
   std::string password;
   int major = 0;            // of PostgreSQL, when the container starts
   std::vector<int> majors;  // all that the agent can run; empty: not known
   int processors = 1;
   std::string node_file;  // the agent's configuration, for spiloctl
+  // If set, returns further variables of libpq. They can change with each start of the server.
+  std::function<std::map<std::string, std::string>()> login;
 };
 
 struct Repository {
@@ -43,12 +52,13 @@ struct Backups {
   Repository own;
   std::optional<Schedule> full, differential, incremental;
   bool from_replica = false;
+  Reword reword = std::identity();
 
   Repository source;             // of a clone
   std::string source_variables;  // shell commands that set the variables of the tools that read it
 };
 
-// These functions return paths of files in `run_dir`. The files are lost when the container ends.
+// These functions return paths of files in `run_dir`.
 std::string own_conf(const std::string& run_dir);
 std::string source_conf(const std::string& run_dir);
 std::string status_file(const std::string& run_dir);

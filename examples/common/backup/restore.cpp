@@ -1,11 +1,12 @@
 #include "common/backup/restore.hpp"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <sys/wait.h>
 
+#include <algorithm>
 #include <cstdio>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <map>
 #include <stdexcept>
@@ -14,6 +15,7 @@
 
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
+#include "config/archiving.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -25,10 +27,6 @@ using namespace std::chrono_literals;
 // Ends this program with an error. The agent shows the last line of the output as the reason.
 [[noreturn]] void refuse(const std::string& sentence) {
   throw std::runtime_error(sentence);
-}
-
-std::string as_text(std::int64_t seconds) {
-  return fmt::format("{:%Y-%m-%d %H:%M:%S}+00", fmt::gmtime(static_cast<std::time_t>(seconds)));
 }
 
 class Restorer {
@@ -59,8 +57,9 @@ class Restorer {
   }
 
   Words restore_from(const Backup& backup) const {
-    return pgbackrest(
-        option("config"), {"--pg1-path=" + option("datadir"), "--set=" + backup.label}, true);
+    return pgbackrest(option("config"),
+                      {"--pg1-path=" + option("datadir"), "--set=" + backup.label},
+                      option("beside").empty());
   }
 
   // ---- the data directory of a replica
@@ -90,9 +89,9 @@ class Restorer {
     const auto asked =
         run({"psql", "-XAtqw", "-d", option("connstring") + " dbname=postgres", "-c", query}, 20s);
     if (!asked.ok()) refuse("the leader does not tell its position: " + asked.words());
-    if (asked.output.starts_with("other"))
+    if (asked.last_line().starts_with("other"))
       refuse("the backups belong to another cluster or version than the leader's data");
-    const auto since = std::atoll(asked.output.c_str());
+    const auto since = std::atoll(asked.last_line().c_str());
     if (since < 0) refuse("the last backup has changes that the leader does not have");
     const auto most =
         std::min(number("megabytes", 102400) << 20, backup.size / 100 * number("percent", 30));
@@ -125,12 +124,17 @@ class Restorer {
           majors));
     std::printf("restoring the %s backup of %s from %s\n",
                 backup.type.c_str(),
-                as_text(backup.stop).c_str(),
+                utc_text(backup.stop).c_str(),
                 option("address").c_str());
     auto command = restore_from(backup);
     // Replace the restore_command that pgBackRest would write. It would contain the current path of
     // the data directory, but the directory is renamed before the recovery.
-    command.push_back("--recovery-option=restore_command=" + restore_command(option("config"), ""));
+    command.push_back("--recovery-option=restore_command=" +
+                      spilo::config::get_wal_command(option("program"), option("config")));
+    if (!option("beside").empty()) {
+      refuse_newer_tablespaces(backup);
+      command.push_back("--tablespace-map-all=" + option("datadir") + "-tablespaces");
+    }
     if (const auto line = option("timeline"); !line.empty())
       command.push_back("--target-timeline=" + line);
     if (const auto target = option("time"); !target.empty()) {
@@ -141,6 +145,26 @@ class Restorer {
     }
     command.emplace_back("restore");
     become(command);
+  }
+
+  // The option `beside` names the data directory of a node on this machine. A replayed CREATE TABLESPACE
+  // uses its original location, so the clone would overwrite that node's tables.
+  void refuse_newer_tablespaces(const Backup& backup) const {
+    std::error_code missing;
+    for (const auto& link :
+         std::filesystem::directory_iterator(option("beside") + "/pg_tblspc", missing)) {
+      const auto about = run(
+          pgbackrest(option("config"), {"--set=" + backup.label, "--output=json", "info"}), 2min);
+      if (!about.ok()) refuse("the repository does not answer: " + about.words());
+      const auto oid = link.path().filename().string();
+      const auto list = about.output.find("\"tablespace\":[");
+      if (about.output.find("\"oid\":" + oid + "}", list) == std::string::npos)
+        refuse(fmt::format(
+            "tablespace {} is newer than the backup {}, and its recovery would overwrite this "
+            "node's files; restore on a machine without a node of this cluster",
+            oid,
+            backup.label));
+    }
   }
 
   // Returns the backup with which the clone begins. `source` names the repository in messages.
@@ -159,7 +183,7 @@ class Restorer {
           "CLONE_TARGET_TIME is {}, but the first backup in {} was complete at {}",
           option("time"),
           source,
-          as_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
+          utc_text((catalog.earlier.empty() ? catalog.backups : catalog.earlier).front().stop)));
     return *backup;
   }
 
@@ -219,8 +243,8 @@ class Restorer {
 
 }  // namespace
 
-int restore(int count, char** arguments) {
-  std::map<std::string, std::string> options;
+int restore(int count, char** arguments, const Reword& reword) {
+  std::map<std::string, std::string> options{{"program", "spilo-appliance"}};
   for (int i = 0; i < count; ++i) {
     const std::string word(arguments[i]);
     const auto equals = word.find('=');
@@ -230,7 +254,7 @@ int restore(int count, char** arguments) {
   try {
     return Restorer(std::move(options)).work();
   } catch (const std::exception& problem) {
-    std::printf("%s\n", problem.what());
+    std::printf("%s\n", reword(problem.what()).c_str());
     return 1;
   }
 }

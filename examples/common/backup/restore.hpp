@@ -1,10 +1,12 @@
 #pragma once
 
+#include "common/backup/plan.hpp"
+
 namespace appliance {
 
 // `spilo-appliance restore --NAME=VALUE…`: makes a data directory from a backup, for a replica or a
-// new cluster. The agent runs this command, and backup.cpp configures its arguments. Returns the
+// new cluster. The agent runs this command, and backup/settings.cpp configures its arguments. Returns the
 // exit status.
-int restore(int count, char** arguments);
+int restore(int count, char** arguments, const Reword& reword = std::identity());
 
 }  // namespace appliance

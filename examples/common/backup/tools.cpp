@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <cstdlib>
 #include <utility>
 
 namespace appliance {
@@ -40,6 +41,38 @@ spilo::Result<Catalog> read_catalog(const std::string& config) {
   auto out = parse_catalog(listed.output);
   if (out.has_error()) return out.error().in("can't be read");
   return out;
+}
+
+Words spiloctl(const std::string& node_file, const Words& more) {
+  Words out{"sh", "-c", R"(exec "$0" "$@" 2>/dev/null)", "spiloctl", "-c", node_file};
+  out.insert(out.end(), more.begin(), more.end());
+  return out;
+}
+
+void set_login(const Server& server) {
+  // The rules in pg_hba can require a password on the socket, too.
+  if (!server.password.empty()) ::setenv("PGPASSWORD", server.password.c_str(), 1);
+  if (!server.login) return;
+  for (const auto& [name, value] : server.login()) ::setenv(name.c_str(), value.c_str(), 1);
+}
+
+Words psql(const Server& server, const std::string& target, const std::string& query) {
+  // After a major upgrade, the binaries in bin_dir may have been removed.
+  const auto configured = server.bin_dir + "/psql";
+  return {::access(configured.c_str(), X_OK) == 0 ? configured : "psql",
+          "-XAtqw",
+          "-U",
+          server.user,
+          "-d",
+          target,
+          "-c",
+          query};
+}
+
+std::string local_target(const Server& server) {
+  return fmt::format("{}port={} dbname=postgres connect_timeout=5",
+                     server.socket_dir.empty() ? "" : "host=" + server.socket_dir + " ",
+                     server.port);
 }
 
 }  // namespace appliance

@@ -1,4 +1,4 @@
-// Runs the backup tools: pgBackRest, and wal-g for backups of the Spilo image.
+// Runs the backup tools: pgBackRest, psql, spiloctl, and wal-g for backups of the Spilo image.
 #pragma once
 
 #include <string>
@@ -18,5 +18,18 @@ Words wal_g(const std::string& variables, const Words& more);
 // Lists the backups in a repository. The detail of an error continues a sentence that begins with
 // the repository.
 spilo::Result<Catalog> read_catalog(const std::string& config);
+
+// Returns a spiloctl command whose output has no warnings.
+Words spiloctl(const std::string& node_file, const Words& more);
+
+// Sets the variables of this process with which psql and pgBackRest log in as the superuser.
+void set_login(const Server& server);
+// Returns a psql command. `target` is a connection string, such as local_target().
+Words psql(const Server& server, const std::string& target, const std::string& query);
+std::string local_target(const Server& server);
+
+inline constexpr const char* archiving_is_off =
+    "no backup can be made, because archive_mode is still off; reload the agents, and run "
+    "`spiloctl restart --pending`";
 
 }  // namespace appliance

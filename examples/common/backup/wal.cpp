@@ -35,6 +35,12 @@ bool is_there(const fs::path& path) {
   return fs::exists(path, failure);
 }
 
+// If the data directory is a mount point, the agent keeps its marker inside (pg/datadir/places.cpp).
+bool is_promoted(const WalRequest& request) {
+  const auto data_dir = fs::path(request.target).parent_path().parent_path();
+  return is_there(request.promotion) || is_there(data_dir / "spilo/pgsql_tmp/data.promoting");
+}
+
 // Returns true if a promotion loses nothing without this file. This is so in two cases. Either the
 // server has the file itself, at least in part. Or the file is the history of a timeline that no
 // server has started. PostgreSQL looks for such files to find an unused timeline number, but here
@@ -139,7 +145,7 @@ int get_wal(const WalRequest& request, const WalLimits& limits) {
   const std::string no_answer = "-";
   const bool dispensable = can_do_without(own, request.name);
   Answers answers(request, limits);
-  if (is_there(request.promotion)) {
+  if (is_promoted(request)) {
     // If restore_command finds no history file, PostgreSQL uses its own copy. So do not ask the
     // repository.
     if (request.name.ends_with(".history") && is_there(own / request.name)) return missing;
@@ -157,7 +163,7 @@ int get_wal(const WalRequest& request, const WalLimits& limits) {
     }
     // The promotion can begin while pgBackRest is still waiting for the repository. From then on,
     // the wait is limited.
-    if (!deadline && is_there(request.promotion))
+    if (!deadline && is_promoted(request))
       deadline = Clock::now() + (dispensable ? limits.dispensable : limits.needed);
     if (deadline && Clock::now() >= *deadline) {
       if (!status) ::kill(child, SIGKILL);
@@ -205,16 +211,6 @@ int put_wal(const std::string& config, const std::string& path, const WalLimits&
     }
     ::poll(nullptr, 0, static_cast<int>(limits.retry.count()));
   }
-}
-
-std::string archive_command(const std::string& config) {
-  return fmt::format("spilo-appliance put-wal {} \"%p\"", config);
-}
-
-std::string restore_command(const std::string& config, const std::string& promotion) {
-  auto out = fmt::format("spilo-appliance get-wal {} %f \"%p\"", config);
-  if (!promotion.empty()) out += fmt::format(" \"{}\"", promotion);
-  return out;
 }
 
 std::string walg_restore_command(const std::string& variables) {

@@ -45,9 +45,7 @@ int get_walg_wal(const WalRequest& request, const WalLimits& limits = {});
 // while the server runs. If it failed instead, PostgreSQL would log errors and pause for a minute.
 int put_wal(const std::string& config, const std::string& path, const WalLimits& limits = {});
 
-// Return the values of PostgreSQL's restore_command and archive_command.
-std::string restore_command(const std::string& config, const std::string& promotion);
+// Returns PostgreSQL's restore_command for wal-g. config/archiving.hpp has those for pgBackRest.
 std::string walg_restore_command(const std::string& variables);
-std::string archive_command(const std::string& config);
 
 }  // namespace appliance

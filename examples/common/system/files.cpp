@@ -25,7 +25,10 @@ bool write_private(const std::string& path, std::string_view text) {
       fd >= 0 && ::write(fd, text.data(), text.size()) == static_cast<ssize_t>(text.size());
   if (fd >= 0) ::close(fd);
   if (written && ::rename(fresh.c_str(), path.c_str()) == 0) return true;
-  std::printf("spilo-appliance: can't write %s: %s\n", path.c_str(), std::strerror(errno));
+  std::printf("%s: can't write %s: %s\n",
+              program_invocation_short_name,
+              path.c_str(),
+              std::strerror(errno));
   return false;
 }
 

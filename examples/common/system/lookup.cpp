@@ -1,5 +1,8 @@
 #include "common/system/lookup.hpp"
 
+#include <algorithm>
+#include <array>
+
 #include "spilo/model/spelling.hpp"
 
 namespace appliance {
@@ -22,6 +25,17 @@ std::optional<std::int64_t> number_of(std::string_view text) {
 const std::string* Lookup::find(std::string_view name) {
   const auto found = all.find(*used.emplace(name).first);
   return found == all.end() || found->second.empty() ? nullptr : &found->second;
+}
+
+bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings) {
+  return std::ranges::any_of(beginnings,
+                             [&](auto beginning) { return name.starts_with(beginning); });
+}
+
+bool is_service_link(std::string_view name, std::string_view text) {
+  return text.starts_with("tcp://") || text.starts_with("udp://") ||
+         std::ranges::any_of(std::array{"_SERVICE_", "_TCP", "_UDP"},
+                             [&](const char* part) { return name.find(part) != name.npos; });
 }
 
 }  // namespace appliance

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <initializer_list>
 #include <map>
 #include <optional>
 #include <set>
@@ -25,5 +26,11 @@ class Lookup {
   const std::map<std::string, std::string>& all;
   std::set<std::string> used;
 };
+
+bool starts_with_any(std::string_view name, std::initializer_list<std::string_view> beginnings);
+
+// Returns true for a variable that Kubernetes sets for a service, such as
+// ETCD_PORT=tcp://10.0.0.1:2379 for the service etcd. It does not configure this program.
+bool is_service_link(std::string_view name, std::string_view text);
 
 }  // namespace appliance

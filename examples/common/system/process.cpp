@@ -33,7 +33,7 @@ void become(const Words& command) {
   words.push_back(nullptr);
   std::fflush(stdout);
   ::execvp(words[0], words.data());
-  std::printf("spilo-appliance: %s: %s\n", words[0], std::strerror(errno));
+  std::printf("%s: %s: %s\n", program_invocation_short_name, words[0], std::strerror(errno));
   std::fflush(stdout);
   ::_exit(127);
 }
@@ -99,6 +99,11 @@ std::string Outcome::words() const {
                       : line;
 }
 
+std::string Outcome::last_line() const {
+  const auto text = output.substr(0, output.find_last_not_of('\n') + 1);
+  return text.substr(text.rfind('\n') + 1);
+}
+
 Outcome run(const Words& command, milliseconds limit, std::string_view input) {
   Outcome out;
   std::array<int, 2> from{}, to{};
@@ -112,6 +117,7 @@ Outcome run(const Words& command, milliseconds limit, std::string_view input) {
   how.input = to[0];
   how.output = from[1];
   how.own_session = true;
+  how.ends_with_parent = true;
   const auto deadline = Clock::now() + limit;
   const pid_t pid = start_process(command, how);
   ::close(from[1]);
@@ -142,6 +148,16 @@ Outcome run(const Words& command, milliseconds limit, std::string_view input) {
   // Wait for at most 1 s. If the killed process is waiting for an NFS server, the process ends only
   // when that server answers.
   wait_for(pid, 1s);
+  return out;
+}
+
+std::map<std::string, std::string> read_environment() {
+  std::map<std::string, std::string> out;
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    const std::string text(*entry);
+    if (const auto at = text.find('='); at != text.npos)
+      out.emplace(text.substr(0, at), text.substr(at + 1));
+  }
   return out;
 }
 

@@ -39,6 +39,8 @@ struct Outcome {
   bool ok() const noexcept { return status == 0; }
   // Returns a text for messages: the output in one line, or the exit status if there is no output.
   std::string words() const;
+  // Returns the answer of a program that can print warnings first.
+  std::string last_line() const;
 };
 
 // Runs a program until it ends, or kills it after `limit`.
@@ -47,5 +49,7 @@ Outcome run(const Words& command, std::chrono::milliseconds limit, std::string_v
 // Returns the text in one line, without control characters. Only the end of a long text is
 // returned.
 std::string one_line(std::string_view text);
+
+std::map<std::string, std::string> read_environment();
 
 }  // namespace appliance

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "address.hpp"
+#include "archiving.hpp"
 #include "client_certificate.hpp"
 #include "odd_texts.hpp"
 #include "readers.hpp"
@@ -114,6 +115,7 @@ Loaded load(const std::vector<std::string>& paths,
     check_schema(config.document, report, own_stores);
     check_texts(config.document, report);
     check_citus(config.document, environment, report);
+    expand_backup_section(config.document, report);
     config.store = read_store(config.document, true, report, own_stores);
     config.restapi = read_rest(config.document, report);
     config.postgresql = read_postgresql(config.document, report);

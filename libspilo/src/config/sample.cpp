@@ -57,7 +57,9 @@ class Sample {
     section("");
     stores();
     for (const Key& key : keys_of(""))
-      if (key.use == Use::unlisted && !keys_of(key.name).empty()) {
+      if (key.name == "backup") {
+        out_ += "\n# needs the service spilo-backup\n#backup: {repository: /mnt/backups}\n";
+      } else if (key.use == Use::unlisted && !keys_of(key.name).empty()) {
         out_ += fmt::format("\n{}:\n", key.name);
         section(key.name);
       }

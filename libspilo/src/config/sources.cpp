@@ -272,6 +272,7 @@ json::Value gather(const std::vector<std::string>& given,
     sections.insert(sections.end(), store.sections.begin(), store.sections.end());
   if (purpose == Purpose::node) {
     sections.emplace_back("restapi");
+    sections.emplace_back("backup");
     sections.emplace_back("postgresql.authentication");
   }
   sections.insert(sections.end(), own_stores.begin(), own_stores.end());

@@ -1,4 +1,4 @@
-#include "appliance/settings/backup.hpp"
+#include "common/backup/settings.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
@@ -8,10 +8,9 @@
 #include <string_view>
 #include <utility>
 
-#include "appliance/settings/variables.hpp"
+#include "common/backup/catalog.hpp"
 #include "common/backup/repository.hpp"
-#include "common/backup/wal.hpp"
-#include "spilo/model/codec.hpp"
+#include "config/archiving.hpp"
 
 #include "spilo/model/shell_word.hpp"
 #include "spilo/model/spelling.hpp"
@@ -146,7 +145,7 @@ class Reader {
         "lock-path={}\nspool-path={}\nlog-level-file=off\nlog-level-stderr=off\n"
         "log-level-console=warn\ncompress-type={}\nprocess-max={}\nstart-fast=y\nrepo1-bundle=y\n"
         "[global:restore]\nprocess-max={}\n"
-        "[{}]\npg1-path={}\npg1-port={}\npg1-socket-path={}\npg1-user={}\n",
+        "[{}]\npg1-path={}\npg1-port={}\n{}pg1-user={}\n",
         repository,
         more,
         server_.run_dir,
@@ -157,15 +156,15 @@ class Reader {
         stanza,
         server_.data_dir,
         server_.port,
-        server_.socket_dir,
+        server_.socket_dir.empty() ? "" : "pg1-socket-path=" + server_.socket_dir + "\n",
         server_.user);
   }
 
   // ---- backups of this cluster
 
-  std::optional<Schedule> schedule(const char* name) {
+  std::optional<Schedule> schedule(const char* name, const char* otherwise = "") {
     const auto* given = find(name);
-    const auto text = given != nullptr ? *given : std::string(find_variable(name)->otherwise);
+    const auto text = given != nullptr ? *given : std::string(otherwise);
     if (text.empty()) return {};
     auto out = Schedule::parse(text);
     if (!out || !out->last(spilo::WallTime(std::chrono::hours(24 * 365 * 50))))
@@ -192,8 +191,10 @@ class Reader {
     const auto* place = reader.find_place();
     if (place == nullptr) {
       for (const auto& [name, text] : environment_) {
-        const bool asks = (name.starts_with("BACKUP_") && find_variable(name) != nullptr) ||
-                          (name == "USE_WALG_BACKUP" && flag_of(text) == true);
+        const bool asks =
+            starts_with_any(
+                name, {"BACKUP_SCHEDULE", "BACKUP_NUM_", "BACKUP_DAYS_", "BACKUP_PASSPHRASE"}) ||
+            (name == "USE_WALG_BACKUP" && flag_of(text) == true);
         if (asks && !text.empty())
           return warning(name, "has no effect, because no variable names a repository");
       }
@@ -210,35 +211,25 @@ class Reader {
     const std::string variable(place->variable);
     own = reader.read(*place, variable, server_.scope);
     const auto more = retention();
-    out_.backups.full = schedule("BACKUP_SCHEDULE");
+    out_.backups.full = schedule("BACKUP_SCHEDULE", nightly_schedule);
     out_.backups.differential = schedule("BACKUP_SCHEDULE_DIFF");
     out_.backups.incremental = schedule("BACKUP_SCHEDULE_INCR");
     const auto* from_replica = find("WALG_BACKUP_FROM_REPLICA");
     out_.backups.from_replica = from_replica != nullptr && flag_of(*from_replica).value_or(false);
     own.conf = whole_conf(own.conf, more);
 
-    const auto conf = own_conf(server_.run_dir);
-    const auto add = [&](const char* key, json::Value setting) {
-      out_.rows.push_back({key, std::move(setting), variable});
-    };
-    add("postgresql.parameters.archive_mode", "on");
-    add("postgresql.parameters.archive_command", archive_command(conf));
-    // A WAL file is archived after at most 300 s, even if it is not full. So a restore lacks at
-    // most the changes of the last 300 s.
-    add("bootstrap.dcs.postgresql.parameters.archive_timeout", 300);
-    add("postgresql.recovery_conf.restore_command",
-        restore_command(conf, server_.data_dir + ".promoting"));
-    add("postgresql.create_replica_methods", json::Array{"backup", "basebackup"});
-    add("postgresql.backup.command", "spilo-appliance restore");
-    add("postgresql.backup.no_leader", true);
-    add("postgresql.backup.config", conf);
+    for (auto& [key, value] :
+         spilo::config::archiving_settings("spilo-appliance", server_.run_dir, server_.data_dir))
+      out_.rows.push_back({key, std::move(value), variable});
+    out_.rows.push_back({"bootstrap.dcs.postgresql.parameters.archive_timeout",
+                         spilo::config::archive_timeout_seconds,
+                         variable});
     for (const char* name : {"WALE_BACKUP_THRESHOLD_MEGABYTES", "WALE_BACKUP_THRESHOLD_PERCENTAGE"})
       if (const auto limit = number(name))
         out_.rows.push_back({std::string("postgresql.backup.") +
                                  (std::string_view(name).ends_with("E") ? "percent" : "megabytes"),
                              *limit,
                              name});
-    add("postgresql.backup_status", status_file(server_.run_dir));
   }
 
   // ---- the source of a clone
@@ -249,9 +240,7 @@ class Reader {
     const auto* given = find("CLONE_TARGET_TIME");
     if (given == nullptr) return {};
     auto text = *given;
-    const auto clock = text.find(':');
-    const bool zone = clock != text.npos && text.find_first_of("+-Zz", clock) != text.npos;
-    if (!zone || !spilo::codec::parse_wall_time(text))
+    if (!time_with_zone(text))
       error("CLONE_TARGET_TIME",
             fmt::format("must be a time with its zone, such as 2026-05-06 07:08:09+00, but is "
                         "\"{}\"",

@@ -1,0 +1,148 @@
+// spilo-backup: makes and restores the backups of a node that has the section `backup`.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <filesystem>
+#include <optional>
+
+#include "backup/commands.hpp"
+#include "backup/node_backups.hpp"
+#include "backup/second_cluster.hpp"
+#include "backup/service.hpp"
+#include "common/backup/restore.hpp"
+#include "common/backup/wal.hpp"
+#include "config/archiving.hpp"
+#include "runtime/host_programs.hpp"
+#include "spilo/pg/command.hpp"
+#include "spilo/version.hpp"
+
+namespace {
+
+using namespace appliance;
+
+// Runs the commands that PostgreSQL and the agent call (config/archiving.hpp). Returns nothing for others.
+std::optional<int> run_for_server(int argc, char** argv) {
+  const Words words(argv, argv + argc);
+  if (argc < 4) return {};
+  const auto is_target = [](const std::string& word) { return word.starts_with("--datadir="); };
+  if (words[1] == "restore" && std::ranges::any_of(words, is_target))
+    return restore(argc - 2, argv + 2, with_keys);
+
+  const bool puts = words[1] == "put-wal";
+  const bool gets_for_replica = words[1] == "get-wal" && argc == 6;
+  if ((puts || gets_for_replica) && ::access(argv[2], R_OK) != 0) {
+    fmt::print("{} can't be read; start the service spilo-backup of this node\n", words[2]);
+    return 1;
+  }
+  if (puts) return put_wal(words[2], words[3]);
+  if (words[1] == "get-wal" && argc >= 5)
+    return get_wal({words[2], words[3], words[4], gets_for_replica ? words[5] : ""});
+  return {};
+}
+
+// Only the node's file decides which server and repository the tools use. spilod and spiloctl come from
+// this program's directory.
+void prepare_environment(const spilo::config::Environment& environment) {
+  for (const auto& [name, value] : environment)
+    if (name.starts_with("PGBACKREST_")) ::unsetenv(name.c_str());
+
+  const auto own = std::filesystem::path(spilo::config::backup_program()).parent_path().string();
+  const auto path = spilo::own_search_path();
+  if (!own.empty())
+    ::setenv("PATH", (own + ":" + (path.empty() ? "/usr/bin:/bin" : path)).c_str(), 1);
+}
+
+struct Arguments {
+  std::string file;
+  std::string type = "full";
+  bool json = false;
+  SecondCluster second;
+};
+
+void describe(CLI::App& app, Arguments& arguments) {
+  app.set_version_flag("--version", "spilo-backup " SPILO_VERSION);
+  app.add_option("-c,--config-file", arguments.file, "The node's file")
+      ->envname("SPILOCTL_CONFIG_FILE");
+  app.require_subcommand(1)->fallthrough();
+
+  app.add_subcommand("run", "The service: make the scheduled backups while this node leads");
+  app.add_subcommand("list", "List the backups")->add_flag("--json", arguments.json, "Print JSON");
+  app.add_subcommand("now", "Make a backup; run this on the leader")
+      ->add_option("--type", arguments.type, "Default: full")
+      ->check(CLI::IsMember({"full", "diff", "incr"}));
+
+  auto& second = arguments.second;
+  auto* command = app.add_subcommand("restore", "Restore a point in time as a second cluster");
+  command->add_option("directory", second.directory, "A new directory for all its files")
+      ->required();
+  command->add_option(
+      "--time", second.time, "Recovery target with its zone; default: the end of the archive");
+  command->add_option("--timeline", second.timeline, "Timeline to follow; default: the latest")
+      ->check(CLI::Range(1U, 0xFFFFFFFFU).description(""));
+  command->add_option("--port", second.port, "Its port on 127.0.0.1; default: 5433")
+      ->check(CLI::Range(1, 65535));
+  app.add_subcommand("discard", "Stop a second cluster, and delete it")
+      ->add_option("directory", second.directory, "The directory that `restore` has made")
+      ->required();
+  app.add_subcommand("pgbackrest", "Run a command of pgBackRest with this node's settings")
+      ->fallthrough(false)
+      ->prefix_command();
+
+  app.footer(
+      "Run it as the user that owns the data directory.\n\n"
+      "Examples:\n"
+      "  spilo-backup -c n1.yml now --type incr\n"
+      "  spilo-backup -c n1.yml restore --time '2026-05-06 07:08:00+00' /srv/rescue\n"
+      "  spilo-backup -c n1.yml pgbackrest check\n\n"
+      "Exit codes:\n"
+      "  0  done\n"
+      "  1  failed, and the output says why\n"
+      "  2  wrong arguments");
+}
+
+void perform(const CLI::App& command,
+             const Arguments& arguments,
+             const spilo::config::Environment& environment) {
+  const auto& name = command.get_name();
+  if (::geteuid() == 0 && name != "list")
+    throw std::runtime_error(
+        "run this command as the user that owns the data directory, for example with `sudo -u "
+        "postgres`");
+  if (name == "discard") return discard_second_cluster(arguments.second.directory);
+  if (name == "run") return serve_backups(arguments.file, environment);
+
+  const auto node = read_node(arguments.file, environment);
+  require_repository(node);
+  if (name == "list") return list_backups(node.plan, arguments.json);
+  if (name == "now") return back_up_now(node.plan, arguments.type);
+  if (name == "restore") return restore_second_cluster(node, arguments.second);
+  become_pgbackrest(node.plan, command.remaining());
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  ::setvbuf(stdout, nullptr, _IOLBF, 0);
+  const auto environment = read_environment();
+  prepare_environment(environment);
+  if (const auto status = run_for_server(argc, argv)) return *status;
+
+  CLI::App app("Makes and restores the backups of a PostgreSQL cluster, with pgBackRest.",
+               "spilo-backup");
+  Arguments arguments;
+  describe(app, arguments);
+  try {
+    app.parse(argc, argv);
+    if (arguments.file.empty() && !app.got_subcommand("discard"))
+      throw CLI::RequiredError("-c FILE");
+    spilo::pg::hide_libpq_variables();
+    perform(*app.get_subcommands().front(), arguments, environment);
+    return 0;
+  } catch (const CLI::ParseError& problem) {
+    return app.exit(problem) == 0 ? 0 : 2;
+  } catch (const std::exception& problem) {
+    fmt::print(stderr, "spilo-backup: {}\n", with_keys(problem.what()));
+    return 1;
+  }
+}

@@ -1,0 +1,28 @@
+// Reads the section `backup` of a node's file. The functions of spilo-backup throw std::runtime_error with
+// a message for the operator.
+#pragma once
+
+#include <string>
+
+#include "common/backup/plan.hpp"
+#include "spilo/config/load.hpp"
+
+namespace appliance {
+
+struct NodeBackups {
+  spilo::config::Config config;
+  Backups plan;
+};
+
+NodeBackups read_node(const std::string& file, const spilo::config::Environment& environment);
+
+// Returns the plan for another server with the node's repository.
+Backups plan_for(const spilo::config::Config& config, const Server& server);
+
+// Replaces the image's variables in a message by the keys of the node's file.
+std::string with_keys(std::string message);
+
+// Throws if pgBackRest is not installed, or if the repository is a directory that is missing.
+void require_repository(const NodeBackups& node);
+
+}  // namespace appliance

@@ -1,0 +1,333 @@
+#include "backup/second_cluster.hpp"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <netinet/in.h>
+#include <poll.h>
+#include <signal.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <random>
+#include <stdexcept>
+
+#include "common/backup/restore.hpp"
+#include "common/backup/tools.hpp"
+#include "common/system/files.hpp"
+#include "config/archiving.hpp"
+#include "config/sources.hpp"
+#include "core/file_descriptor.hpp"
+#include "pg/base/files.hpp"
+#include "spilo/config/yaml.hpp"
+
+namespace appliance {
+namespace {
+
+using namespace std::chrono_literals;
+namespace fs = std::filesystem;
+namespace json = spilo::json;
+
+constexpr const char* made_marker = "/made-by-spilo-backup";
+
+// ---- before the restore
+
+// Binds a port of 127.0.0.1 for a moment, and returns it. 0 asks for any free port.
+int unused_port(int port) {
+  const spilo::FileDescriptor socket(::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  const int yes = 1;
+  ::setsockopt(socket.get(), SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
+  sockaddr_in address{
+      AF_INET, htons(static_cast<std::uint16_t>(port)), {htonl(INADDR_LOOPBACK)}, {}};
+  socklen_t size = sizeof address;
+  auto* generic = reinterpret_cast<sockaddr*>(&address);
+  if (::bind(socket.get(), generic, size) != 0 || ::getsockname(socket.get(), generic, &size) != 0)
+    throw std::runtime_error(
+        fmt::format("port {}: {}; choose another one with --port", port, std::strerror(errno)));
+  return ntohs(address.sin_port);
+}
+
+void check_request(const NodeBackups& node, const SecondCluster& second) {
+  const auto time = time_with_zone(second.time);
+  if (!second.time.empty() && !time)
+    throw std::runtime_error(
+        "--time must be a time with its zone, such as '2026-05-06 07:08:09+00'");
+  if (time && *time > std::chrono::system_clock::now())
+    throw std::runtime_error(
+        "--time is in the future; check its zone, or leave it out for the end of the archive");
+
+  // The path becomes a part of restore_command, and of the socket's name with its 107 bytes.
+  const auto& path = second.directory;
+  const auto is_plain = [](unsigned char letter) {
+    return std::isalnum(letter) || std::strchr("/._-", letter) != nullptr;
+  };
+  if (path.size() > 90 || !std::ranges::all_of(path, is_plain))
+    throw std::runtime_error(path + ": choose a path of at most 90 letters, digits and /._-");
+  if ((path + "/").starts_with(fs::weakly_canonical(node.plan.server.data_dir).string() + "/"))
+    throw std::runtime_error(path + ": choose a directory outside of the node's data_dir");
+
+  if (second.port == node.config.postgresql.port)
+    throw std::runtime_error("the node itself needs this port; choose another one with --port");
+  unused_port(second.port);
+}
+
+void write_or_throw(const std::string& file, const std::string& text) {
+  if (!write_private(file, text)) throw std::runtime_error("check the free space for " + file);
+}
+
+void make_directory(const std::string& path) {
+  if (::mkdir(path.c_str(), 0700) != 0)
+    throw std::runtime_error(
+        fmt::format("can't create {}: {}; name a new directory, or remove an earlier restore with "
+                    "`spilo-backup discard`",
+                    path,
+                    std::strerror(errno)));
+  write_or_throw(path + made_marker, "");
+}
+
+// A recovery reaches its target only if the archive has a later commit. So this function commits an empty
+// transaction on the first cluster's primary, and waits until it is archived.
+bool archive_newest_wal(const Server& server) {
+  const auto address = run(spiloctl(server.node_file, {"dsn"}), 20s);
+  if (!address.ok()) return false;
+
+  set_login(server);
+  const auto ask = [&](const std::string& target, const std::string& query) {
+    const auto answer = run(psql(server, target, query), 20s);
+    return answer.ok() ? answer.last_line() : std::string();
+  };
+  auto target = local_target(server);
+  if (ask(target, "SELECT pg_is_in_recovery()") != "f") target += " " + address.last_line();
+  ask(target, "SET synchronous_commit = local; SELECT txid_current()");
+  const auto file = ask(target, "SELECT pg_walfile_name(pg_switch_wal())");
+
+  const auto waiting =
+      fmt::format("SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name = '{}.ready'", file);
+  for (int attempt = 0; attempt < 120 && !file.empty(); ++attempt) {
+    if (const auto count = ask(target, waiting); count != "1") return count == "0";
+    ::poll(nullptr, 0, 500);
+  }
+  return false;
+}
+
+// ---- the restore
+
+// Copies the backup to DIRECTORY/restored, from where the agent takes it.
+void fetch_backup(const NodeBackups& node, const SecondCluster& second) {
+  auto server = node.plan.server;
+  server.run_dir = second.directory;
+  server.data_dir = second.directory + "/data";
+  const auto conf = source_conf(second.directory);
+  write_or_throw(conf, plan_for(node.config, server).own.conf);
+
+  Launch how;
+  how.ends_with_parent = true;
+  const auto program = spilo::config::backup_program();
+  const pid_t child = start_process({program,
+                                     "restore",
+                                     "--config=" + conf,
+                                     "--program=" + program,
+                                     "--address=" + node.plan.own.address,
+                                     "--datadir=" + second.directory + "/restored",
+                                     "--beside=" + node.plan.server.data_dir,
+                                     "--time=" + second.time,
+                                     "--timeline=" + second.timeline},
+                                    how);
+  int status = 0;
+  if (child > 0 && ::waitpid(child, &status, 0) == child && status == 0) return;
+
+  fs::remove_all(second.directory);
+  throw std::runtime_error("nothing was restored, see above");
+}
+
+// Copies the parameters without which the data could not be recovered or dumped.
+void inherit_parameters(const NodeBackups& node, json::Value& document) {
+  const auto shown = run(spiloctl(node.plan.server.node_file, {"show-config"}), 20s);
+  const auto cluster = spilo::config::parse_yaml(shown.output);
+  const auto& own = node.config.document;
+  const auto* dynamic = shown.ok() && cluster ? &cluster->value : own.find_path("bootstrap.dcs");
+
+  for (const char* name : {"shared_preload_libraries",
+                           "max_prepared_transactions",
+                           "max_locks_per_transaction",
+                           "max_connections",
+                           "max_replication_slots"}) {
+    const auto key = fmt::format("postgresql.parameters.{}", name);
+    for (const auto* source : {dynamic, &own})
+      if (const auto* value = source == nullptr ? nullptr : source->find_path(key))
+        spilo::config::set_path(document, "bootstrap.dcs." + key, *value);
+  }
+}
+
+// The second node gets none of the first one's callbacks, slots or watchdog.
+json::Value second_node(const NodeBackups& node, const SecondCluster& second) {
+  std::random_device chance("/dev/urandom");
+  auto out = spilo::config::parse_yaml(fmt::format(R"(
+scope: restored
+name: restored
+sqlite: {{path: {0}/store.db}}
+restapi:
+  listen: 127.0.0.1:{2}
+  connect_address: 127.0.0.1:{2}
+  authentication: {{username: spilo, password: '{3:08x}{4:08x}{5:08x}{6:08x}'}}
+watchdog: {{mode: 'off'}}
+log: {{level: WARNING}}
+bootstrap:
+  dcs: {{ttl: 120}}
+  method: restore
+  restore: {{command: mv -T {0}/restored {0}/data, no_params: true, keep_existing_recovery_conf: true}}
+postgresql:
+  listen: 127.0.0.1:{1}
+  data_dir: {0}/data
+  use_unix_socket: true
+  use_unix_socket_repl: true
+  pg_hba: ['local all,replication all trust', 'host all all 127.0.0.1/32 md5']
+  parameters:
+    unix_socket_directories: {0}
+    archive_mode: 'off'
+    shared_buffers: 128MB
+    ssl: 'off'
+)",
+                                                   second.directory,
+                                                   second.port,
+                                                   unused_port(0),
+                                                   chance(),
+                                                   chance(),
+                                                   chance(),
+                                                   chance()))
+                 .value()
+                 .value;
+
+  const auto& options = node.config.postgresql;
+  const auto copy = [&](const std::string& key, const std::string& value) {
+    if (!value.empty()) spilo::config::set_path(out, "postgresql." + key, value);
+  };
+  copy("bin_dir", options.bin_dir);
+  for (const auto& [name, file] : options.bin_name) copy("bin_name." + name, file);
+  copy("authentication.superuser.username", node.plan.server.user);
+  copy("authentication.superuser.password", options.superuser.password);
+  copy("authentication.replication.username", options.replication.username);
+  copy("authentication.replication.password", options.replication.password);
+  inherit_parameters(node, out);
+  return out;
+}
+
+// This file wins over all others, and has the first cluster's ALTER SYSTEM. A subscription of the second
+// cluster would consume changes that the first one needs.
+void isolate(const std::string& data_dir) {
+  const auto file = data_dir + "/postgresql.auto.conf";
+  write_or_throw(file,
+                 read_text(file) + "\narchive_mode = 'off'\nmax_logical_replication_workers = 0\n");
+}
+
+// ---- the second cluster's agent
+
+// Variables such as PATRONI_POSTGRESQL_DATA_DIR describe the first node, and would win over the file.
+void forget_node_variables() {
+  for (const auto& [name, value] : read_environment())
+    if (name.starts_with("PATRONI_") || name.starts_with("PG") ||
+        (name.starts_with("SPILO_") && name != "SPILO_GUARD_PATH"))
+      ::unsetenv(name.c_str());
+}
+
+pid_t start_agent(const std::string& directory) {
+  const spilo::FileDescriptor nothing(::open("/dev/null", O_RDONLY | O_CLOEXEC));
+  const spilo::FileDescriptor log(
+      ::open((directory + "/spilod.log").c_str(), O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600));
+  const pid_t agent =
+      start_process({"spilod", directory + "/node.yml"},
+                    {.input = nothing.get(), .output = log.get(), .own_session = true});
+  if (agent < 0) throw std::runtime_error(fmt::format("fork: {}", std::strerror(errno)));
+  write_or_throw(directory + "/spilod.pid", std::to_string(agent));
+  return agent;
+}
+
+void stop_agent(const std::string& directory) {
+  const pid_t agent = std::atoi(first_line(directory + "/spilod.pid").c_str());
+  const auto is_agent = [&] {
+    return read_text(fmt::format("/proc/{}/cmdline", agent)) ==
+           fmt::format("spilod{0}{1}/node.yml{0}", '\0', directory);
+  };
+  if (!is_agent() || ::kill(agent, SIGTERM) != 0) return;
+  while (is_agent()) ::poll(nullptr, 0, 100);
+}
+
+// Shows the agent's warnings meanwhile. The agent moves the data of a failed recovery aside.
+bool becomes_leader(const std::string& directory, pid_t agent) {
+  const auto set_aside = [](const std::string& name) {
+    return name.starts_with("data.failed-") || name.starts_with("data.found-");
+  };
+  for (std::size_t shown = 0;;) {
+    const bool gave_up = std::ranges::any_of(spilo::pg::names_in(directory), set_aside);
+    const bool ended = wait_for(agent, 500ms).has_value();
+    const auto log = read_text(directory + "/spilod.log");
+    fmt::print(stderr, "{}", log.substr(std::min(shown, log.size())));
+    shown = log.size();
+
+    if (gave_up || ended) return false;
+    if (!fs::exists(directory + "/data.creating") &&
+        run(spiloctl(directory + "/node.yml", {"dsn"}), 20s).ok())
+      return true;
+  }
+}
+
+std::string full_path(const std::string& directory) {
+  return fs::weakly_canonical(fs::absolute(directory) / "x").parent_path();
+}
+
+}  // namespace
+
+void restore_second_cluster(const NodeBackups& node, SecondCluster second) {
+  const auto& directory = second.directory = full_path(second.directory);
+  check_request(node, second);
+  make_directory(directory);
+  fs::current_path("/");  // after `sudo -u`, this user may not be able to read the present one
+
+  if (!archive_newest_wal(node.plan.server))
+    fmt::print(stderr,
+               "warning: no primary has archived its newest WAL for this restore, so the archive "
+               "may lack the last minutes\n");
+  fetch_backup(node, second);
+  isolate(directory + "/restored");
+  write_or_throw(
+      directory + "/node.yml",
+      spilo::config::dump_yaml(second_node(node, second), spilo::config::KeyOrder::as_is));
+
+  fmt::print("replaying the WAL; PostgreSQL's log is {}/data.log\n", directory);
+  forget_node_variables();
+  if (!becomes_leader(directory, start_agent(directory))) {
+    stop_agent(directory);
+    throw std::runtime_error(
+        fmt::format("the recovery failed, see {0}/data.log. If the archive ends before the target, "
+                    "leave out --time. Before another attempt, run `spilo-backup discard {0}`",
+                    directory));
+  }
+
+  fmt::print(
+      "The second cluster is ready.\n"
+      "  connect: psql -h {0} -p {1} -U {2} postgres\n"
+      "  remove:  spilo-backup discard {0}\n",
+      directory,
+      second.port,
+      node.plan.server.user);
+}
+
+void discard_second_cluster(const std::string& directory) {
+  const auto path = full_path(directory);
+  if (!fs::exists(path + made_marker))
+    throw std::runtime_error(path + " was not made by `spilo-backup restore`, so it stays");
+
+  stop_agent(path);
+  std::error_code gone;
+  const auto server = first_line(path + "/data/postmaster.pid");
+  if (fs::equivalent("/proc/" + server + "/cwd", path + "/data", gone))
+    throw std::runtime_error(fmt::format(
+        "PostgreSQL still runs in {} as process {}; stop it or its agent first", path, server));
+  fs::remove_all(path);
+}
+
+}  // namespace appliance
