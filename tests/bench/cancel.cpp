@@ -9,7 +9,7 @@
 
 #include "bench.hpp"
 #include "spilo/client.hpp"
-#include "support/process.hpp"
+#include "support/child.hpp"
 
 namespace bench {
 namespace {
