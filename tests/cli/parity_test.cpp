@@ -9,8 +9,10 @@
 
 // Each of these is `words`, and compiles only if the counterpart exists.
 #define BY_CALL(words, call, c_name) \
-  (sizeof(std::declval<spilo::Client>().call) + sizeof(&spilo_client_##c_name) > 0 ? (words) : "")
-#define BY_FIELD(words, field) (sizeof(&spilo::field) > 0 ? (words) : "")
+  WordsIfValid<decltype(std::declval<spilo::Client>().call), decltype(spilo_client_##c_name)>(words)
+#define BY_FIELD(words, field) WordsIfValid<decltype(spilo::field)>(words)
+template <class...>
+using WordsIfValid = std::string;
 
 TEST_CASE("Client and the C interface have each cluster operation of spiloctl") {
   std::set<std::string> in_client = {
