@@ -71,16 +71,18 @@ TEST_CASE("a client promotes a cluster with a known loss only on request, and ke
   value(client.promote_cluster({.accept_loss = true}));
 }
 
-TEST_CASE("a restart waits for a member that changes its role, but not for another restart") {
+TEST_CASE("a restart waits for a member that changes its role, unless it restarts or leads") {
   CliWorld world;
   std::atomic<int> looks = 0;
   std::atomic<const char*> state = "stopped";
+  std::atomic<const char*> role = "replica";
   StubApi api([&](const StubApi::Request& request) -> std::pair<int, std::string> {
     if (request.path == "/restart") return {looks < 4 ? 503 : 200, "PostgreSQL is not running"};
     if (request.path != "/patroni") return {404, ""};
-    return {
-        200,
-        fmt::format(R"({{"state":"{}","spilo":{{}}}})", ++looks < 4 ? state.load() : "running")};
+    return {200,
+            fmt::format(R"({{"state":"{}","role":"{}","spilo":{{}}}})",
+                        ++looks < 4 ? state.load() : "running",
+                        role.load())};
   });
   world.put_cluster(api.url(), api.url());
   value(client_of(world).restart("n2"));
@@ -88,6 +90,11 @@ TEST_CASE("a restart waits for a member that changes its role, but not for anoth
 
   looks = 0;
   state = "restarting";
+  CHECK(fails(client_of(world).restart("n2"), Code::conflict));
+
+  looks = 0;
+  state = "starting";
+  role = "primary";
   CHECK(fails(client_of(world).restart("n2"), Code::conflict));
 }
 

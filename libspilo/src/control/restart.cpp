@@ -52,6 +52,7 @@ std::optional<Result<Answer>> post_restart(Cluster& cluster,
 // Waits until the member's server runs, and its agent has no task. Returns false if the member is not
 // on its way there, or if its task makes a restart needless.
 bool await_settled_member(Cluster& cluster,
+                          const ClusterView& view,
                           const Member& member,
                           PhaseWatch& watch,
                           TimePoint until) {
@@ -64,6 +65,9 @@ bool await_settled_member(Cluster& cluster,
     const auto* own = status.find("spilo");  // absent on Patroni's nodes
     const auto state = status.get_string("state");
     if (own == nullptr || state == "restarting" || state == "creating replica") return false;
+    // An order for a replica must not interrupt the writes on a new primary.
+    if (!is_leader(member, view) && status.get_string("role") == "primary" && state == "running")
+      return false;
 
     const bool works = own->find("task") != nullptr || own->get_bool("hands_over");
     if (works) idle_until = caller.in(between_tasks);
@@ -93,7 +97,7 @@ std::optional<Result<Answer>> post_when_settled(Cluster& cluster,
     const auto code = (*answer)->code;
     const bool may_pass =
         code == ReplyCode::busy || (code == ReplyCode::refused && refusals++ == 0);
-    if (!may_pass || !await_settled_member(cluster, member, watch, until)) return answer;
+    if (!may_pass || !await_settled_member(cluster, view, member, watch, until)) return answer;
   }
 }
 
