@@ -60,6 +60,10 @@ class RollingRestart {
         return stopped(std::move(report));
       progress_.note(step, now_);
       has_begun_ = true;
+
+      // For three seconds, a restarted primary lets no synchronous standby give up its role.
+      if (step.member == now_.leader && now_.synchronous_mode)
+        caller_.run_until([] { return false; }, caller_.in(3s));
     }
   }
 
