@@ -26,6 +26,7 @@
 #include <utility>
 #include <vector>
 
+#include "generated_config.hpp"
 #include "init.hpp"
 #include "memory.hpp"
 #include "sample_config.hpp"
@@ -50,18 +51,25 @@ struct Arguments {
   bool ignore_listen_port = false;
   bool print = false;
   bool sample = false;
+  bool generate = false;
+  std::string dsn;
   pid_t reload = 0;
 };
 
-// Reads the environment, and removes our own variables from it. So the programs that we start do
-// not see our secrets. Also removes variables that would lead our own connections elsewhere.
-config::Environment capture_environment() {
+config::Environment read_environment() {
   config::Environment out;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string text(*entry);
     if (const auto at = text.find('='); at != std::string::npos)
       out.emplace(text.substr(0, at), text.substr(at + 1));
   }
+  return out;
+}
+
+// Reads the environment, and removes our own variables from it. So the programs that we start do
+// not see our secrets. Also removes variables that would lead our own connections elsewhere.
+config::Environment capture_environment() {
+  auto out = read_environment();
   for (const auto& [name, value] : out)
     if (name.starts_with("PATRONI_") ||
         (name.starts_with("SPILO_") && name != "SPILO_GUARD_PATH") || name == "NOTIFY_SOCKET")
@@ -317,6 +325,14 @@ int main(int argc, char** argv) {
       ->check(CLI::Range(1, std::numeric_limits<pid_t>::max()))
       ->excludes(check)
       ->excludes("--generate-sample-config");
+  auto* generate = app.add_flag("--generate-config",
+                                arguments.generate,
+                                "Write the configuration that adopts a running server, to that "
+                                "file or to standard output")
+                       ->excludes(check, "--generate-sample-config", "--reload");
+  app.add_option(
+         "--dsn", arguments.dsn, "The connection string of that server; default: libpq's variables")
+      ->needs(generate);
   app.footer(
       "Run it as the user that owns the data directory, never as root. Patroni's YAML works "
       "too.\n\n"
@@ -341,8 +357,10 @@ int main(int argc, char** argv) {
   } catch (const CLI::ParseError& e) {
     return app.exit(e) == 0 ? 0 : 2;
   }
-  if (arguments.sample)
-    return spilod::write_sample_config(arguments.files.empty() ? "" : arguments.files.front());
+  const auto output = arguments.files.empty() ? "" : arguments.files.front();
+  if (arguments.sample) return spilod::write_sample_config(output);
+  if (arguments.generate)
+    return spilod::write_generated_config(output, arguments.dsn, read_environment());
   if (arguments.reload != 0) return request_reload(arguments, capture_environment());
   if (!arguments.validate) spilod::become_init_if_first();
   ::signal(SIGPIPE, SIG_IGN);

@@ -12,14 +12,19 @@
 
 namespace spilod {
 
-int write_sample_config(const std::string& path) {
+std::string own_host_name() {
   char host[256] = {};
-  if (::gethostname(host, sizeof host - 1) != 0 || *host == '\0') std::strcpy(host, "node1");
+  return ::gethostname(host, sizeof host - 1) == 0 && *host != '\0' ? host : "node1";
+}
+
+int write_sample_config(const std::string& path) {
   const auto installed = spilo::config::newest_installed_postgres();
-  const auto text = spilo::config::sample_config(
-      host, installed.empty() ? "/usr/lib/postgresql/17/bin" : installed);
-  // Never overwrite an existing file. Only the owner can read the new file, because the user will
-  // write passwords into it.
+  const auto bin_dir = installed.empty() ? "/usr/lib/postgresql/17/bin" : installed;
+  return write_new_config(path, spilo::config::sample_config(own_host_name(), bin_dir));
+}
+
+int write_new_config(const std::string& path, const std::string& text) {
+  // Never overwrite an existing file. Only the owner can read the new file, because it has passwords.
   const int fd = path.empty() ? STDOUT_FILENO
                               : ::open(path.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
   const bool written =

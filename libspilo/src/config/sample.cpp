@@ -12,15 +12,8 @@
 namespace spilo::config {
 namespace {
 
-// Returns an account with a password of 128 random bits.
 std::string sample_account(std::string_view user) {
-  std::random_device source("/dev/urandom");
-  return fmt::format("{{username: {}, password: '{:08x}{:08x}{:08x}{:08x}'}}",
-                     user,
-                     source(),
-                     source(),
-                     source(),
-                     source());
+  return fmt::format("{{username: {}, password: '{}'}}", user, random_password());
 }
 
 class Sample {
@@ -133,6 +126,11 @@ class Sample {
 };
 
 }  // namespace
+
+std::string random_password() {
+  std::random_device source("/dev/urandom");
+  return fmt::format("{:08x}{:08x}{:08x}{:08x}", source(), source(), source(), source());
+}
 
 std::string sample_config(const std::string& host, const std::string& bin_dir) {
   return Sample(host, bin_dir).text();

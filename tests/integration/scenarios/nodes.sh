@@ -272,3 +272,41 @@ scenario_citus_scope() {
   check "and says why" logged_since one 0 "holds the Citus group 0"
   check "it has created no data" test ! -e "$WORK/one/data/PG_VERSION"
 }
+
+# `spilod --generate-config` describes a running server whose files lie as on Debian. The agent must adopt the server with that file.
+scenario_generated_config() {
+  own_cluster generated
+  node_create old
+  make_server old
+  local etc=$WORK/old/etc dsn="host=$WORK/old port=${PG_PORT[old]} user=postgres" server before
+  as_user mkdir "$etc"
+  as_user mv "$WORK"/old/data/{postgresql,pg_hba,pg_ident}.conf "$etc"
+  printf '%s\r\n' "data_directory = '$WORK/old/data'" "cluster_name = '15/main'" "port = ${PG_PORT[old]}" "unix_socket_directories = '$WORK/old'" \
+    "hba_file = '$etc/pg_hba.conf'" "ident_file = '$etc/pg_ident.conf'" \
+    'max_connections = 77' 'work_mem = 7MB' 'unix_socket_permissions = 0770' "log_line_prefix = '%m # it''s: '" "archive_command = 'TOKEN=seKret true'" >>"$etc/postgresql.conf"
+  need "the server starts" as_user "$PG_BIN/pg_ctl" -s -D "$WORK/old/data" -o "-c config_file=$etc/postgresql.conf" -w -l "$WORK/old/data.log" start
+  sql old "CREATE ROLE plain LOGIN PASSWORD '$SUPERUSER_PASSWORD'; ALTER ROLE postgres SET work_mem = '99MB'"
+  generate() {
+    PGPASSWORD=$SUPERUSER_PASSWORD SPILO_SQLITE_PATH=$WORK/generated.db SPILO_RESTAPI_LISTEN=127.0.0.1:${REST_PORT[old]} \
+      SPILO_RESTAPI_CONNECT_ADDRESS=127.0.0.1:${REST_PORT[old]} as_user "$BIN/spilod" --generate-config --dsn "$1" "$WORK/old.yml" </dev/null
+  }
+  not_generated() { ! generate "$1" >"$WORK/generate.log" 2>&1 && grep -q "$2" "$WORK/generate.log" && no_secrets; }
+  settings() { sql old "SELECT setting FROM pg_settings WHERE name ~ '^(max_connections|unix_socket_permissions|log_line_prefix|DateStyle)$'"; }
+
+  check "an existing file stays" not_generated "$dsn" 'File exists'
+  rm "$WORK/old.yml"
+  check "a damaged string is not shown" not_generated 'password=my seKret' 'not a connection string'
+  check "an ordinary role is refused" not_generated "$dsn user=plain dbname=postgres" 'not a superuser'
+  need "the file is generated" generate "$dsn"
+  check "only its owner can read it" test "$(stat -c %a "$WORK/old.yml")" = 600
+  check "it is valid" as_user "$BIN/spilod" --validate-config "$WORK/old.yml"
+
+  server=$(postmaster old) before=$(settings)
+  node_start old
+  need "the node leads" soon leader_is old
+  check "with the same server" test "$(postmaster old)" = "$server"
+  check "the cluster has the server's value, not the role's" soon knows old '"work_mem": "7MB"'
+  check "and no secret" test "${HTTP_BODY/seKret/}" = "$HTTP_BODY"
+  check "a single node restarts in place" rolls 1 0
+  check "with the same settings" test "$(settings)" = "$before"
+}

@@ -7,7 +7,7 @@ all_show() { # all_show PARAMETER VALUE
 rolls() { # rolls RESTARTS SWITCHOVERS ARGUMENT…: a rolling restart succeeds with so many steps
   ctl_says 0 restart --rolling --force "${@:3}" || return 1
   say "$CTL"
-  [ "$(grep -cE ' s  n[0-9] +restarting  ' <<<"$CTL") $(grep -cE ' s  n[0-9] +switching over  ' <<<"$CTL")" = "$1 $2" ]
+  [ "$(grep -cE ' s  [^ ]+ +restarting  ' <<<"$CTL") $(grep -cE ' s  [^ ]+ +switching over  ' <<<"$CTL")" = "$1 $2" ]
 }
 
 scenario_rolling() {

@@ -11,4 +11,7 @@ namespace spilo::config {
 // machine's name, and `bin_dir` is the directory with PostgreSQL's programs.
 std::string sample_config(const std::string& host, const std::string& bin_dir);
 
+// 128 random bits in hexadecimal digits.
+std::string random_password();
+
 }  // namespace spilo::config
