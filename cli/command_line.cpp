@@ -220,6 +220,15 @@ void add_views(Builder& make) {
              "run the SQL again every 2 seconds, also when it writes",
              "the same, but every SEC seconds");
 
+  auto& checks =
+      make.verb("doctor",
+                "Check whether the cluster is fit for production, and print each fix",
+                "  spiloctl doctor           exit code 4: a problem; 5: a member was not checked\n"
+                "  spiloctl doctor -f json\n",
+                examine_cluster);
+  make.cluster(checks);
+  make.format(checks, "text (the default), pretty, tsv, json or yaml");
+
   auto& sentences = make.verb(
       "rules", "List the rules that decisions name, in their order", "  spiloctl rules\n", rules);
   make.format(sentences, "text (the default), pretty, tsv, json or yaml");

@@ -93,6 +93,7 @@ Exit demote_cluster(App& app, const VerbOptions& options);
 Exit promote_cluster(App& app, const VerbOptions& options);
 
 Exit why(App& app, const VerbOptions& options);
+Exit examine_cluster(App& app, const VerbOptions& options);
 Exit remove(App& app, const VerbOptions& options);
 Exit completion(App& app, const VerbOptions& options);
 

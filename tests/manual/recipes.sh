@@ -120,6 +120,8 @@ security() {
   healthy
   on 1 'spiloctl resume --wait'
   ! on 9 'curl -sf --cacert ca.crt https://10.0.0.1:2379/version' || die "etcd needs no client certificate"
+  on 1 'spiloctl doctor || [ $? = 4 ]' | tee /mnt/findings
+  ! grep -E '^[A-Z ]+ (member|server|store-(open|members|hosts)|[a-z]+-tls|rest-|hba-)' /mnt/findings || die "the doctor objects to this setup"
 }
 
 backups() {

@@ -67,7 +67,7 @@ TEST_CASE("a request finds its route by method and first segment") {
   for (const auto& route : routes()) {
     CAPTURE(route.segment);
     CHECK(seen.emplace(route.method, route.segment).second);
-    const bool changes = route.method != "GET";
-    CHECK(changes == (route.caller != Caller::anybody));
+    const bool is_protected = route.method != "GET" || route.segment == "doctor";
+    CHECK(is_protected == (route.caller != Caller::anybody));
   }
 }

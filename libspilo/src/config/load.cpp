@@ -6,6 +6,7 @@
 #include "address.hpp"
 #include "archiving.hpp"
 #include "client_certificate.hpp"
+#include "example_passwords.hpp"
 #include "odd_texts.hpp"
 #include "readers.hpp"
 #include "schema.hpp"
@@ -38,18 +39,11 @@ void check_citus(const json::Value& document, const Environment& environment, Re
     if (environment.contains(name) && !environment.at(name).empty()) report.error(name, refusal);
 }
 
-// The example for Compose has such passwords, and so had the sample file up to version 0.2.
 void check_passwords(const Config& config, Reporter& report) {
-  for (const char* path : {"restapi.authentication.password",
-                           "postgresql.authentication.superuser.password",
-                           "postgresql.authentication.replication.password",
-                           "postgresql.authentication.rewind.password"}) {
-    const auto* password = config.document.find_path(path);
-    if (password != nullptr && password->scalar_text().starts_with("change-me"))
-      report.warning(path,
-                     "is the publicly known password of an example; replace it on all nodes. If "
-                     "PostgreSQL has the role already, change its password there first");
-  }
+  for (const auto& path : example_passwords_in(config.document))
+    report.warning(path,
+                   "is the publicly known password of an example; replace it on all nodes. If "
+                   "PostgreSQL has the role already, change its password there first");
 }
 
 // Without ctl.certfile, this node uses its REST interface's certificate for requests to other

@@ -202,7 +202,8 @@ Async<Answer> Cluster::call(std::string api_url,
   Result<net::Url> url = net::Url::parse(api_url);
   if (url.has_error()) co_return url.error();
   const bool changes = method != "GET";
-  if (changes && !member.empty()) {
+  const bool logs_in = changes || path == "/doctor";
+  if (logs_in && !member.empty()) {
     // Patroni's nodes ignore the header below. So compare the name before anything is changed.
     Result<Answer> self =
         co_await call(api_url,
@@ -222,7 +223,7 @@ Async<Answer> Cluster::call(std::string api_url,
   if (has_body) request.header("Content-Type", "application/json");
   if (!member.empty())
     request.header(std::string(net::member_header), fmt::format("{}/{}", scope_, member.str()));
-  if (changes && !authorization_.empty()) request.header("Authorization", authorization_);
+  if (logs_in && !authorization_.empty()) request.header("Authorization", authorization_);
 
   if (caller_.is_cancelled()) co_return Error(errc::cancelled);
   if (changes) caller_.count_change();

@@ -7,6 +7,7 @@
 
 #include "../page/status_page.hpp"
 #include "../runtime/stand_in.hpp"
+#include "doctor/examination.hpp"
 #include "own_question.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/guard/device_watchdog.hpp"
@@ -135,6 +136,7 @@ struct Node::Impl : std::enable_shared_from_this<Node::Impl> {
   std::unique_ptr<node::UpgradeContext> upgrades;
   std::unique_ptr<rest::RestApi> api;
   std::unique_ptr<page::StatusPage> status_page;
+  std::unique_ptr<doctor::Examination> examination;
   node::OfferedFiles offered_files;
   node::OwnQuestion own_question;
   std::unique_ptr<rest::HttpServer> server;

@@ -79,13 +79,14 @@ bool Node::Impl::open_rest() {
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   status_page = std::make_unique<page::StatusPage>(
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
+  examination = std::make_unique<doctor::Examination>(clock, config, board, guard, *status_page);
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();
         return offers ? std::optional(pg::Workspace(config.postgresql, clock.wall_now()))
                       : std::nullopt;
       },
-      *status_page);
+      *examination);
   own_question.serve(offered_files);
   if (rest_may_block()) logger.info("looking up {} (restapi.listen)", config.restapi.listen.host);
   auto listening = rest::HttpServer::listen(

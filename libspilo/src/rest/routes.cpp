@@ -71,6 +71,13 @@ constexpr std::array table = {
           anybody,
           "the [status page](../monitoring.md#status-page) and its files",
           "200, 302, 404"},
+    // A node answers this path in node/doctor/.
+    Route{"GET",
+          "doctor",
+          Action::health_check,
+          authorised,
+          "the node's [findings](../doctor.md)",
+          "200"},
     Route{"PATCH",
           "config",
           Action::patch_config,

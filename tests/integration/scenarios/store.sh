@@ -114,3 +114,11 @@ scenario_unguarded() {
   need "a node leads" soon find_leader
   settle
 }
+
+# `spiloctl doctor` on a store of one server that requires no credentials. doctor.sh has the other checks.
+scenario_doctor() {
+  shared_cluster
+  check "doctor finds problems" ctl_says 4 doctor
+  check "the store is too small" grep -qx 'PROBLEM store-members on n1, n2, n3' <<<"$CTL"
+  check "the store is open" grep -qx 'PROBLEM store-open on n1, n2, n3' <<<"$CTL"
+}

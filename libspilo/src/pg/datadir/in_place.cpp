@@ -6,7 +6,6 @@
 // step of the plan can be repeated. So if the agent is interrupted, the next agent finds the plan
 // and completes it. Until then, no server is started in this directory.
 #include <fmt/format.h>
-#include <mntent.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -16,6 +15,7 @@
 
 #include "base/files.hpp"
 #include "datadir/data_directory.hpp"
+#include "datadir/mounts.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
@@ -39,19 +39,6 @@ Result<std::vector<std::string>> entries_of(const std::string& path) {
   auto out = names_in(path);
   if (out.empty() && errno != 0) return Error(errc::command_failed, error_text("read", path));
   std::erase_if(out, [&](const auto& name) { return is_own_entry(path, name); });
-  return out;
-}
-
-// Returns the mount points in /etc/fstab or a similar table, without `/` and without `noauto`
-// entries.
-std::vector<std::string> mounts_of(const char* table) {
-  std::vector<std::string> out;
-  FILE* open = ::setmntent(table, "r");
-  if (open == nullptr) return out;
-  while (const mntent* entry = ::getmntent(open))
-    if (::hasmntopt(entry, "noauto") == nullptr && entry->mnt_dir != std::string_view("/"))
-      out.emplace_back(entry->mnt_dir);
-  ::endmntent(open);
   return out;
 }
 

@@ -1,0 +1,98 @@
+// The findings of `spiloctl doctor`. libspilo/manual/doctor.md lists the codes, which never change.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "spilo/core/json.hpp"
+
+namespace spilo::doctor {
+
+enum class Level { problem, advice, not_checked };
+
+struct Check {
+  const char* code;
+  Level level = Level::problem;
+};
+
+namespace check {
+inline constexpr Check synchronous_mode{"synchronous-mode"};
+inline constexpr Check synchronous_standby{"synchronous-standby"};
+inline constexpr Check synchronous_strict{"synchronous-strict", Level::advice};
+inline constexpr Check synchronous_commit{"synchronous-commit"};
+inline constexpr Check subscription{"subscription"};
+inline constexpr Check use_slots{"use-slots"};
+inline constexpr Check standby_name{"standby-name"};
+inline constexpr Check unlisted_slot{"unlisted-slot"};
+inline constexpr Check paused{"paused"};
+
+inline constexpr Check distribution_service{"distribution-service"};
+inline constexpr Check guard_off{"guard-off"};
+inline constexpr Check guard_priority{"guard-priority"};
+inline constexpr Check clock_slew{"clock-slew"};
+inline constexpr Check host_name{"host-name", Level::advice};
+inline constexpr Check fstab{"fstab"};
+inline constexpr Check system_tools{"system-tools"};
+
+inline constexpr Check store_members{"store-members"};
+inline constexpr Check store_version{"store-version"};
+inline constexpr Check store_hosts{"store-hosts", Level::advice};
+inline constexpr Check store_open{"store-open"};
+inline constexpr Check store_tls{"store-tls", Level::advice};
+
+inline constexpr Check rest_authentication{"rest-authentication"};
+inline constexpr Check rest_tls{"rest-tls", Level::advice};
+inline constexpr Check postgres_tls{"postgres-tls", Level::advice};
+inline constexpr Check example_password{"example-password"};
+inline constexpr Check hba_trust{"hba-trust"};
+inline constexpr Check hba_superuser{"hba-superuser"};
+inline constexpr Check config_secret{"config-secret"};
+
+inline constexpr Check wal_archive{"wal-archive"};
+inline constexpr Check backup{"backup"};
+inline constexpr Check restore_command{"restore-command"};
+
+// These stand for all checks of their subject.
+inline constexpr Check cluster{"cluster", Level::not_checked};
+inline constexpr Check member{"member", Level::not_checked};
+inline constexpr Check server{"server", Level::not_checked};
+inline constexpr Check machine{"machine", Level::not_checked};
+}  // namespace check
+
+struct Finding {
+  std::string code;  // a text, because a newer agent can have further checks
+  Level level = Level::problem;
+  std::string member;  // empty: the cluster as a whole
+  std::string problem;
+  std::string fix;
+};
+
+// Collects the findings about one member, or about the cluster.
+struct Findings {
+  void add(Check check, std::string problem, std::string fix) {
+    all.push_back({check.code, check.level, member, std::move(problem), std::move(fix)});
+  }
+  void skip(Check check, std::string reason, std::string fix) {
+    add({check.code, Level::not_checked}, std::move(reason), std::move(fix));
+  }
+
+  std::string member = {};
+  std::vector<Finding> all = {};
+};
+
+constexpr std::string_view name_of(Level level) noexcept {
+  return level == Level::problem ? "problem" : level == Level::advice ? "advice" : "not_checked";
+}
+
+inline json::Value findings_json(const std::vector<Finding>& findings) {
+  auto out = json::Value::array();
+  for (const auto& one : findings) {
+    auto row = json::Value::object();
+    row.set("code", one.code).set("level", name_of(one.level)).set("member", one.member);
+    out.push(row.set("problem", one.problem).set("fix", one.fix));
+  }
+  return out;
+}
+
+}  // namespace spilo::doctor

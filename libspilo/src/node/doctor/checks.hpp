@@ -1,0 +1,29 @@
+// The checks of one node, as pure functions of the gathered facts. No finding contains a secret.
+#pragma once
+
+#include <string_view>
+
+#include "../../model/doctor.hpp"
+#include "../../pg/survey/server_facts.hpp"
+#include "machine_facts.hpp"
+#include "spilo/rest/access.hpp"
+#include "spilo/runtime/status_board.hpp"
+#include "store_facts.hpp"
+
+namespace spilo::doctor {
+
+inline bool is_local_host(std::string_view host) {
+  return host == "localhost" || rest::is_loopback(host);
+}
+
+void check_file(Findings& out, const config::Config& file);
+void check_machine(Findings& out, const config::Config& file, const MachineFacts& machine);
+void check_store(Findings& out,
+                 const config::StoreOptions& store,
+                 const std::vector<StoreServer>& servers);
+void check_server(Findings& out,
+                  const pg::PgOptions& options,
+                  const PublicStatus& status,
+                  const pg::ServerFacts& server);
+
+}  // namespace spilo::doctor

@@ -1,0 +1,78 @@
+#include "doctor/examination.hpp"
+
+#include <atomic>
+
+#include "doctor/checks.hpp"
+#include "pg/base/disk_work.hpp"
+#include "rest/body.hpp"
+#include "spilo/rest/target.hpp"
+#include "spilo/runtime/with_deadline.hpp"
+
+namespace spilo::doctor {
+
+using namespace std::chrono_literals;
+using boost::asio::awaitable;
+
+struct Examination::FromDisks {
+  MachineFacts machine;
+  std::optional<pg::ConnectParams> login;
+  std::atomic<bool> complete = false;
+};
+
+awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
+  if (request.method() == "GET" && rest::Target(request.target()).first_segment() == "doctor")
+    return answer();
+  return api_.handle(std::move(request));
+}
+
+Async<std::shared_ptr<Examination::FromDisks>> Examination::read_disks() {
+  const auto executor = co_await boost::asio::this_coro::executor;
+  auto out = std::make_shared<FromDisks>();
+  const int guard = guard_ ? guard_->pid() : 0;
+  const auto read = [out, guard, options = file_.postgresql, counted = threads_] {
+    out->machine = survey_machine(options.data_dir, guard);
+    out->login = pg::survey_login(options);
+    out->complete = true;
+  };
+
+  pg::DiskWork work;
+  if (threads_.use_count() < 10) work = pg::start_disk_work(executor, read);
+  if (!work) co_return Error(errc::unavailable, "too many examinations wait for a disk");
+
+  const auto waited = co_await with_deadline(clock_, clock_.now() + 3s, pg::wait_for(work));
+  if (waited.has_error() || !out->complete)
+    co_return Error(errc::timed_out, "a disk does not answer");
+  co_return out;
+}
+
+awaitable<net::HttpResponse> Examination::answer() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  Findings out{file_.identity.node.str()};
+  check_file(out, file_);
+
+  const auto store = file_.store;  // a reload may come in the meantime
+  const auto servers = co_await survey_store(clock_, store, 6s);
+  check_store(out, store, servers);
+
+  Result<pg::ServerFacts> server = Error(errc::unavailable, "PostgreSQL is not running");
+  const auto disks = co_await read_disks();
+  if (disks.has_error()) {
+    server = disks.error();
+    out.skip(check::machine, disks.error().text(), "Check the machine's disks.");
+  } else {
+    check_machine(out, file_, (*disks)->machine);
+    const auto& login = (*disks)->login;
+    if (login) server = co_await pg::survey_server(clock_, *login, clock_.now() + 6s);
+  }
+
+  if (server.has_value())
+    check_server(out, file_.postgresql, *board_.get(), *server);
+  else
+    out.skip(check::server, server.error().text(), "Run `spiloctl why`.");
+
+  auto document = json::Value::object();
+  document.set("findings", findings_json(out.all));
+  co_return rest::json_reply(200, document);
+}
+
+}  // namespace spilo::doctor

@@ -1,0 +1,176 @@
+// The checks of a node's file, its machine and its store.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <boost/asio/ip/address.hpp>
+#include <cstdio>
+#include <set>
+
+#include "config/example_passwords.hpp"
+#include "doctor/checks.hpp"
+#include "spilo/model/codec.hpp"
+
+namespace spilo::doctor {
+namespace {
+
+bool needs_dns(const std::string& host) {
+  boost::system::error_code is_name;
+  boost::asio::ip::make_address(host, is_name);
+  return is_name && !host.empty() && host != "*" && !is_local_host(host);
+}
+
+bool revokes_valid_leases(const std::string& etcd_version) {
+  std::array<int, 3> number{};
+  std::sscanf(etcd_version.c_str(), "%4d.%4d.%4d", &number[0], &number[1], &number[2]);
+  return number < std::array{3, 4, 31} ||
+         (number >= std::array{3, 5, 0} && number < std::array{3, 5, 13});
+}
+
+void add_open_store(Findings& out, std::string fix) {
+  out.add(check::store_open,
+          "The store requires no credentials. A client that writes there can run commands as "
+          "postgres on each node.",
+          std::move(fix));
+}
+
+// ZooKeeper tells its members only through commands that are off by default.
+void check_zookeeper(Findings& out, const config::ZookeeperSection& section) {
+  if (section.hosts.size() < 3)
+    out.add(check::store_members,
+            "zookeeper.hosts lists fewer than three servers.",
+            "Run three servers or more, and list each of them instead of a load balancer.");
+  if (!section.set_acls.is_object() || section.set_acls.as_object()->empty())
+    add_open_store(out,
+                   "Set zookeeper.set_acls and auth_data, and the ACLs of the existing znodes.");
+}
+
+void check_etcd(Findings& out, const std::vector<StoreServer>& servers, std::size_t voters) {
+  std::set<std::string> versions;
+  for (const auto& server : servers)
+    if (server.version.empty())
+      out.skip(check::store_version,
+               server.url + " does not tell its version.",
+               "Start that server, or remove it from the node's file.");
+    else if (versions.insert(server.version).second && revokes_valid_leases(server.version))
+      out.add(check::store_version,
+              fmt::format("etcd {} can revoke valid leases after a disk has hung.", server.version),
+              "Update to etcd 3.4.31, 3.5.13 or later.");
+
+  if (servers.size() < voters)
+    out.add(check::store_hosts,
+            fmt::format("etcd has {} members, but the node's file lists {}. The agent must notice "
+                        "which server hangs or was replaced.",
+                        voters,
+                        servers.size()),
+            "List each member in etcd3.hosts, and no load balancer.");
+}
+
+}  // namespace
+
+void check_file(Findings& out, const config::Config& file) {
+  const auto& api = file.restapi;
+  if (api.username.empty() && (!api.tls() || api.verify_client == config::VerifyClient::none))
+    out.add(check::rest_authentication,
+            "The REST interface requires no login. Each user of an admitted machine can run "
+            "commands as postgres.",
+            "Set restapi.authentication in each node's file.");
+  if (!api.tls() && !is_local_host(api.listen.host))
+    out.add(check::rest_tls,
+            "The REST interface has no TLS, so its password crosses the network in clear text.",
+            "Set restapi.certfile and restapi.keyfile.");
+
+  for (const auto& path : config::example_passwords_in(file.document))
+    out.add(check::example_password,
+            path + " is the publicly known password of an example.",
+            "Replace it in each node's file. Change a role's password in PostgreSQL first.");
+
+  if (const auto own = codec::parse_conn_url(file.identity.conn_url); own && needs_dns(own->host))
+    out.add(check::host_name,
+            "A failure of DNS would hide this server from the other members.",
+            "Write an IP address into postgresql.connect_address.");
+  if (needs_dns(api.listen.host))
+    out.add(check::host_name,
+            "A failure of DNS would block the start of this agent.",
+            "Write an IP address into restapi.listen.");
+
+  if (!file.guard && file.watchdog.mode != config::WatchdogOptions::Mode::required)
+    out.add(check::guard_off,
+            "The guard is off, so a primary whose agent fails can cause a split brain.",
+            "Remove `guard` from the node's file, or set watchdog.mode to required.");
+}
+
+void check_machine(Findings& out, const config::Config& file, const MachineFacts& machine) {
+  if (file.guard && !machine.real_time)
+    out.add(check::guard_priority,
+            "The guard has no real-time priority, so it can be late on an overloaded machine.",
+            "Set LimitRTPRIO=1 in the systemd unit, or `--ulimit rtprio=1` for a container.");
+  if (!machine.tools_problem.empty())
+    out.add(
+        check::system_tools, "The agent lacks tools of the system.", machine.tools_problem + ".");
+
+  if (!machine.has_systemd)
+    return out.skip(check::machine,
+                    "The agent runs in a container, or on a machine without systemd.",
+                    "Check the host by hand: other PostgreSQL services, chrony and /etc/fstab.");
+
+  for (const auto& unit : machine.postgres_units)
+    out.add(check::distribution_service,
+            unit + " is enabled. After a boot it can start an old primary without an agent.",
+            fmt::format("Run `systemctl disable {}`.", unit));
+  for (const auto& mount : machine.unlisted_mounts)
+    out.add(check::fstab,
+            fmt::format("While {} is not mounted, the agent would take its data for lost.", mount),
+            "List this volume in /etc/fstab.");
+
+  const auto limit_slew =
+      fmt::format("End {} with `maxslewrate 2500`, and restart chrony.", machine.chrony_file);
+  if (machine.slew_ppm > 2500.0)
+    out.add(check::clock_slew,
+            "chrony may slow the clock down so much that a lease lasts too long.",
+            limit_slew);
+  if (!machine.slew_ppm && !machine.chrony_file.empty())
+    out.skip(check::clock_slew, "The agent can't read the files of chrony.", limit_slew);
+}
+
+void check_store(Findings& out,
+                 const config::StoreOptions& store,
+                 const std::vector<StoreServer>& servers) {
+  if (!store.own_section.empty() || std::holds_alternative<config::SqliteSection>(store.section))
+    return;
+  if (const auto* section = std::get_if<config::ZookeeperSection>(&store.section))
+    return check_zookeeper(out, *section);
+
+  if (servers.empty()) {
+    for (const auto& one :
+         {check::store_members, check::store_version, check::store_open, check::store_tls})
+      out.skip(one, "The node finds its store through SRV records.", "Check this by hand.");
+    return;
+  }
+
+  const auto voters = std::ranges::max(servers, {}, &StoreServer::voters).voters;
+  if (!voters)
+    out.skip(check::store_members, "The store does not list its members.", "Check this by hand.");
+  else if (*voters < 3)
+    out.add(check::store_members,
+            "The store has fewer than three members, so it stops when one of them reboots.",
+            "Run three members or more.");
+
+  const auto open = std::ranges::max(servers, {}, &StoreServer::open).open;
+  if (!open)
+    out.skip(check::store_open, "The store does not answer.", "Check this by hand.");
+  else if (*open)
+    add_open_store(out, "Let the store require client certificates, accounts or tokens.");
+
+  if (std::ranges::any_of(servers, [](const StoreServer& one) {
+        return one.url.starts_with("http:") && !is_local_host(rest::host_of(one.url));
+      }))
+    out.add(check::store_tls,
+            "The connections to the store have no TLS.",
+            "Give the store a certificate, and use https in the node's file.");
+
+  if (std::holds_alternative<config::EtcdSection>(store.section))
+    check_etcd(out, servers, voters.value_or(0));
+}
+
+}  // namespace spilo::doctor

@@ -1,0 +1,210 @@
+// The checks of a node's PostgreSQL server.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+
+#include "core/comma_list.hpp"
+#include "doctor/checks.hpp"
+#include "spilo/model/codec.hpp"
+#include "spilo/model/spelling.hpp"
+
+namespace spilo::doctor {
+namespace {
+
+using pg::ServerFacts;
+
+bool waits_for_standby_disk(const std::string& synchronous_commit) {
+  return lower_case(synchronous_commit) == "remote_apply" ||
+         parse_switch(json::Value(synchronous_commit)).value_or(false);
+}
+
+void check_commits(Findings& out, const ServerFacts& server) {
+  const auto add = [&out](const std::string& value, std::string fix) {
+    if (waits_for_standby_disk(value)) return;
+    out.add(check::synchronous_commit,
+            fmt::format("With synchronous_commit = {}, a failover can lose commits.", value),
+            std::move(fix));
+  };
+  add(server.synchronous_commit,
+      "Remove it from the cluster's configuration, the node's file and postgresql.auto.conf.");
+  for (const auto& [value, role, database] : server.commit_settings)
+    add(value,
+        fmt::format("On the primary, run `ALTER ROLE {}{} RESET synchronous_commit`.",
+                    role.empty() ? "ALL" : role,
+                    database.empty() ? "" : " IN DATABASE " + database));
+
+  for (const auto& [name, database, value] : server.subscriptions)
+    if (!waits_for_standby_disk(value))
+      out.add(check::subscription,
+              fmt::format("The subscription {} confirms changes before a standby has them.", name),
+              fmt::format(
+                  "In the database {}, run `ALTER SUBSCRIPTION {} SET (synchronous_commit = on)`.",
+                  database,
+                  name));
+}
+
+void check_standby_names(Findings& out, const ClusterView& view, const NodeView& node) {
+  for (const auto& member : view.members) {
+    auto named = node.wal_senders;
+    std::erase_if(named, [&](const WalSender& one) {
+      return one.state != "streaming" ||
+             lower_case(one.application_name) != lower_case(member.name.str());
+    });
+    const bool has_other_slot = named.size() == 1 && view.config->use_slots &&
+                                named.front().slot != codec::slot_name(member.name);
+    if (named.size() > 1 || has_other_slot)
+      out.add(check::standby_name,
+              fmt::format("An external standby streams under the name of {}, and can confirm "
+                          "commits that this member lacks.",
+                          member.name.str()),
+              "Give it its own application_name. pg_stat_replication shows its address.");
+  }
+}
+
+bool is_listed_slot(const ClusterView& view, const LogicalSlot& slot) {
+  const auto& config = *view.config;
+  if (!slot.plugin.empty()) {
+    const auto fits = [](const std::string& pattern, const std::string& value) {
+      return pattern.empty() || pattern == value;
+    };
+    return std::ranges::count(config.logical_slots, slot.name, &LogicalSlot::name) > 0 ||
+           std::ranges::any_of(config.ignored_logical_slots, [&](const LogicalSlot& one) {
+             return fits(one.name, slot.name) && fits(one.database, slot.database) &&
+                    fits(one.plugin, slot.plugin);
+           });
+  }
+
+  for (const auto* names : {&config.permanent_slots,
+                            &config.ignored_slots,
+                            &config.slots_until_demotion,
+                            &view.status.retain_slots})
+    if (std::ranges::count(*names, slot.name) > 0) return true;
+  return config.ignore_all_slots || std::ranges::any_of(view.members, [&](const Member& one) {
+           return codec::slot_name(one.name) == slot.name;
+         });
+}
+
+bool admits_other_machines(const ServerFacts::HbaRule& rule) {
+  return rule.method != "reject" && rule.address != "samehost" && !is_local_host(rule.address);
+}
+
+// The kinds of connection that the rule matches from each address, such as "4 ssl".
+std::vector<std::string> matched_from_everywhere(const ServerFacts::HbaRule& rule) {
+  std::vector<std::string> out;
+  for (const auto& [family, netmask] : {std::pair("4", "0.0.0.0"), std::pair("6", "::")}) {
+    if (rule.address != "all" && rule.netmask != netmask) continue;
+    if (rule.type != "hostnossl") out.push_back(fmt::format("{} ssl", family));
+    if (rule.type != "hostssl") out.push_back(fmt::format("{} plain", family));
+  }
+  return out;
+}
+
+void check_hba(Findings& out, const ServerFacts& server) {
+  std::set<std::string> decided;  // by an earlier line
+  for (const auto& rule : server.hba) {
+    if (rule.method == "trust")
+      out.add(check::hba_trust,
+              fmt::format("Line {} of pg_hba.conf admits clients over TCP without a password.",
+                          rule.line),
+              "Replace `trust` with `scram-sha-256` in postgresql.pg_hba.");
+
+    if (!rule.names_superuser) continue;
+    const auto before = decided.size();
+    for (auto& kind : matched_from_everywhere(rule)) decided.insert(std::move(kind));
+    if (decided.size() > before && rule.method != "reject" && rule.method != "cert")
+      out.add(
+          check::hba_superuser,
+          fmt::format("Line {} of pg_hba.conf admits the superuser from each address.", rule.line),
+          "In postgresql.pg_hba, limit this line to your networks or to other roles.");
+  }
+}
+
+// Names the next step, in the order in which a running cluster can take them.
+void check_encryption(Findings& out, const pg::PgOptions& options, const ServerFacts& server) {
+  if (std::ranges::all_of(split_list(options.listen), is_local_host)) return;
+  if (!server.ssl)
+    return out.add(check::postgres_tls,
+                   "PostgreSQL offers no TLS.",
+                   "Set the parameters ssl, ssl_cert_file and ssl_key_file.");
+
+  for (const auto& rule : server.hba) {
+    const bool is_plain = rule.type != "hostssl" && rule.type != "hostgssenc";
+    if (rule.method == "reject" && rule.type == "hostnossl" && rule.address == "all") break;
+    if (is_plain && admits_other_machines(rule))
+      return out.add(
+          check::postgres_tls,
+          fmt::format("Line {} of pg_hba.conf admits other machines without TLS.", rule.line),
+          "Use `hostssl` in postgresql.pg_hba.");
+  }
+
+  if (!options.replication.sslmode.starts_with("verify-") ||
+      !options.superuser.sslmode.starts_with("verify-"))
+    out.add(check::postgres_tls,
+            "This node does not verify the certificates of the other servers.",
+            "Set `sslmode: verify-full` and sslrootcert for each account in "
+            "postgresql.authentication.");
+}
+
+void check_archive(Findings& out,
+                   const pg::PgOptions& options,
+                   const PublicStatus& status,
+                   const ServerFacts& server) {
+  if (!server.archives)
+    out.add(check::wal_archive,
+            "WAL is not archived, so no point-in-time recovery can undo a DROP TABLE.",
+            "Set up backups: see the manual's page backup.md.");
+  else if (const auto& problem = status.node->archive_problem; !problem.empty())
+    out.add(check::wal_archive, problem, "PostgreSQL's log has the error of archive_command.");
+
+  const auto& config = *status.cluster->config;
+  const bool is_configured =
+      options.recovery_conf.find("restore_command") != nullptr ||
+      config.document.find_path("postgresql.recovery_conf.restore_command") != nullptr ||
+      (config.standby_cluster && !config.standby_cluster->restore_command.empty());
+  if ((server.archives || server.has_restore_command) && !is_configured)
+    out.add(check::restore_command,
+            "The agent knows no restore_command, so it can neither use nor check archived WAL.",
+            "Set restore_command under postgresql.recovery_conf, and nowhere else.");
+}
+
+void check_backup(Findings& out, const json::Value& backup) {
+  if (!backup.is_object())
+    out.skip(check::backup,
+             "No backup program reports to the agent.",
+             "Let it write the file that postgresql.backup_status names.");
+  else if (const auto problem = backup.get_string("problem");
+           !problem.empty() || !backup.get_int("last"))
+    out.add(check::backup,
+            problem.empty() ? "The cluster has no base backup yet." : problem,
+            "Read the log of the backup program, and make a backup.");
+}
+
+}  // namespace
+
+void check_server(Findings& out,
+                  const pg::PgOptions& options,
+                  const PublicStatus& status,
+                  const ServerFacts& server) {
+  check_commits(out, server);
+  check_hba(out, server);
+  check_encryption(out, options, server);
+  if (!status.node || !status.cluster || !status.cluster->config)
+    return out.skip(check::server,
+                    "The agent has not read the cluster's configuration.",
+                    "Run `spiloctl why`.");
+
+  check_archive(out, options, status, server);
+  if (!status.holds_lock) return;
+
+  if (server.archives) check_backup(out, status.node->backup);
+  check_standby_names(out, *status.cluster, *status.node);
+  for (const auto& slot : server.slots)
+    if (!is_listed_slot(*status.cluster, slot))
+      out.add(check::unlisted_slot,
+              fmt::format("A failover loses the replication slot {}.", slot.name),
+              "List it under `slots` with `spiloctl edit-config`, or under `ignore_slots` if it "
+              "may be lost.");
+}
+
+}  // namespace spilo::doctor

@@ -1,0 +1,126 @@
+#include "doctor/store_facts.hpp"
+
+#include <algorithm>
+#include <boost/asio/this_coro.hpp>
+
+#include "spilo/core/base64.hpp"
+#include "spilo/net/http.hpp"
+#include "spilo/net/server_choice.hpp"
+
+namespace spilo::doctor {
+namespace {
+
+using boost::asio::awaitable;
+
+// Questions to one server, on connections that the node's lease does not use.
+class StoreProbe {
+ public:
+  StoreProbe(const boost::asio::any_io_executor& executor,
+             Clock& clock,
+             const config::TlsFiles& tls,
+             net::Url url,
+             Duration limit)
+      : clock_(clock),
+        url_(std::move(url)),
+        deadline_(clock.now() + limit),
+        own_(executor, clock, options_of(tls)),
+        anonymous_(executor, clock, options_of({.ca_file = tls.ca_file, .verify = tls.verify})) {}
+
+  awaitable<StoreServer> ask_etcd(config::EtcdSection etcd, std::string key) {
+    StoreServer out{url_.origin()};
+    const auto version = co_await document(net::HttpRequest("GET", "/version"));
+    out.version = version.get_string("etcdserver");
+    if (out.version.empty()) co_return out;
+    const std::string api = out.version.starts_with("3.3.") ? "/v3beta/" : "/v3/";
+
+    net::HttpRequest list("POST", api + "cluster/member/list", "{}");
+    if (!etcd.username.empty()) {
+      auto account = json::Value::object();
+      account.set("name", etcd.username).set("password", etcd.password);
+      const auto login = co_await document(
+          net::HttpRequest("POST", api + "auth/authenticate", json::dump(account)));
+      if (login.find("token") != nullptr) list.header("Authorization", login.get_string("token"));
+    }
+    const auto listed = co_await document(std::move(list));
+    if (const auto* members = listed.find("members"); members != nullptr && members->is_array())
+      out.voters = static_cast<std::size_t>(std::ranges::count_if(
+          *members->as_array(), [](const json::Value& one) { return !one.get_bool("isLearner"); }));
+
+    auto range = json::Value::object();
+    range.set("key", base64("/" + key)).set("count_only", true).set("serializable", true);
+    out.open = co_await is_open(net::HttpRequest("POST", api + "kv/range", json::dump(range)));
+    co_return out;
+  }
+
+  awaitable<StoreServer> ask_consul(config::ConsulSection consul, std::string key) {
+    StoreServer out{url_.origin()};
+    const std::string query = consul.dc.empty() ? "" : "?dc=" + net::escaped(consul.dc);
+    const auto peers = co_await document(net::HttpRequest("GET", "/v1/status/peers" + query));
+    if (!peers.is_array()) co_return out;
+
+    out.voters = peers.as_array()->size();
+    out.open = co_await is_open(net::HttpRequest("GET", "/v1/kv/" + net::escaped(key) + query));
+    co_return out;
+  }
+
+ private:
+  static net::HttpClientOptions options_of(const config::TlsFiles& tls) {
+    return {.tls = {tls.ca_file, tls.cert_file, tls.key_file, tls.key_password, tls.verify}};
+  }
+
+  // Null if the request fails.
+  awaitable<json::Value> document(net::HttpRequest request) {
+    const auto response = co_await own_.request(url_, std::move(request), deadline_);
+    if (response.has_error() || !response->ok()) co_return json::Value();
+    auto parsed = json::parse(response->body());
+    if (parsed.has_error()) co_return json::Value();
+    co_return std::move(*parsed);
+  }
+
+  // Credentials in a node's file do not prove that the server requires them.
+  awaitable<std::optional<bool>> is_open(net::HttpRequest read) {
+    const auto response = co_await anonymous_.request(url_, std::move(read), deadline_);
+    std::optional<bool> out;
+    if (response.has_value() && response->status() < 500) out = response->ok();
+    // The server has just answered with our certificate, and closes the connection without it.
+    if (response.has_error() && url_.tls() && clock_.now() < deadline_) out = false;
+    co_return out;
+  }
+
+  Clock& clock_;
+  net::Url url_;
+  TimePoint deadline_;
+  net::HttpClient own_;
+  net::HttpClient anonymous_;
+};
+
+}  // namespace
+
+awaitable<std::vector<StoreServer>> survey_store(Clock& clock,
+                                                 config::StoreOptions store,
+                                                 Duration limit) {
+  std::vector<StoreServer> out;
+  const auto* etcd = std::get_if<config::EtcdSection>(&store.section);
+  const auto* consul = std::get_if<config::ConsulSection>(&store.section);
+  if (etcd == nullptr && consul == nullptr) co_return out;
+
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto& servers = etcd != nullptr ? etcd->endpoints : consul->servers;
+  const auto& tls = etcd != nullptr ? etcd->tls : consul->tls;
+  auto key = store.scope.str() + "/config";
+  if (!store.name_space.empty()) key = store.name_space + "/" + key;
+
+  for (const auto& server : servers) {
+    const auto url = net::Url::parse(server);
+    if (url.has_error()) continue;
+    StoreProbe probe(executor, clock, tls, *url, limit / std::ssize(servers));
+    auto& facts = out.emplace_back();
+    if (etcd != nullptr)
+      facts = co_await probe.ask_etcd(*etcd, key);
+    else
+      facts = co_await probe.ask_consul(*consul, key);
+  }
+  co_return out;
+}
+
+}  // namespace spilo::doctor

@@ -1,0 +1,27 @@
+// What `spiloctl doctor` needs to know about a node's store.
+#pragma once
+
+#include <boost/asio/awaitable.hpp>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "spilo/config/config.hpp"
+#include "spilo/ports/clock.hpp"
+
+namespace spilo::doctor {
+
+// One configured server of etcd or Consul. An empty field is unknown.
+struct StoreServer {
+  std::string url;
+  std::string version = {};                // only of etcd
+  std::optional<std::size_t> voters = {};  // of its cluster
+  std::optional<bool> open = {};           // it shows the cluster's keys without credentials
+};
+
+// Only reads, and only from the configured servers. Empty for the other kinds of store.
+boost::asio::awaitable<std::vector<StoreServer>> survey_store(Clock& clock,
+                                                              config::StoreOptions store,
+                                                              Duration limit);
+
+}  // namespace spilo::doctor

@@ -1,0 +1,99 @@
+#include "survey/server_facts.hpp"
+
+#include <fmt/format.h>
+
+#include <cstdlib>
+
+#include "base/conninfo.hpp"
+#include "base/files.hpp"
+#include "server/local_session.hpp"
+
+namespace spilo::pg {
+namespace {
+
+// PostgreSQL itself copies a slot with `failover`. That column exists since version 17.
+constexpr const char* survey_query = R"(
+SELECT json_build_object(
+  'ssl', current_setting('ssl')::bool,
+  'archives', current_setting('archive_mode') <> 'off' AND
+              (current_setting('archive_command') !~ '^\s*(|:|cd \.|exit 0|(/usr)?(/bin/)?true)\s*$' OR
+               current_setting('archive_library', true) <> ''),
+  'restores', current_setting('restore_command') <> '',
+  'commit', (SELECT setting FROM pg_file_settings
+             WHERE lower(name) = 'synchronous_commit' ORDER BY seqno DESC LIMIT 1),
+  'commits', (SELECT json_agg(r) FROM (
+     SELECT split_part(item, '=', 2) AS value, nullif(setrole, 0)::regrole::text AS role,
+            (SELECT quote_ident(datname) FROM pg_database WHERE oid = setdatabase) AS database
+     FROM pg_db_role_setting, unnest(setconfig) item WHERE item LIKE 'synchronous_commit=%') r),
+  'subscriptions', (SELECT json_agg(r) FROM (
+     SELECT quote_ident(subname) AS name, quote_ident(datname) AS database, subsynccommit
+     FROM pg_subscription JOIN pg_database d ON d.oid = subdbid) r),
+  'hba', (SELECT json_agg(r) FROM (
+     SELECT line_number::text, type, address, netmask, auth_method,
+            user_name && ARRAY['all', session_user::text] AND
+            (auth_method <> 'reject' OR 'all' = ANY(database)) AS superuser
+     FROM pg_hba_file_rules WHERE type <> 'local') r),
+  'slots', (SELECT json_agg(r) FROM (
+     SELECT slot_name, database, plugin FROM pg_replication_slots s
+     WHERE NOT temporary AND to_jsonb(s)->>'failover' IS DISTINCT FROM 'true') r)))";
+
+ServerFacts server_facts_in(const json::Value& answer) {
+  const auto rows = [&answer](const char* key) {
+    const auto* found = answer.find(key);
+    return found != nullptr && found->is_array() ? *found->as_array() : json::Array();
+  };
+
+  ServerFacts out;
+  out.ssl = answer.get_bool("ssl");
+  out.archives = answer.get_bool("archives");
+  out.has_restore_command = answer.get_bool("restores");
+  out.synchronous_commit = answer.get_string("commit", "on");
+
+  for (const auto& row : rows("commits"))
+    out.commit_settings.push_back(
+        {row.get_string("value"), row.get_string("role"), row.get_string("database")});
+  for (const auto& row : rows("subscriptions"))
+    out.subscriptions.push_back(
+        {row.get_string("name"), row.get_string("database"), row.get_string("subsynccommit")});
+  for (const auto& row : rows("hba"))
+    out.hba.push_back({row.get_string("line_number"),
+                       row.get_string("type"),
+                       row.get_string("address"),
+                       row.get_string("netmask"),
+                       row.get_string("auth_method"),
+                       row.get_bool("superuser")});
+  for (const auto& row : rows("slots"))
+    out.slots.push_back(
+        {row.get_string("slot_name"), row.get_string("database"), row.get_string("plugin")});
+  return out;
+}
+
+}  // namespace
+
+std::optional<ConnectParams> survey_login(const PgOptions& options) {
+  const auto file = read_postmaster_file(options.data_dir);
+  const auto version = read_file(options.data_dir + "/PG_VERSION");
+  if (!file || version.has_error()) return std::nullopt;
+
+  auto out = local_login(options, *file);
+  out.set("application_name", "libspilo doctor").set("client_encoding", "UTF8");
+  out.set("options",
+          fmt::format("-c statement_timeout=5s -c search_path=pg_catalog -c role=none -c jit=off "
+                      "-c standard_conforming_strings=on -c default_transaction_read_only=on {}{}",
+                      isolation_option,
+                      std::atoi(version->c_str()) >= 17 ? " -c event_triggers=off" : ""));
+  return out;
+}
+
+Async<ServerFacts> survey_server(Clock& clock, ConnectParams login, TimePoint deadline) {
+  const auto session = co_await Connection::open(clock, std::move(login), deadline);
+  if (session.has_error()) co_return session.error();
+  const auto rows = co_await (*session)->query(survey_query, deadline);
+  if (rows.has_error()) co_return rows.error();
+
+  const auto answer = json::parse(rows->text(0, 0));
+  if (answer.has_error()) co_return answer.error();
+  co_return server_facts_in(*answer);
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,51 @@
+// What `spiloctl doctor` needs to know about the local server.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "spilo/model/slot_plan.hpp"
+#include "spilo/pg/connection.hpp"
+#include "spilo/pg/options.hpp"
+
+namespace spilo::pg {
+
+struct ServerFacts {
+  // Roles, databases and subscriptions are quoted for SQL.
+  struct CommitSetting {
+    std::string value;
+    std::string role;      // empty: all roles
+    std::string database;  // empty: all databases
+  };
+  struct Subscription {
+    std::string name;
+    std::string database;
+    std::string synchronous_commit;
+  };
+  struct HbaRule {
+    std::string line;
+    std::string type;
+    std::string address;
+    std::string netmask;
+    std::string method;
+    bool names_superuser = false;  // or all roles
+  };
+
+  bool ssl = false;
+  bool archives = false;
+  bool has_restore_command = false;
+  std::string synchronous_commit = "on";
+  std::vector<CommitSetting> commit_settings;  // by ALTER ROLE and ALTER DATABASE
+  std::vector<Subscription> subscriptions;
+  std::vector<HbaRule> hba;
+  std::vector<LogicalSlot> slots;  // a physical slot has no plugin
+};
+
+// Reads the data directory, so it may wait for the disk. Empty: no server runs.
+std::optional<ConnectParams> survey_login(const PgOptions& options);
+
+// Uses a session of its own, so that it never delays an observation.
+Async<ServerFacts> survey_server(Clock& clock, ConnectParams login, TimePoint deadline);
+
+}  // namespace spilo::pg

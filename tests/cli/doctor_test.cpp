@@ -1,0 +1,39 @@
+// tests/integration/doctor.sh plants the mistakes on a real cluster. These are the further cases.
+#include "control/doctor.hpp"
+
+#include <doctest/doctest.h>
+
+#include <algorithm>
+
+namespace spilo::control {
+
+TEST_CASE("doctor: secrets in the cluster's configuration") {
+  const auto is_found = [](const char* key, const char* value) {
+    ClusterView view;
+    view.config.emplace().document.set(key, json::Value::array().push(value));
+    return std::ranges::count(findings_of_keys(view), "config-secret", &doctor::Finding::code) == 1;
+  };
+  CHECK(is_found("command", "PGPASSWORD='x' psql"));
+  CHECK(is_found("command", "pgbackrest --repo1-cipher-pass=x"));
+  CHECK(is_found("command", "curl -T %p ftp://backup:x@archive/%f"));
+  CHECK(is_found("pg_hba", "host all all samenet ldap ldapbindpasswd=x"));
+  CHECK(is_found("app.jwt_secret", "x"));
+  CHECK_FALSE(is_found("command", "PGPASSWORD=\"$(cat file)\" psql"));
+  CHECK_FALSE(is_found("command", "rsync %p rsync://backup@archive:873/%f"));
+  CHECK_FALSE(is_found("password_encryption", "scram-sha-256"));
+}
+
+TEST_CASE("doctor: a member that can't be checked does not pass") {
+  const auto reason = [](const Result<Answer>& answer) {
+    const auto found = findings_in(answer, NodeName("n2"));
+    REQUIRE(found.size() == 1);
+    CHECK(found[0].level == doctor::Level::not_checked);
+    return found[0].problem;
+  };
+  CHECK(reason(Error(errc::timed_out)).starts_with("The agent does not answer"));
+  CHECK(reason(Answer{421, "this is n3"}).starts_with("The agent does not answer"));
+  CHECK(reason(Answer{503, R"({"state": "running"})"}).starts_with("The member runs Patroni"));
+  CHECK(findings_in(Answer{200, R"({"findings": []})"}, NodeName("n2")).empty());
+}
+
+}  // namespace spilo::control

@@ -1,0 +1,75 @@
+// tests/integration/doctor.sh plants the mistakes on a real cluster. These are the further cases.
+#include <doctest/doctest.h>
+
+#include "../../libspilo/src/node/doctor/checks.hpp"
+
+namespace spilo::doctor {
+namespace {
+
+std::string codes_in(const Findings& findings) {
+  std::string out;
+  for (const auto& one : findings.all)
+    out += one.code + (one.level == Level::not_checked ? "? " : " ");
+  return out;
+}
+
+TEST_CASE("doctor: the servers of etcd") {
+  const auto with = [](std::size_t listed, const StoreServer& server) {
+    Findings out;
+    check_store(out, {.section = config::EtcdSection()}, std::vector(listed, server));
+    return codes_in(out);
+  };
+  const std::string url = "https://10.0.0.1:2379";
+  for (const char* old : {"3.3.27", "3.4.30", "3.5.0", "3.5.12"})
+    CHECK(with(3, {url, old, 3, false}) == "store-version ");
+  for (const char* good : {"3.4.31", "3.5.13", "3.6.0"})
+    CHECK(with(3, {url, good, 3, false}) == "");
+  CHECK(with(1, {url, "3.6.0", 3, false}) == "store-hosts ");
+  CHECK(with(1, {url}) == "store-members? store-open? store-version? ");
+}
+
+TEST_CASE("doctor: variants of a healthy primary") {
+  pg::PgOptions options;
+  options.listen = "*";
+  options.superuser.sslmode = options.replication.sslmode = "verify-full";
+  options.recovery_conf.set("restore_command", "cp /archive/%f %p");
+  PublicStatus status;
+  status.holds_lock = true;
+  status.node.emplace().backup.set("last", 1);
+  auto& config = status.cluster.emplace().config.emplace();
+  pg::ServerFacts server{.ssl = true, .archives = true};
+  const auto found = [&] {
+    Findings out;
+    check_server(out, options, status, server);
+    return codes_in(out);
+  };
+  CHECK(found() == "");
+
+  SUBCASE("TLS is not required") {
+    server.hba = {{"1", "host", "10.0.0.0", "255.0.0.0", "md5", true}};
+    CHECK(found() == "postgres-tls ");
+  }
+  SUBCASE("TLS is not verified") {
+    options.replication.sslmode = "require";
+    CHECK(found() == "postgres-tls ");
+  }
+  SUBCASE("the superuser is rejected only over IPv4") {
+    server.hba = {{"1", "host", "0.0.0.0", "0.0.0.0", "reject", true},
+                  {"2", "hostssl", "all", "", "md5", true}};
+    CHECK(found() == "hba-superuser ");
+  }
+  SUBCASE("a physical slot") {
+    server.slots = {{"barman"}};
+    CHECK(found() == "unlisted-slot ");
+    config.permanent_slots = {"barman"};
+    CHECK(found() == "");
+  }
+  SUBCASE("archiving fails and no backup reports") {
+    status.node->archive_problem = "archive_command fails";
+    status.node->backup = nullptr;
+    CHECK(found() == "wal-archive backup? ");
+  }
+}
+
+}  // namespace
+}  // namespace spilo::doctor
