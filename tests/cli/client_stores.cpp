@@ -134,8 +134,24 @@ void ask_the_members(const Client& client) {
   CHECK(std::ranges::is_sorted(why.decisions, {}, &Client::Decision::time));
   CHECK(value(client.versions()).at(0).libspilo == SPILO_VERSION);
   CHECK(value(client.history()).back().new_leader == "n1");
+  CHECK(std::ranges::count(value(client.doctor()), "wal-archive", &Client::Finding::code) == 2);
   value(client.reload("n2"));
   CHECK(fails(client.restart("n2", {.if_older_than = "12.1"}), Code::conflict, "conditions"));
+}
+
+void roll_there_and_back(const Client& client) {
+  CHECK(fails(client.rolling_restart({.members = {"n9"}}), Code::not_found, "n9"));
+  CHECK(fails(client.rolling_restart({.if_older_than = "new"}), Code::invalid_argument, "17.6"));
+  const auto first = value(client.rolling_restart({.limit = 180s}));
+  CHECK(first.restarted == Names{"n2", "n1"});
+  CHECK(first.leader == "n2");
+
+  Names renewed;
+  RollingRestartOptions options{.limit = 180s};
+  options.is_outdated = [&](const auto& name) { return std::ranges::count(renewed, name) == 0; };
+  options.renew = [&](const auto& name) { return client.restart(renewed.emplace_back(name)); };
+  CHECK(value(client.rolling_restart(options)).leader == "n1");
+  CHECK(renewed == Names{"n1", "n2"});
 }
 
 void copy_demote_and_promote(const Client& client) {
@@ -151,6 +167,8 @@ void copy_demote_and_promote(const Client& client) {
                               {.on_phase = on_phase}));
   CHECK_FALSE(phases.empty());
   CHECK(value(client.leader()).role == Client::Role::standby_leader);
+  await_streaming(client);
+  roll_there_and_back(client);
   value(client.promote_cluster());
   CHECK(value(client.leader()).role == Client::Role::leader);
 }

@@ -468,6 +468,12 @@ static void operate_cluster(const char* file) {
   WORKS(spilo_agent_wait(agent, 0, &error));
   spilo_agent_close(agent);
   WORKS(spilo_client_restart(client, "n1", patience, &error));
+  const char* const only_n1[] = {"member", "n1", NULL};
+  WORKS(spilo_client_rolling_restart(client, only_n1, NULL, NULL, patience, &text, &error));
+  CHECK(text_was(text, "n1\n"));
+  WORKS(spilo_client_doctor(client, patience, &text, &error));
+  CHECK(strstr(text, "{\"code\":\"wal-archive\",\"level\":\"problem\",\"member\":\"n1\""));
+  spilo_free(text);
   spilo_client_close(client);
   spilo_watch_close(watch);
 }

@@ -38,7 +38,7 @@ set_tests_properties(integration_guard_off_etcd PROPERTIES ENVIRONMENT "SPILO_GU
 scenarios(operator etcd store_restarted last_one_lost pause moved_in_pause restart reinit)
 scenarios(logical_slots etcd logical_slots)
 scenarios(rolling sqlite rolling)
-scenarios(rolling etcd rolling_refused rolling)
+scenarios(rolling etcd rolling_refused rolling rolling_cascade)
 spilo_long(integration_rolling_etcd)
 foreach(store etcd zookeeper consul)
   scenarios(patronictl ${store} patronictl)

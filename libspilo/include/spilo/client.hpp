@@ -77,6 +77,33 @@ struct RestartOptions {
   TimeLimit limit = std::chrono::minutes(5);
 };
 
+/// Options of Client::rolling_restart(). Pending restarts are always finished. To limit the other
+/// restarts, set one of `if_pending`, `if_older_than` and `is_outdated`.
+struct RollingRestartOptions {
+  /// Only these members are restarted, and only they and the leader must be healthy. Empty: all.
+  std::vector<std::string> members = {};
+  /// Restart a member only if a changed parameter needs it.
+  bool if_pending = false;
+  /// Restart the servers that are older than this version, such as "17.4".
+  std::string if_older_than = {};
+  /// Tells whether a member needs `renew`. It is asked again and again, also about absent members.
+  std::function<bool(const std::string& member)> is_outdated = {};
+  /// Restarts an outdated member in your own way, for example by replacing its Pod. It may return as
+  /// soon as the old server has stopped. An outdated replica that is down is renewed first.
+  std::function<Expected<void>(const std::string& member)> renew = {};
+  /// Gets the phases "restarting", "switching over" and "waiting", and the members' decisions. All
+  /// callbacks run on the calling thread.
+  std::function<void(const HandoverPhase&)> on_phase = {};
+  /// After this time no further step begins.
+  TimeLimit limit = std::chrono::hours(1);
+};
+
+/// A completed rolling restart.
+struct RollingRestartResult {
+  std::vector<std::string> restarted;  ///< The members, in the order of their first restart.
+  std::string leader;                  ///< The member that leads now.
+};
+
 /// Options of Client::reinit().
 struct ReinitOptions {
   /// Cancel a running task of the member, and delete even commits that the leader lacks.
@@ -390,6 +417,29 @@ class Client {
   /// "start", the commits of its new primary are lost. Code::not_found: no upgrade runs.
   /// Code::conflict: it is too late.
   Expected<void> abort_upgrade(TimeLimit limit = to_change) const;
+
+  /// Restarts the replicas one by one, switches over, and waits until all members stream again. If
+  /// the cluster is degraded, it gives Code::conflict before the first step, and Code::command_failed
+  /// later. You can repeat the call after any failure.
+  Expected<RollingRestartResult> rolling_restart(const RollingRestartOptions& options = {}) const;
+
+  /// A result of doctor().
+  struct Finding {
+    /// How much a finding weighs. The numbers do not change.
+    enum class Level {
+      problem,      ///< A guarantee, the data or the cluster's security is at risk.
+      advice,       ///< The risk depends on your network or on your priorities.
+      not_checked,  ///< The check could not be made.
+    };
+    std::string code;              ///< Such as "store-open". A code never changes.
+    Level level = Level::problem;  ///< Its weight.
+    std::string member;            ///< Empty: the cluster as a whole.
+    std::string problem;           ///< What is wrong, or why it was not checked.
+    std::string fix;               ///< What an operator should do.
+  };
+  /// Checks on all members whether the cluster is fit for production, and changes nothing. Problems
+  /// come first. The members require the same credentials as for a change.
+  Expected<std::vector<Finding>> doctor(TimeLimit limit = to_change) const;
 
  private:
   struct Impl;

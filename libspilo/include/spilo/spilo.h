@@ -344,6 +344,18 @@ int spilo_client_flush_restart(spilo_client* client,
                                const char* member,
                                int64_t limit_ms,
                                char** error);
+/// Restarts the replicas one by one, and then switches over. `options` is null, or has names and values
+/// in turn and then null. The names follow spilo::RollingRestartOptions: `if_pending` ("0" or "1"),
+/// `if_older_than`, and `member`, which can be repeated. `*restarted` has a line for each member.
+int spilo_client_rolling_restart(spilo_client* client,
+                                 const char* const* options,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** restarted,
+                                 char** error);
+/// Checks whether the cluster is fit for production. `*json` is the list of `spiloctl doctor -f json`.
+int spilo_client_doctor(spilo_client* client, int64_t limit_ms, char** json, char** error);
 /// Makes a member read its configuration file again.
 int spilo_client_reload(spilo_client* client, const char* member, int64_t limit_ms, char** error);
 /// Replaces the data of a replica with a new base backup, and waits until its server runs again.

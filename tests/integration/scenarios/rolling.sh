@@ -53,3 +53,17 @@ scenario_rolling_refused() {
   judge
   lost_none
 }
+
+scenario_rolling_cascade() {
+  shared_cluster
+  replicas
+  is_cascade() { [ "$(sql "$REPLICA" "SELECT application_name FROM pg_stat_replication")" = "$OTHER" ]; }
+  echo "tags: {replicatefrom: $REPLICA, nofailover: true}" >>"$WORK/$OTHER.yml"
+  node_kill "$OTHER" HUP
+  need "a cascade" soon is_cascade
+  check "two restarts and a switchover" rolls 2 1
+  check "from the end of the cascade" grep -q "restarted $OTHER, $REPLICA, $OLD. The leader is $REPLICA" <<<"$CTL"
+  settle
+  judge
+  lost_none
+}

@@ -59,6 +59,9 @@ class RollingRestart {
       if (auto report = carry_out(step); report.code != Exit::done)
         return stopped(std::move(report));
       progress_.note(step, now_);
+      // note_start() misses a member that was down from the beginning.
+      if (!first_start_.contains(step.member) && !has_restarted(step.member))
+        restarted_.push_back(step.member);
       has_begun_ = true;
 
       // For three seconds, a restarted primary lets no synchronous standby give up its role.
@@ -83,8 +86,13 @@ class RollingRestart {
     mark_ = Lsn{};
     for (std::string told;;) {
       observe();
-      Step step = rolling::next_step(now_, progress_);
       const TimePoint now = caller_.clock().now();
+      // After the caller's limit each question fails, and all members would seem to be down.
+      if (caller_.in(1s) <= now)
+        return {
+            Kind::fail, {}, "the time limit has passed" + (told.empty() ? "" : ", and " + told)};
+
+      Step step = rolling::next_step(now_, progress_);
       if (!is_delay(step) || now >= (step.kind == Kind::wait ? to_recover : to_return)) return step;
 
       if (now > began + 1s && std::exchange(told, step.reason) != step.reason)

@@ -1,0 +1,43 @@
+// The calls of spilo::Client that visit each member: the rolling restart and the doctor.
+#include "client_call.hpp"
+#include "control/doctor.hpp"
+#include "control/rolling/rolling_restart.hpp"
+
+namespace spilo {
+
+static_assert(static_cast<int>(Client::Finding::Level::not_checked) ==
+              static_cast<int>(doctor::Level::not_checked));
+
+Expected<RollingRestartResult> Client::rolling_restart(const RollingRestartOptions& options) const {
+  const auto roll = [&](front::ClientCall& call) -> Expected<RollingRestartResult> {
+    control::RollingRequest request{
+        options.members, options.if_pending, options.if_older_than, {options.is_outdated}};
+    if (options.renew)
+      request.renewal.renew = [&](const std::string& member) -> control::Report {
+        call.count_change();
+        const auto renewed = options.renew(member);
+        if (!renewed) return {control::Exit::failed, renewed.error().message};
+        return {};
+      };
+    else
+      for (const auto& name : options.members) front::require_member(call, name);
+
+    call.on_phase = options.on_phase;
+    auto report = control::restart_rolling(call.cluster, request);
+    if (report.code != control::Exit::done) return front::failure_of(report);
+    return RollingRestartResult{std::move(report.restarted), std::move(report.leader)};
+  };
+  return front::call_cluster(*impl_, options.limit, roll);
+}
+
+Expected<std::vector<Client::Finding>> Client::doctor(TimeLimit limit) const {
+  return front::call_cluster(*impl_, limit, [](front::ClientCall& call) {
+    std::vector<Finding> out;
+    for (const auto& one : control::examine(call.cluster, call.picture.view))
+      out.push_back(
+          {one.code, static_cast<Finding::Level>(one.level), one.member, one.problem, one.fix});
+    return Expected(std::move(out));
+  });
+}
+
+}  // namespace spilo
