@@ -35,6 +35,13 @@ struct SettledCluster : HealthyCluster {
     kill_host(first);
     return world().run_until([&] { return !has_key(keys::leader); }, options().timing.ttl / 2);
   }
+  void restart_agents_of_standbys() {
+    for (const auto next : {1U, 2U}) {
+      crash_agent((first + next) % 3);
+      start_agent((first + next) % 3);
+    }
+    world().run_for(500ms);
+  }
   void wall_off(std::size_t standby) {
     network().refuse(standby, first);
     server(standby).reset_stream();
@@ -57,6 +64,48 @@ TEST_CASE("fence: a leader whose processes are killed is replaced long before it
     CHECK_FALSE(cluster.has_key(keys::member(NodeName(cluster.name(cluster.first)))));
     check_clean(cluster);
   }
+}
+
+TEST_CASE("fence: voters whose agents have just started replace a killed leader at once") {
+  SettledCluster cluster(fenced_options("quorum"));
+  cluster.restart_agents_of_standbys();
+
+  const auto killed = cluster.world().now();
+  REQUIRE(cluster.revokes_after_kill());
+  REQUIRE(new_leader(cluster, cluster.first, 1min));
+  REQUIRE(cluster.acknowledges_within(1min));
+  CHECK(in_seconds(cluster.world().now() - killed) < 1.5);
+  check_clean(cluster);
+}
+
+TEST_CASE("fence: a leader that lives on forgotten promises loses no commit") {
+  auto chosen = fenced_options("quorum");
+  bool has_key = true;
+  SUBCASE("its lock is revoked, and only the fence stops it") {
+    chosen.checks_leases = false;
+  }
+  SUBCASE("its lock has expired, so the standbys wait for the end of their promises") {
+    has_key = false;
+  }
+  SettledCluster cluster(chosen);
+  cluster.dcs().link(cluster.node(cluster.first)).cut = true;
+  const auto promised = [&] { return cluster.board(cluster.voter()).get()->failsafe_active; };
+  REQUIRE(cluster.world().run_until(
+      [&] { return promised() && cluster.has_key(keys::leader) == has_key; }, 1min));
+  cluster.world().run_for(100ms);  // the leader has the answers
+  const std::vector standbys{(cluster.first + 1) % 3, (cluster.first + 2) % 3};
+  for (const auto standby : standbys) cluster.network().refuse(cluster.first, standby);
+  cluster.restart_agents_of_standbys();
+
+  for (const auto standby : standbys) cluster.wall_off(standby);
+  const auto promotions = cluster.promotions();
+  REQUIRE(cluster.world().run_until([&] { return cluster.promotions() > promotions; }, 1min));
+  CHECK(cluster.server(cluster.first).writable() == has_key);
+
+  cluster.world().run_for(chosen.timing.ttl);
+  CHECK_FALSE(cluster.server(cluster.first).writable());
+  CHECK(cluster.acknowledges_within(1min));
+  check_clean(cluster);
 }
 
 TEST_CASE("fence: one broken link of one standby does not cost a healthy leader its role") {

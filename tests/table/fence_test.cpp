@@ -172,3 +172,36 @@ TEST_CASE("decide: the revocation") {
              [](Case& c) { c.memory.remembered.newest_grant = ++c.cluster().term.number; }),
   });
 }
+
+TEST_CASE("decide: a revocation and the promises that a new agent may have forgotten") {
+  auto c = healthy();
+  leader_is_gone(c);
+  c.memory.suspicion = ha::decide(c.id, c.facts, c.memory).memory.suspicion;
+  c.cluster().leader.reset();
+  c.cluster().failsafe.emplace();
+  for (const auto& member : c.cluster().members)
+    (*c.cluster().failsafe)[member.name] = member.api_url;
+  c.memory.started_at = t0 - 1s;
+  c.memory.unlocked_since = t0 - 20ms;
+  c.memory.lease_may_last = t0 + 1min;
+
+  std::string expected = "race-elsewhere";
+  SUBCASE("a new agent does not wait for the answer of a revoked leader") {
+    expected = "fence";
+  }
+  SUBCASE("a new agent waits for a leader whose session has expired") {
+    c.memory.lease_may_last = TimePoint{};
+  }
+  SUBCASE("a new agent waits for a leader that it has not found gone") {
+    c.memory.suspicion = {};
+    c.facts.peers[NodeName("n2")].refused = false;
+  }
+  SUBCASE("a new agent still hears the other members after a revocation") {
+    c.facts.peers.erase(NodeName("n3"));
+    c.unreachable("n3", t0 - 1ms);
+  }
+  SUBCASE("a node that failsafe does not list waits despite a revocation") {
+    c.cluster().failsafe->erase(c.id.node);
+  }
+  CHECK(std::string(ha::decide(c.id, c.facts, c.memory).rule) == expected);
+}

@@ -10,6 +10,14 @@ bool failsafe_counts(const Situation& s) {
   return failsafe_is_kept(s) && !s.cluster->term.released;
 }
 
+// Whether the last leader is gone, and its lock was revoked while its session lives. The election
+// then skips the rest of that leader's lease, up to a ttl from now, and relies on the fence. A
+// promise from before this agent's start ends earlier, so it adds no time to that lease.
+bool revocation_covers_promises(const Situation& s) {
+  return !s.restored && may_revoke(s) && key_of_revoked_leader(s) != nullptr &&
+         s.forgotten_promises_end() <= s.mem.lease_may_last;
+}
+
 // Returns the node that has led after `question.leader`. Empty: this node knows of none.
 NodeName successor(const Situation& s, const FailsafeQuestion& question) {
   if (s.cluster == nullptr || s.restored) return {};
@@ -49,10 +57,15 @@ bool may_lead_elsewhere(Inquiry& s) {
   if (overrides_failsafe(s) && s.request.candidate == s.id.node) return false;
   const auto remembers = s.forgotten_promises_end();
   if (listed && s.now >= remembers) return false;
-  const auto others = listed_in_failsafe(s);
+
+  auto others = listed_in_failsafe(s);
+  if (listed && revocation_covers_promises(s))
+    std::erase_if(others, [&](const Member& member) { return member.name == last_leader(s); });
   const auto* silent = silent_one(others, probe_now(s, others));
   if (silent == nullptr) return false;
   if (listed) s.wake_at(remembers);
+  if (listed && is_suspicious(s))
+    return s.ask("no node leads; checking whether {} is gone", last_leader(s).str());
   return s.say_as(
       listed ? Outcome::declines_lock : Outcome::needs_leader,
       "not taking the lock: {} has not confirmed that it no longer leads. {}",
