@@ -217,7 +217,13 @@ TEST_CASE("in synchronous mode a query does not keep a standby from following a 
   CHECK(b.perform(rejoin).has_error());
   CHECK(cluster.works(*blocking));
   rejoin.synchronous = true;
-  CHECK(b.observe_until([&](const NodeView&) { return b.perform(rejoin).has_value(); }, 60s));
+  SUBCASE("after a comparison of the histories") {
+    CHECK(b.observe_until([&](const NodeView&) { return b.perform(rejoin).has_value(); }, 60s));
+  }
+  SUBCASE("without a comparison") {
+    rejoin.kind = ha::TaskKind::follow;
+    REQUIRE_OK(b.perform(rejoin));
+  }
   CHECK(b.observe_until(Node::streams));
 }
 

@@ -228,7 +228,7 @@ struct PgController::Impl {
   // ---- server/blocked_replay.cpp ----
   // Return true if something held up the replay.
   Async<bool> end_blocking_sessions(Connection* connection, TimePoint deadline);
-  Async<bool> free_replay();
+  Async<bool> free_replay(Duration patience = {});
   void end_sessions_unasked(pid_t server);
   std::set<std::string> ended_sessions;  // process ids that were logged
   bool leave_archive(pid_t startup, Duration limit);

@@ -96,6 +96,11 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
          node.observed_at < s.cluster->read_started;
 }
 
+// Whether the leader's commits may wait for this standby. No query may then hold up its replay.
+bool may_delay_commits(const Situation& s) {
+  return s.synchronous && !s.id.tags.nosync && !s.paused;
+}
+
 bool match_history(Plan& plan) {
   if (!plan.node->problem.empty())
     return plan.alert(
@@ -119,7 +124,7 @@ bool match_history(Plan& plan) {
   // A query may hold up the replay for hours, while commits wait for a standby. The rejoin ends it.
   const auto stands = plan.mem.replay_stands_since;
   const bool stuck = stands != TimePoint{} && plan.now >= stands + streaming_patience;
-  const bool held_up = stuck && plan.synchronous && !plan.id.tags.nosync && !plan.paused;
+  const bool held_up = stuck && may_delay_commits(plan);
   if ((plan.node->replays_own_log || plan.node->replays) && !held_up) {
     if (!plan.waits_until(plan.node->observed_at + 200ms)) plan.observe();
     return plan.say("replaying the WAL that this server has, before following {}",
@@ -324,6 +329,7 @@ bool follow(Plan& plan) {
   plan.start(
       Task{.kind = restarts ? TaskKind::rejoin : TaskKind::follow,
            .upstream = upstream,
+           .synchronous = !restarts && !plan.node->streaming && may_delay_commits(plan),
            .reason = restarts ? "another program has started it with other settings" : change});
   if (upstream.name.empty()) return plan.say("disconnecting this server from its upstream");
   return plan.say("following {}", upstream.name.str());

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <csignal>
+#include <cstdlib>
 #include <string_view>
 
 #include "base/files.hpp"
@@ -30,6 +31,12 @@ WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type
       ORDER BY age(a.backend_xmin) DESC LIMIT 1))
 SELECT pid FROM blockers WHERE pg_terminate_backend(pid))";
 
+// Returns a row if the startup process has WAL to replay, and no setting or person holds it back.
+constexpr const char* has_replay_backlog = R"(
+SELECT 1 FROM pg_stat_activity WHERE backend_type = 'startup'
+  AND pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn() AND coalesce(wait_event, '') NOT IN
+    ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval', 'RecoveryApplyDelay', 'RecoveryPause'))";
+
 }  // namespace
 
 // Queries on a standby can hold up its replay: for max_standby_streaming_delay, by default 30 s, or
@@ -37,12 +44,25 @@ SELECT pid FROM blockers WHERE pg_terminate_backend(pid))";
 Async<bool> PgController::Impl::end_blocking_sessions(Connection* connection, TimePoint deadline) {
   const auto ended = co_await connection->query(end_blockers, deadline);
   if (ended.has_error()) co_return ended.error();
-  // A session may need some time to end.
-  for (std::size_t row = 0; row < ended->all().size(); ++row)
-    if (ended_sessions.emplace(ended->text(row, 0)).second)
-      log.warning("the session of process {} held up the replay, and was ended",
-                  ended->text(row, 0));
-  co_return !ended->empty();
+  if (ended->empty()) co_return false;
+
+  const auto soon = std::min<TimePoint>(deadline, clock.now() + 100ms);
+  for (std::size_t row = 0; row < ended->all().size(); ++row) {
+    const std::string pid(ended->text(row, 0));
+    if (ended_sessions.insert(pid).second)
+      log.warning("the session of process {} held up the replay, and was ended", pid);
+    co_await wait_for_end(clock, std::atoi(pid.c_str()), soon);
+  }
+
+  // The startup process sleeps for up to a second between two checks of a snapshot. Until its next
+  // check it reports the old wait, and a further call would end a session that blocks nothing.
+  const auto startup = startup_process_of(postmaster.pid()).pid;
+  wake_startup_process(startup);
+  const auto checked_by = std::min<TimePoint>(deadline, clock.now() + 100ms);
+  do {
+    if (!co_await sleep_until(clock, clock.now() + 2ms)) break;
+  } while (process_state(startup) == 'R' && clock.now() < checked_by);
+  co_return true;
 }
 
 // Ends all clients' sessions that are not idle if the replay waits for a lock. New sessions may wait
@@ -63,21 +83,27 @@ void PgController::Impl::end_sessions_unasked(pid_t server) {
   }
 }
 
-// Ends all sessions that hold up the replay, one after the other.
-Async<bool> PgController::Impl::free_replay() {
+// Ends all sessions that hold up the replay, one after the other. Later WAL can conflict with further
+// sessions. So this function also watches the replay for `patience`, or until it has caught up.
+Async<bool> PgController::Impl::free_replay(Duration patience) {
   const auto limit = answer_due(5s);
+  const auto watched_until = clock.now() + patience;
   bool any = false;
-  for (bool more = true; more && clock.now() < limit;) {
+  while (clock.now() < limit) {
+    if (co_await is_cancelled()) co_return Error(errc::cancelled, "free the replay");
     auto taken = co_await session.take(limit);
     if (taken.has_error()) co_return taken.error();
     auto connection = std::move(*taken);
     const auto ended = co_await end_blocking_sessions(connection.get(), limit);
     session.give_back(std::move(connection));
     if (ended.has_error()) co_return ended.error();
-    more = *ended;
-    any = any || more;
-    const bool go_on = co_await sleep_until(clock, clock.now() + 100ms);
-    if (!go_on) co_return Error(errc::cancelled, "rejoin");
+    any = any || *ended;
+    if (*ended) continue;
+
+    if (clock.now() >= watched_until) break;
+    const auto lags = co_await session.ask(has_replay_backlog, limit);
+    if (lags.has_error() || lags->empty()) break;
+    co_await sleep_until(clock, clock.now() + 20ms);
   }
   co_return any;
 }

@@ -378,7 +378,7 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
   Duration until_wake = 3ms;
   auto wake_at = clock.now() + until_wake;
   constexpr Duration blocked = 100ms;  // most queries that hold up the replay end sooner
-  auto unblock_at = clock.now() + blocked;
+  auto unblock_at = clock.now() + (seen && seen->replays ? Duration{} : blocked);
   // Each progress of the replay extends the deadline of the promotion. Ending the server would not
   // help: after a restart it would have even more WAL to replay. The leader's lease still limits
   // the whole wait.
@@ -431,7 +431,7 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
     if (connection && connection->usable() && clock.now() >= unblock_at) {
       const auto unblocked = co_await end_blocking_sessions(connection.get(), attempt);
       if (unblocked.has_error()) log.debug("promote: {}", unblocked.error().text());
-      unblock_at = clock.now() + blocked;
+      if (unblocked.has_error() || !*unblocked) unblock_at = clock.now() + blocked;
     } else if (clock.now() >= unblock_at) {
       end_sessions_unasked(file->pid);
       unblock_at = clock.now() + 10 * blocked;

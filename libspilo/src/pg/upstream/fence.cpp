@@ -104,6 +104,7 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
   const auto began = clock.now();
   const auto deadline = answer_due(3s);
   auto done = co_await announce_files(server);
+  if (seen && seen->replays) co_await interrupt_replay_wait(server, deadline);
   auto marked = alone;
   auto help_at = clock.now() + 50ms;
   bool has_read = false;

@@ -130,6 +130,13 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
 Async<void> PgController::Impl::follow(ha::Task task) {
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "follow: PostgreSQL is not running");
+
+  // PostgreSQL connects to an upstream only after it has replayed the WAL that it has.
+  if (task.synchronous && seen && seen->replays) {
+    const auto freed = co_await free_replay(2s);
+    if (freed.has_error()) log.debug("follow: {}", freed.error().text());
+  }
+
   const auto& name = task.upstream.name;
   say(name.empty() ? "disconnecting from the upstream" : "following " + name.str());
   const bool may_confirm = dynamic.synchronous_mode && !dynamic.standby_cluster &&
