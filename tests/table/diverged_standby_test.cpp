@@ -382,3 +382,36 @@ TEST_CASE("decide: a diverged replica does not become synchronous while it start
   CHECK(is_chosen(2));
   CHECK_FALSE(is_chosen(1));
 }
+
+TEST_CASE("decide: a standby's replay catches up before a switchover") {
+  const auto lags = [](const std::function<void(Case&)>& change) {
+    return [change](Case& c) {
+      c.cluster().failover.leader = NodeName("n2");
+      c.cluster().failover.candidate = NodeName("n1");
+      c.memory.request_seen_at = t0 - 1s;
+      c.node().replays = true;
+      change(c);
+    };
+  };
+  check({
+      {"the candidate frees its replay while the leader serves",
+       lags([](Case&) {}),
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"the candidate frees its replay once for each request",
+       lags([](Case& c) {
+         c.facts.last_task =
+             ha::FinishedTask{.task = {.kind = ha::TaskKind::follow}, .finished = t0 - 900ms};
+       }),
+       "secondary",
+       {}},
+      {"queries go on until the time of a scheduled switchover",
+       lags([](Case& c) { c.cluster().failover.scheduled_at = c.facts.wall + 1h; }),
+       "secondary",
+       {}},
+      {"queries go on at an asynchronous replica that is not the candidate",
+       lags([](Case& c) { c.cluster().failover.candidate = NodeName("n3"); }),
+       "secondary",
+       {}},
+  });
+}

@@ -255,7 +255,7 @@ Async<void> SimPostgres::perform_unguarded(ha::Task task) {
     case ha::TaskKind::rejoin:
       co_return co_await rejoin(task);
     case ha::TaskKind::follow: {
-      server_.follow(upstream(task));
+      if (!task.unchanged) server_.follow(upstream(task));
       co_return Result<void>();
     }
     case ha::TaskKind::promote: {

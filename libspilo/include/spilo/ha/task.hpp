@@ -89,9 +89,11 @@ struct Task {
   // For rejoin: start the replica, or let it follow, only if its log is the beginning of the
   // upstream's log, and both servers are on the same timeline. Otherwise the task fails and changes
   // nothing.
+  // For follow: the server already streams from `upstream`, so only `synchronous` has an effect.
   bool unchanged = false;
   // For rejoin: commits may wait for this standby. So no query may keep it from streaming. If the
   // server is down, it does not connect to an upstream whose promotion is not complete.
+  // For follow: first end the queries that hold up the replay.
   bool synchronous = false;
   // For start: if the data directory has recovery.signal, first run that recovery to its end. It
   // begins a new timeline. Otherwise these data become a replica. A start as a primary always runs

@@ -295,6 +295,26 @@ bool streams_as_stranger(const Situation& s, const Upstream& upstream) {
   return s.node->streaming && !upstream.remote && (renamed || unnamed);
 }
 
+// The promotion, or the first commit after it, would wait for this standby's replay, and would end
+// the queries that hold it up. End them now, so that the replay catches up while the leader serves.
+bool catch_up_for_switchover(Plan& plan, const Upstream& upstream) {
+  const auto& request = plan.request;
+  const bool due = request.requested() && plan.f.wall >= request.scheduled_at.value_or(plan.f.wall);
+  if (!due || plan.paused || plan.standby != nullptr) return false;
+  // Without a synchronous mode or a named candidate, this standby may not be needed.
+  if (request.candidate != plan.id.node && !may_delay_commits(plan)) return false;
+  if (!plan.node->streaming || !plan.node->replays) return false;
+  const auto* last = plan.last_task(TaskKind::follow);
+  if (last != nullptr && last->finished >= plan.mem.request_seen_at) return false;
+
+  plan.start(Task{.kind = TaskKind::follow,
+                  .upstream = upstream,
+                  .unchanged = true,
+                  .synchronous = true,
+                  .reason = "a switchover would wait for its replay"});
+  return plan.say("switchover: replaying the received WAL before the leader stops");
+}
+
 bool follow(Plan& plan) {
   if (!has_upstream(plan)) return false;
   const auto upstream = next_upstream(plan);  // empty if the node is tagged nostream
@@ -302,7 +322,8 @@ bool follow(Plan& plan) {
     return plan.say("waiting for {}, the leader, to publish its address",
                     plan.cluster->leader->holder.str());
   const bool same = server::follows(plan, upstream);
-  if (same && !streams_as_stranger(plan, upstream)) return follow_again(plan, upstream);
+  if (same && !streams_as_stranger(plan, upstream))
+    return catch_up_for_switchover(plan, upstream) || follow_again(plan, upstream);
   if (!same && leave_old_primary(plan)) return true;
   const bool unmatched = is_unmatched(plan, upstream);
   // Wait after a failure only if the failed attempt was with the same upstream server.

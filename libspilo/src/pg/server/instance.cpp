@@ -14,6 +14,7 @@
 #include "datadir/cluster_memory.hpp"
 #include "datadir/reset_wal.hpp"
 #include "impl.hpp"
+#include "server/replay_backlog.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {
@@ -300,6 +301,8 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
     co_return Result<void>{};
   }
   postmaster.adopt(file->pid);
+  const bool hands_over = fast && checkpoint_first && writes && !starts_again;
+  if (hands_over) co_await await_replay_of_standbys(session, clock, clock.now() + 5s);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
   if (fast) co_await leave_silent_readers(writes, starts_again);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");

@@ -136,6 +136,7 @@ Async<void> PgController::Impl::follow(ha::Task task) {
     const auto freed = co_await free_replay(2s);
     if (freed.has_error()) log.debug("follow: {}", freed.error().text());
   }
+  if (task.kind == ha::TaskKind::follow && task.unchanged) co_return Result<void>{};
 
   const auto& name = task.upstream.name;
   say(name.empty() ? "disconnecting from the upstream" : "following " + name.str());
