@@ -273,7 +273,8 @@ asio::awaitable<void> PgController::Impl::checkpoint_before_stop(bool writes) {
   // fails meanwhile, commits wait for it, so the time is limited.
   const bool commits = dynamic.synchronous_mode && writes;
   const Duration limit = commits ? options.pg_ctl_timeout : checkpoint_limit;
-  auto done = co_await checkpoints.run(clock.now() + limit, programs.major() >= 19);
+  const auto repeat = writes ? Checkpoints::Repeat::while_shorter : Checkpoints::Repeat::never;
+  auto done = co_await checkpoints.run(clock.now() + limit, programs.major() >= 19, repeat);
   // If the checkpoint has failed, stop the server all the same. The shutdown also writes a
   // checkpoint, and only takes longer.
   warn_of(log, done);
