@@ -129,9 +129,23 @@ TEST_CASE("a logical reader that confirms nothing does not delay the stop") {
   REQUIRE(node.observe_until([&](const NodeView&) {
     return node.value("SELECT state FROM pg_stat_replication") == "streaming";
   }));
-  reader.freeze();
-  REQUIRE_OK(node.sql("CREATE TABLE t (i int)"));
-  REQUIRE_OK(node.stop());
+  REQUIRE_OK(node.sql("CREATE TABLE t (v text)"));
+  const std::string fill = "INSERT INTO t SELECT repeat('x', 100000) FROM generate_series(1, 200)";
+  SUBCASE("it has all bytes") {
+    reader.freeze();
+    REQUIRE_OK(node.sql("INSERT INTO t VALUES ('x')"));
+    REQUIRE_OK(node.stop());
+  }
+  SUBCASE("its connection is full") {
+    reader.freeze();
+    REQUIRE_OK(node.sql(fill));
+    REQUIRE_OK(node.stop());
+  }
+  SUBCASE("but a reader that keeps up gets the last row") {
+    REQUIRE_OK(node.sql("INSERT INTO t VALUES ('the last row')"));
+    REQUIRE_OK(node.stop());
+    CHECK(wait_until([&] { return reader.log().find("the last row") != std::string::npos; }, 30s));
+  }
   CHECK(node.observe().control_state == "shut down");
 }
 

@@ -109,7 +109,12 @@ void SilentReaders::free_checkpoint(std::string_view awaited) {
 }
 
 boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster, TimePoint deadline) {
-  stopping_ = true;
+  if (!std::exchange(stopping_, true)) {
+    for (auto& reader : readers_)
+      if (reader.has_read) reader.active = clock_.now();
+    if (std::ranges::any_of(readers_, &Reader::may_never_finish)) look(false);
+  }
+
   for (;;) {
     const auto next = readers_.empty() ? deadline : std::min(deadline, clock_.now() + 100ms);
     const bool ended = co_await pg::wait_for_end(clock_, postmaster, next);
@@ -128,11 +133,16 @@ bool SilentReaders::look(bool shut_down) {
   const auto sockets = unconfirmed_bytes();
   bool uncertain = false;
   for (auto& reader : readers_) {
+    auto bytes = unconfirmed_by_client_of(reader.walsender, sockets);
     if (reader.may_never_finish) {
-      if (!stopping_) reader.active = now;
+      // The numbers have a fixed length. The queue of a stalled reader grows until it is full.
+      const bool drains =
+          bytes.find_first_not_of('0') == std::string::npos || bytes < reader.unconfirmed;
+      if (drains && !std::exchange(reader.has_read, true)) reader.active = now;
+      uncertain = uncertain || (!reader.has_read && now < reader.active + patience);
+      reader.unconfirmed = std::move(bytes);
       continue;
     }
-    auto bytes = unconfirmed_by_client_of(reader.walsender, sockets);
     const bool known = !reader.unconfirmed.empty();
     // Until the shutdown checkpoint, PostgreSQL only waits until a reader has received all bytes.
     // After that it also waits for the reader's answer. So a reader that has all bytes can still
@@ -148,7 +158,7 @@ bool SilentReaders::look(bool shut_down) {
                          return reader.is_needed && !silent(reader);
                        });
   for (auto& reader : readers_) {
-    if (!silent(reader) || !(may_end || reader.may_never_finish)) continue;
+    if (!silent(reader) || !(reader.may_never_finish ? stopping_ : may_end)) continue;
     if (!std::exchange(reader.told_to_end, true))
       log_.warning("ending the replication connection of {}, which delays the stop of PostgreSQL",
                    reader.name);

@@ -15,6 +15,8 @@
 // A logical reader must have confirmed all data even before the shutdown checkpoint. If it only
 // confirms what its own target has stored, it can answer every message and still delay the shutdown
 // for ever. Its slot keeps the position, so it can continue later, and gets only a short time.
+// This time begins with the shutdown. But a reader that takes no bytes from its connection uses it
+// up before, while the server still serves its clients.
 //
 // A replica can have more WAL than a restarted standby has sent to it. PostgreSQL waits until both
 // positions are equal, which never happens. So this replica also gets only a short time.
@@ -69,6 +71,7 @@ class SilentReaders {
     std::string name;
     bool is_needed = false;
     bool may_never_finish = false;
+    bool has_read = false;    // such a reader has taken bytes since prepare(), or had all of them
     std::string unconfirmed;  // bytes that the reader has not confirmed; empty: not known yet
     TimePoint active{};       // when the reader last received something, or had everything
     bool told_to_end = false;
