@@ -321,7 +321,7 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   auto shut_down_at = TimePoint::max();  // when the shutdown checkpoint was first seen
   while (fast) {
     const auto next = starts_again ? std::min<TimePoint>(deadline, clock.now() + 500ms) : deadline;
-    ended = co_await silent_readers.wait_for_end(file->pid, next);
+    ended = co_await silent_readers.wait_for_end(file->pid, next, &background);
     if (ended) break;
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
 

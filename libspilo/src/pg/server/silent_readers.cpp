@@ -108,7 +108,9 @@ void SilentReaders::free_checkpoint(std::string_view awaited) {
   }
 }
 
-boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster, TimePoint deadline) {
+boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster,
+                                                         TimePoint deadline,
+                                                         Background* observer) {
   if (!std::exchange(stopping_, true)) {
     for (auto& reader : readers_)
       if (reader.has_read) reader.active = clock_.now();
@@ -117,7 +119,14 @@ boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster, TimeP
 
   for (;;) {
     const auto next = readers_.empty() ? deadline : std::min(deadline, clock_.now() + 100ms);
-    const bool ended = co_await pg::wait_for_end(clock_, postmaster, next);
+    const pid_t awaited = readers_.empty() ? postmaster : readers_.front().walsender;
+    const bool gone = co_await pg::wait_for_end(clock_, awaited, next);
+    if (gone && awaited != postmaster) {
+      readers_.erase(readers_.begin());
+      if (readers_.empty()) observer->changed();
+      continue;
+    }
+    const bool ended = co_await pg::wait_for_end(clock_, postmaster, clock_.now());
     if (ended || clock_.now() >= deadline) co_return ended;
     const bool called_off = co_await is_cancelled();
     if (called_off) co_return false;

@@ -63,7 +63,10 @@ class SilentReaders {
   void free_checkpoint(std::string_view awaited);
   // Waits until the postmaster has ended. Meanwhile ends the connections of readers that delay
   // this. False: the deadline has passed, or the wait was cancelled.
-  boost::asio::awaitable<bool> wait_for_end(pid_t postmaster, TimePoint deadline);
+  // Tells `observer` when the last walsender has ended: the lock need not wait for the archiver.
+  boost::asio::awaitable<bool> wait_for_end(pid_t postmaster,
+                                            TimePoint deadline,
+                                            Background* observer);
 
  private:
   struct Reader {
