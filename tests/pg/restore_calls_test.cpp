@@ -5,6 +5,11 @@
 #include <unistd.h>
 
 #include <cstdio>
+#include <ctime>
+
+#include "../../libspilo/src/pg/wal/archive_misses.hpp"
+#include "../../libspilo/src/pg/wal/wal_files.hpp"
+#include "support/child.hpp"
 
 using namespace spilo;
 using namespace std::chrono_literals;
@@ -56,4 +61,34 @@ TEST_CASE("only the first call for a file counts as progress") {
     CHECK_FALSE(end.stands_still(began + 49s));
     CHECK(end.stands_still(began + 50s));
   }
+}
+
+TEST_CASE("while the leader changes the archive is asked once for a missing segment") {
+  const test::TempDir data;
+  std::filesystem::create_directory(data / "pg_wal");
+  const auto reaches_archive = [&](const std::string& file, const std::string& result = "false") {
+    const auto command = pg::archive_command_for(
+        pg::checked_restore_command("touch called; " + result), file, "pg_wal/RECOVERYXLOG");
+    const int status = std::system(("cd " + data.path() + "; " + command).c_str());
+    CHECK((status == 0) == (result == "true"));
+    return std::filesystem::remove(data / "called");
+  };
+  const std::string segment = "000000010000000000000005";
+  const auto misses = data / "pg_wal/spilo.misses";
+  CHECK(reaches_archive(segment));
+  CHECK_FALSE(std::filesystem::exists(misses));
+
+  std::ofstream(misses) << "until " << std::time(nullptr) + 3600 << '\n';
+  CHECK(reaches_archive(segment, "true"));
+  CHECK(reaches_archive(segment, "exit 137"));  // a killed call shows nothing
+  CHECK(reaches_archive(segment));
+  CHECK_FALSE(reaches_archive(segment));
+  for (int call = 0; call < 2; ++call) CHECK(reaches_archive("00000002.history"));
+  pg::forget_old_archive_misses(data.path());  // this end shows that the clock was set back
+  CHECK(reaches_archive(segment));
+
+  std::ofstream(misses) << "until " << std::time(nullptr) - 1 << '\n' << segment << '\n';
+  CHECK(reaches_archive(segment));
+  pg::note_archive_misses(data.path());
+  CHECK(reaches_archive(segment));
 }

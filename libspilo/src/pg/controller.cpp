@@ -213,6 +213,13 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
     const auto hidden = put_own_wal_first(task);
     if (hidden.has_error()) log.warning("{}", hidden.error().text());
   }
+  // The archive of another site can get more WAL at any time, and may be its only source.
+  const bool of_other_site =
+      dynamic.standby_cluster || task.upstream.remote || configuration.keeps_site_restore_command();
+  const bool changes_leader = task.kind == ha::TaskKind::promote || task.fences != 0;
+  if (changes_leader && configuration.restores() && !of_other_site)
+    note_archive_misses(options.data_dir);
+
   switch (task.kind) {
     case ha::TaskKind::bootstrap:
       co_return co_await bootstrap(task);

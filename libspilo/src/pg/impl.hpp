@@ -57,6 +57,7 @@
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/archive_health.hpp"
+#include "wal/archive_misses.hpp"
 #include "wal/own_log.hpp"
 #include "wal/recent_padding.hpp"
 #include "wal/restore_calls.hpp"

@@ -76,6 +76,7 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
     unarchived_wal.go_on();
   }
   server_log.keep_small();
+  if (!task_running && configuration.restores()) forget_old_archive_misses(options.data_dir);
   if (!task_running && !background.closed()) configuration.judge_once(server, pending.loaded_at());
   const bool primary = view.role == NodeView::Role::primary;
   // PostgreSQL streams or ends its recovery only after it has replayed the WAL that it had at its start.

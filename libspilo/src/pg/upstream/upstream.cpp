@@ -98,6 +98,15 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
   files.push_back(upstream_history_file(state->history));
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
   if (written.has_error()) co_return written.error();
+  const auto control = read_control_file(options.data_dir);
+  if (control.has_error()) co_return control.error();
+
+  // The upstream still writes its last segment. During its promotion, that is the next timeline's.
+  const auto timeline = to_int(state->timeline) + (state->in_recovery ? 1U : 0U);
+  note_archive_misses(
+      options.data_dir,
+      fmt::format("{:08X}{}", timeline, segment_with(state->flush, control->wal_segment_size)));
+
   // A call of restore_command that runs now has not seen this file. The wait costs no time, because
   // PostgreSQL connects to an upstream only after the call.
   const auto startup = startup_process_of(postmaster.pid()).pid;
@@ -109,8 +118,6 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
     end_long_restore(startup, 1s, clock.now());
     co_await sleep_until(clock, clock.now() + 5ms);
   }
-  const auto control = read_control_file(options.data_dir);
-  if (control.has_error()) co_return control.error();
   // PostgreSQL flushes a restored segment before it renames the file. A failed call can leave any file
   // there until the next call, so wait only for a segment that the upstream has left.
   const auto restored = options.data_dir + "/pg_wal/RECOVERYXLOG";

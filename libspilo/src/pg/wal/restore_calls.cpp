@@ -10,6 +10,7 @@
 #include "server/postmaster.hpp"
 #include "spilo/model/shell_word.hpp"
 #include "spilo/pg/command.hpp"
+#include "wal/archive_misses.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -39,7 +40,11 @@ std::string checked_restore_command(const std::string& restore_command) {
   // cmp prints "A B differ: char N, line L", or nothing if it finds no difference up to the end of a
   // file. A restored segment ends before ours if it has only zeros from N to the end of that page.
   // Later pages do not count, because a copy of a recycled segment has old WAL there.
-  return "spilo_dir=$PWD; trap 'status=$?; [ $status -gt 128 ] && exit 1; cd \"$spilo_dir\"; "
+  return skip_known_miss() +
+         "spilo_dir=$PWD; trap 'status=$?; [ $status -gt 128 ] && exit 1; cd \"$spilo_dir\"; "
+         "[ $status = 0 ] || " +
+         note_failed_call() +
+         "; "
          "[ $status = 0 ] && set -- $(LC_ALL=C cmp %p pg_wal/%f 2>/dev/null) && [ $# = 7 ] && "
          "n=${5%%,} && [ -z \"$(tail -c +$n %p 2>/dev/null | head -c $((8192 - (n - 1) %% 8192)) | "
          "cmp - /dev/zero 2>/dev/null)\" ] && exit 1; "

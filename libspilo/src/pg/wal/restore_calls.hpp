@@ -32,6 +32,7 @@ constexpr const char* upstream_history_path = "pg_wal/spilo.upstream.history";
 //   have a discarded timeline with the same number. This check also saves a promotion two calls to
 //   the archive for each skipped timeline number.
 // - The file is a history file, and own_wal_first_file exists.
+// - The archive has just lacked this segment, and the leader changes: see archive_misses.hpp.
 std::string checked_restore_command(const std::string& restore_command);
 
 // Whether `restore_command` makes these checks.

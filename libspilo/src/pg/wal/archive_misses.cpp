@@ -1,0 +1,56 @@
+#include "wal/archive_misses.hpp"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <ctime>
+#include <fstream>
+#include <tuple>
+
+#include "base/files.hpp"
+
+namespace spilo::pg {
+namespace {
+
+// The first line is "until SECONDS", by the clock of `date +%s`. Each further line names a file.
+constexpr const char* misses_file = "pg_wal/spilo.misses";
+constexpr std::time_t misses_last_seconds = 5;
+
+bool misses_apply(const std::string& path) {
+  std::string word;
+  std::time_t end = 0;
+  std::ifstream(path) >> word >> end;
+  const auto now = std::time(nullptr);
+  return now < end && end <= now + misses_last_seconds;  // the clock can be set back
+}
+
+}  // namespace
+
+std::string skip_known_miss() {
+  return fmt::format(
+      "spilo_notes() {{ read spilo_end spilo_end <{0} && [ $(date +%%s) -lt \"$spilo_end\" ]; }} "
+      "2>/dev/null; spilo_notes && grep -qsx %f {0} && exit 1; ",
+      misses_file);
+}
+
+// A history file decides the number of the next timeline, so each question for one is a new call.
+std::string note_failed_call() {
+  return fmt::format("case %f in *.*) ;; *) spilo_notes && echo %f >>{};; esac", misses_file);
+}
+
+void note_archive_misses(const std::string& data_dir, std::string_view known) {
+  const auto path = fmt::format("{}/{}", data_dir, misses_file);
+  // The first promotion of a cluster asks for the history of timeline 1, which never exists.
+  if (!misses_apply(path))
+    std::ignore = write_unsynced(
+        path,
+        fmt::format("until {}\n00000001.history\n", std::time(nullptr) + misses_last_seconds));
+  if (!known.empty()) std::ofstream(path, std::ios::app) << known << '\n';
+}
+
+void forget_old_archive_misses(const std::string& data_dir) {
+  const auto path = fmt::format("{}/{}", data_dir, misses_file);
+  if (exists(path) && !misses_apply(path)) ::unlink(path.c_str());
+}
+
+}  // namespace spilo::pg
