@@ -128,6 +128,32 @@ TEST_CASE("fence: one broken link of one standby does not cost a healthy leader 
       }
 }
 
+TEST_CASE("a standby that follows during the promotion of a switchover loses no commit") {
+  SettledCluster cluster(fenced_options("quorum"));
+  const auto candidate = (cluster.first + 1) % 3;
+  const auto other = (cluster.first + 2) % 3;
+  cluster.request_switchover(cluster.name(cluster.first), cluster.name(candidate));
+  REQUIRE(cluster.world().run_until(
+      [&] { return cluster.server(other).upstream() == &cluster.server(candidate); }, 1min));
+  CHECK_FALSE(cluster.server(candidate).writable());
+
+  SUBCASE("the promotion ends") {}
+  SUBCASE("the candidate loses power") {
+    cluster.kill_host(candidate);
+  }
+  SUBCASE("the candidate's agent wakes a minute later") {
+    cluster.freeze_agent(candidate, 1min);
+  }
+  SUBCASE("the standby's agent dies") {
+    cluster.crash_agent(other);
+  }
+  CHECK(cluster.acknowledges_within(2min));
+  for (const auto host : {candidate, other})
+    if (!cluster.agent_runs(host)) cluster.start_agent(host);
+  CHECK(cluster.run_until_healthy(3min));
+  check_clean(cluster);
+}
+
 TEST_CASE("fence: a frozen leader is replaced when its lease ends") {
   SettledCluster cluster(fenced_options("quorum"));
   cluster.truth().unfenced.insert(cluster.name(cluster.first));

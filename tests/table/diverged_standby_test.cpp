@@ -44,6 +44,42 @@ TEST_CASE(
     leader.in_recovery = false;
     leader.timeline = c.cluster().term.reserved;
   };
+  // The WAL of the last leader ends at `end`, and n2 is being promoted.
+  const auto handed_over = [&](Case& c, std::uint64_t end, std::uint64_t grants_ago = 1) {
+    unmatched(c);
+    followed(c, end);
+    c.cluster().members[1].role = "promoted";
+    auto released = c.cluster();
+    released.leader.reset();
+    released.term.number -= grants_ago;
+    released.term.released = true;
+    released.term.end = Lsn{end};
+    released.term.end_timeline = TimelineId{2};
+    ha::Machine machine(c.id);
+    machine.step(t0, {}, ha::ClusterRead{std::move(released)});
+    c.memory.released_log = machine.memory().released_log;
+  };
+  check({
+      {"a standby with the shutdown checkpoint follows during the promotion",
+       [&](Case& c) { handed_over(c, 1000); },
+       "follow",
+       {"start-task follow upstream=n2"}},
+      {"a standby without the shutdown checkpoint waits for the promotion",
+       [&](Case& c) { handed_over(c, 1100); },
+       "follow",
+       {"probe n2"}},
+      {"a standby waits for the promotion of a leader that lacks the shutdown checkpoint",
+       [&](Case& c) {
+         handed_over(c, 1000);
+         c.cluster().term.lsn = Lsn{900};
+       },
+       "follow",
+       {"probe n2"}},
+      {"a standby that has missed a grant since the release waits for the promotion",
+       [&](Case& c) { handed_over(c, 1000, 2); },
+       "follow",
+       {"probe n2"}},
+  });
   check({
       {"a synchronous standby compares histories before it follows a new leader",
        [&](Case& c) { unmatched(c); },

@@ -744,6 +744,7 @@ class Hidden {
 struct HeadStart;
 struct HeardPadding;
 struct Overlap;
+struct ReleasedLog;
 struct Suspicion;
 
 struct Memory : LockMemory,
@@ -771,6 +772,7 @@ struct Memory : LockMemory,
   Hidden<Overlap> overlap{};
   Hidden<HeardPadding> padding_heard{};
   Hidden<HeadStart> head_start{};
+  Hidden<ReleasedLog> released_log{};
 
   bool operator==(const Memory&) const = default;
 };

@@ -240,4 +240,10 @@ SyncState sync_after_us(const Situation& s);
 // The standbys that commits wait for when this node has just become the primary.
 SyncNames first_sync_names(const Situation& s);
 
+// ---- released_log.cpp
+void note_released_log(Update& u, const Term& term);
+// Whether the WAL of both this standby and the new leader ends with the shutdown checkpoint of the
+// last leader. No server and no archive has more of that timeline, so the next one begins there.
+bool shares_released_log(const Situation& s);
+
 }  // namespace spilo::ha::data

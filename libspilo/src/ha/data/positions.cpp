@@ -79,6 +79,7 @@ void note_heard_position(Update& u, const FailsafeQuestion& question) {
 }
 
 void note_read(Update& u, const ClusterView& view) {
+  note_released_log(u, view.term);
   const auto& before = u.f.cluster;
   if (before && replaces_position(view, *before, u.mem)) u.memory.optime_heard = Lsn{};
 }

@@ -90,7 +90,7 @@ bool is_unmatched(const Situation& s, const Upstream& upstream) {
   // Until its promotion is complete, the leader itself can send such a record to this server.
   const auto* leader = s.leader_member();
   const bool promotes = s.standby == nullptr && leader != nullptr && leader->role != "primary";
-  if (s.synchronous && promotes) return true;
+  if (s.synchronous && promotes && !data::shares_released_log(s)) return true;
   // A server that still replays its own WAL has more than its position shows.
   return node.replays_own_log || node.timeline < term.timeline || node.last_lsn() > term.lsn ||
          node.observed_at < s.cluster->read_started;
