@@ -2,6 +2,7 @@
 // until pg_rewind has finished.
 #include "../../libspilo/src/pg/rejoin/rewinder.hpp"
 
+#include "../../libspilo/src/pg/rejoin/rewind_source.hpp"
 #include "pg/parts.hpp"
 
 namespace spilo::test {
@@ -30,6 +31,11 @@ struct FormerPrimary : Parts {
                         say};
 };
 
+Async<bool> answer_to(boost::asio::awaitable<bool> question) {
+  const bool answer = co_await std::move(question);
+  co_return answer;
+}
+
 }  // namespace
 
 TEST_CASE("rewinder: an interruption at any step leaves data that are usable, or marked") {
@@ -57,6 +63,19 @@ TEST_CASE("rewinder: an interruption at any step leaves data that are usable, or
     gone.upstream.conn_url = "postgres://127.0.0.1:" + std::to_string(free_port()) + "/postgres";
     CHECK(node.rewind(gone).has_error());
     CHECK_FALSE(fs::exists(marker));
+  }
+  // The source has a file that its server can't read.
+  {
+    const auto secret = b.options.data_dir + "/pg_wal/unreadable";
+    std::ofstream(secret) << "text";
+    fs::permissions(secret, fs::perms::none);
+    FormerPrimary node(bench, a.options);
+    const auto source = node.others.params_for(task.upstream, node.others.rewind_account());
+    CHECK(error_of(node.rewind(task)).find("(dry run)") != std::string::npos);
+    CHECK_FALSE(fs::exists(marker));
+    CHECK_FALSE(*run(bench.io, answer_to(pg::has_only_readable_files(bench.clock, source))));
+    fs::remove(secret);
+    CHECK(*run(bench.io, answer_to(pg::has_only_readable_files(bench.clock, source))));
   }
   // The disk gets full while pg_rewind changes the files.
   {

@@ -15,6 +15,7 @@
 #include "base/warn_of.hpp"
 #include "copy/copier.hpp"
 #include "datadir/writers.hpp"
+#include "rejoin/rewind_source.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -213,9 +214,11 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
   say_(what);
   Patience patience(clock_, stall_limit, stall_limit, rewind_limit);
   std::string output;
-  const auto show = [this, &what, &patience, &output](std::string_view piece) {
+  bool copies = false;
+  const auto show = [this, &what, &patience, &output, &copies](std::string_view piece) {
     patience.heard(piece);
     output.append(piece);
+    copies = copies || piece.find("%) copied") != std::string_view::npos;
     // The output has lines like "123456/654321 kB (18%) copied".
     const auto percent = piece.rfind("%)");
     const auto open = percent == std::string_view::npos ? percent : piece.rfind('(', percent);
@@ -223,10 +226,25 @@ Async<std::string> Rewinder::run(ha::Upstream upstream, Mode mode) {
       say_(fmt::format("{}: {}", what, piece.substr(open + 1, percent - open)));
   };
   const std::function<void(std::string_view)> on_output = show;
-  const auto ask = [&patience](pid_t program) { return patience.more_time(program); };
+
+  // After its plan, a dry run fetches all data that the real run fetches, including all WAL of the
+  // source. That shows only whether the files can be read, which one query tells sooner.
+  bool plan_suffices = false;
+  if (dry) plan_suffices = co_await has_only_readable_files(clock_, source);
+  if (co_await is_cancelled()) co_return Error(errc::cancelled, "pg_rewind");
+  const auto is_enough = [&] { return plan_suffices && copies; };
+  const auto next_look = [&] {
+    return plan_suffices ? std::min<TimePoint>(patience.deadline(), clock_.now() + 50ms)
+                         : patience.deadline();
+  };
+  const auto ask = [&](pid_t program) {
+    if (is_enough()) return clock_.now();
+    return clock_.now() < patience.deadline() ? next_look() : patience.more_time(program);
+  };
   const std::function<TimePoint(pid_t)> more_time = ask;
-  const auto limit = patience.deadline();
+  const auto limit = next_look();
   const auto outcome = co_await run_program(clock_, command, limit, on_output, more_time);
+  if (outcome.has_error() && outcome.error().is(errc::timed_out) && is_enough()) co_return output;
   if (outcome.has_error()) co_return outcome.error();
   if (!outcome->ok())
     co_return Error(errc::command_failed,
