@@ -111,6 +111,15 @@ TEST_CASE("rewinder: an interruption at any step leaves data that are usable, or
   REQUIRE_OK(a.perform(ha::TaskKind::start, b));
   CHECK(a.observe_until(Node::streams));
   CHECK(a.value("SELECT count(*) FROM t") == "1000");
+
+  // A third member would need no kept files now.
+  const auto has_data = [&](const char* member) {
+    const auto source = node.others.params_for(task.upstream, a.options.superuser);
+    return *run(bench.io,
+                answer_to(pg::has_complete_standby(bench.clock, source, {NodeName(member)})));
+  };
+  CHECK(wait_until([&] { return has_data("n1"); }, 60s));
+  CHECK_FALSE(has_data("n3"));
 }
 
 TEST_CASE("rewinder: the data become consistent although the source's WAL ends with a switch") {

@@ -28,4 +28,33 @@ boost::asio::awaitable<bool> has_only_readable_files(Clock& clock, ConnectParams
   co_return answer.has_value();
 }
 
+boost::asio::awaitable<bool> has_complete_standby(Clock& clock,
+                                                  ConnectParams source,
+                                                  std::set<NodeName> members) {
+  source.set("options", *source.find("options") + " -c search_path=pg_catalog");
+  const auto deadline = clock.now() + 5s;
+  const auto opened = co_await Connection::open(clock, source, deadline);
+  if (opened.has_error()) co_return false;
+  const auto start = co_await (*opened)->query(
+      "SELECT pg_current_wal_flush_lsn(), extract(epoch FROM now())", deadline);
+  if (start.has_error()) co_return false;
+
+  // A standby that was copied or rewound before this moment is consistent at this position.
+  const auto question = fmt::format(
+      "SELECT application_name FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid, "
+      "application_name) "
+      "WHERE a.datid IS NULL AND r.state = 'streaming' AND replay_lsn >= {} AND extract(epoch FROM "
+      "r.backend_start) < {}",
+      sql_literal(start->text(0, 0)),
+      sql_literal(start->text(0, 1)));
+  for (int round = 0; round < 10; ++round) {
+    const auto rows = co_await (*opened)->query(question, deadline);
+    if (rows.has_error()) break;
+    for (std::size_t row = 0; row < rows->all().size(); ++row)
+      if (members.contains(NodeName(std::string(rows->text(row, 0))))) co_return true;
+    if (!co_await sleep_until(clock, clock.now() + 20ms)) break;
+  }
+  co_return false;
+}
+
 }  // namespace spilo::pg

@@ -14,6 +14,7 @@
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
 #include "copy/copier.hpp"
+#include "datadir/cluster_memory.hpp"
 #include "datadir/writers.hpp"
 #include "rejoin/rewind_source.hpp"
 #include "wal/wal_files.hpp"
@@ -88,6 +89,16 @@ Async<void> Rewinder::rewind(ha::Task task, bool* needs_copy) {
   std::optional<Following> none;
   auto written = co_await configuration_.write_beside(none, TimePoint::max());
   if (written.has_error()) co_return written.error();
+
+  // This task may have begun right after the failover, before the other standbys streamed again.
+  if (task.only_copy && !upstream.remote) {
+    const auto source = others_.params_for(upstream, options_.superuser);
+    auto members = read_cluster_memory(options_).members;
+    members.erase(upstream.name);
+    if (!members.empty() && co_await has_complete_standby(clock_, source, members))
+      task.only_copy = false;
+  }
+
   const auto mode_of_check = task.only_copy ? Mode::list_files : Mode::dry;
   auto listed = co_await run(upstream, mode_of_check);
   if (listed.has_error()) co_return listed.error().in("pg_rewind would fail");
