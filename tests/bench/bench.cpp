@@ -36,20 +36,26 @@ std::string slurp(const std::string& path) {
 void run_program(std::vector<std::string> command, const std::string& log_file) {
   const auto name = command.front();
   spilo::test::Process process(std::move(command), log_file);
-  await(name + " ends", std::chrono::seconds(120), [&] { return !process.running(); });
+  await(name + " ends", std::chrono::minutes(30), [&] { return !process.running(); });
   if (process.status() != 0) throw Failure(name + " failed: " + process.log());
 }
 
+Connection connect_to(const std::string& conninfo) {
+  Connection connection(PQconnectdb((conninfo + " connect_timeout=60").c_str()), PQfinish);
+  if (PQstatus(connection.get()) != CONNECTION_OK) throw Failure(PQerrorMessage(connection.get()));
+  return connection;
+}
+
+std::string ask(PGconn* connection, const std::string& statement) {
+  const std::unique_ptr<PGresult, void (*)(PGresult*)> result(PQexec(connection, statement.c_str()),
+                                                              PQclear);
+  if (PQresultStatus(result.get()) == PGRES_FATAL_ERROR)
+    throw Failure(statement + ": " + PQerrorMessage(connection));
+  return PQntuples(result.get()) == 0 ? "" : PQgetvalue(result.get(), 0, 0);
+}
+
 std::string sql(const std::string& conninfo, const std::string& statement) {
-  const std::unique_ptr<PGconn, void (*)(PGconn*)> connection(
-      PQconnectdb((conninfo + " connect_timeout=60").c_str()), PQfinish);
-  const std::unique_ptr<PGresult, void (*)(PGresult*)> result(
-      PQexec(connection.get(), statement.c_str()), PQclear);
-  const auto status = PQresultStatus(result.get());
-  if (status != PGRES_TUPLES_OK && status != PGRES_COMMAND_OK)
-    throw Failure(statement + ": " + PQerrorMessage(connection.get()));
-  if (PQntuples(result.get()) == 0) return {};
-  return PQgetvalue(result.get(), 0, 0);
+  return ask(connect_to(conninfo).get(), statement);
 }
 
 std::vector<pid_t> processes_in(const std::string& directory) {
@@ -67,6 +73,17 @@ std::vector<pid_t> processes_in(const std::string& directory) {
   }
   ::closedir(proc);
   return out;
+}
+
+void withhold_last_wal(const std::string& data_dir) {
+  auto senders = processes_in(data_dir);
+  std::erase_if(senders, [](pid_t pid) {
+    return slurp("/proc/" + std::to_string(pid) + "/cmdline").find("walsender") ==
+           std::string::npos;
+  });
+
+  for (const auto pid : senders) ::kill(pid, SIGSTOP);
+  rest(std::chrono::milliseconds(10));
 }
 
 pid_t postmaster_of(const std::string& data_dir) {

@@ -90,9 +90,12 @@ Outage Client::outage(int old) {
   if (first == acks.begin() || first == acks.end()) throw Failure("the client saw no failover");
   Outage out;
   out.ms = static_cast<double>(first->at - (first - 1)->at) / 1e6;
+  out.began = std::chrono::system_clock::now() -
+              std::chrono::nanoseconds(writer::now_ns() - (first - 1)->at);
   auto found = writer::examine(acks, 0);
   out.stale = found.side_by_side;
-  if (!writer::find_missing(acks, nodes_, found))
+  // The old primary may be silent, so ask only the new one.
+  if (!writer::find_missing(acks, {nodes_.at(static_cast<std::size_t>(first->node))}, found))
     throw Failure("no node shows the client's rows after the failover");
   out.lost = found.missing.size();
   return out;

@@ -15,6 +15,7 @@ struct Outage {
   double ms = 0;  // from the old primary's last acknowledged row to the first of the new one
   std::size_t stale = 0;  // rows that the old primary acknowledged beside the new one
   std::size_t lost = 0;   // acknowledged rows that the new primary lacks
+  std::chrono::system_clock::time_point began;
 };
 
 // `one`: the client gives all hosts to libpq, as an application does. `each`: it keeps a connection

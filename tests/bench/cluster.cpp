@@ -2,6 +2,9 @@
 
 #include <dirent.h>
 #include <fmt/format.h>
+#include <netinet/in.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -36,13 +39,43 @@ std::vector<pid_t> guards_of(const std::string& data_dir) {
   return out;
 }
 
+// Lets the TCP sockets of a frozen child process drop all packets: they require a higher TTL than
+// any sender uses. Unlike a firewall rule, this concerns no other process, and ends with this one.
+void drop_packets_for(pid_t pid) {
+  const int process = static_cast<int>(::syscall(SYS_pidfd_open, pid, 0));
+  if (process < 0) return;
+  const int highest_ttl = 255;
+
+  bool refused = false;
+  std::error_code ended;
+  for (const auto& entry :
+       std::filesystem::directory_iterator(fmt::format("/proc/{}/fd", pid), ended)) {
+    if (!entry.is_socket(ended)) continue;
+    const int socket = static_cast<int>(
+        ::syscall(SYS_pidfd_getfd, process, std::stoi(entry.path().filename()), 0));
+    if (socket < 0) {
+      refused = refused || errno == EPERM || errno == ENOSYS;
+      continue;
+    }
+    ::setsockopt(socket, IPPROTO_IP, IP_MINTTL, &highest_ttl, sizeof highest_ttl);
+    ::close(socket);
+  }
+  ::close(process);
+  if (refused) throw Failure("the condition `silent` needs pidfd_getfd: leave it out here");
+}
+
 }  // namespace
 
 Cluster::Cluster(const std::string& programs,
                  const std::string& directory,
                  const std::string& store,
-                 Settings settings)
-    : programs_(programs), directory_(directory), settings_(settings) {
+                 Settings settings,
+                 Parameters parameters)
+    : programs_(programs),
+      directory_(directory),
+      settings_(settings),
+      parameters_(std::move(parameters)) {
+  parameters_.insert({{"max_connections", "50"}, {"shared_buffers", "16MB"}});
   std::filesystem::create_directories(directory_);
   store_ = start_store(store, directory_);
   for (std::size_t n = 0; n < nodes_.size(); ++n) {
@@ -86,6 +119,10 @@ void Cluster::end(Node& node) const {
 }
 
 std::string Cluster::yaml(const Node& node) const {
+  std::string parameters;
+  for (const auto& [name, value] : parameters_)
+    parameters += fmt::format("\n        {}: '{}'", name, value);
+
   return fmt::format(
       R"(scope: bench
 name: {name}
@@ -101,7 +138,7 @@ bootstrap:
     synchronous_mode_strict: {strict}
     postgresql:
       use_pg_rewind: true
-      parameters: {{max_connections: 50}}
+      parameters:{parameters}
   initdb: [{{encoding: UTF8}}, {{locale: C}}, data-checksums]
 postgresql:
   listen: 127.0.0.1:{pg}
@@ -111,13 +148,18 @@ postgresql:
   authentication:
     superuser: {{username: postgres, password: {superuser}}}
     replication: {{username: replicator, password: {replication}}}
-  parameters: {{unix_socket_directories: {directory}, shared_buffers: 16MB, autovacuum: {autovacuum}}}
+  parameters:
+    unix_socket_directories: {directory}
+    autovacuum: {autovacuum}
+    log_directory: {directory}
+    log_filename: {name}-server.log
   pg_hba:
   - host all all 127.0.0.1/32 scram-sha-256
   - host replication replicator 127.0.0.1/32 scram-sha-256
   - local all all scram-sha-256
 )",
       fmt::arg("name", node.name),
+      fmt::arg("parameters", parameters),
       fmt::arg("rest", node.rest_port),
       fmt::arg("store", store_->yaml()),
       fmt::arg("mode", settings_.mode == "strict" ? "on" : settings_.mode),
@@ -145,6 +187,15 @@ std::vector<std::string> Cluster::conninfos() const {
   return out;
 }
 
+std::vector<std::string> Cluster::log_files() const {
+  std::vector<std::string> out;
+  for (const auto& node : nodes_) {
+    out.push_back(node.directory + ".log");
+    out.push_back(fmt::format("{}/{}-server.log", node.directory, node.name));
+  }
+  return out;
+}
+
 std::string Cluster::logs() const {
   std::string out;
   for (const auto& node : nodes_) {
@@ -167,8 +218,30 @@ int Cluster::leader() {
   return found;
 }
 
+void Cluster::reconfigure(Settings settings) {
+  if (settings == settings_) return;
+  const auto body = fmt::format(R"({{"ttl": {}, "loop_wait": {}, "retry_timeout": {}, )"
+                                R"("synchronous_mode": "{}", "synchronous_mode_strict": {}}})",
+                                settings.ttl,
+                                settings.loop_wait,
+                                settings.retry_timeout,
+                                settings.mode == "strict" ? "on" : settings.mode,
+                                settings.mode == "strict");
+  const auto answer = rest_.ask("PATCH", at(leader()).rest_port, "/config", body, 60s);
+  if (!answer || !answer->ok()) throw Failure("PATCH /config has failed");
+
+  rest(std::chrono::seconds(std::exchange(settings_, settings).ttl));
+  settle();
+}
+
 void Cluster::settle() {
+  await_whole();
+  sql(conninfo(leader()), "checkpoint");
+}
+
+void Cluster::await_whole() {
   await("two replicas stream from a leader", 180s, [&] {
+    rest(20ms);  // each question costs the measured nodes CPU
     int leaders = 0;
     int streaming = 0;
     for (const auto& node : nodes_) {
@@ -182,7 +255,6 @@ void Cluster::settle() {
     }
     return leaders == 1 && streaming == 2;
   });
-  const int primary = leader();
   const int voters = settings_.mode == "off" ? 0 : settings_.mode == "quorum" ? 2 : 1;
   await("the synchronous standbys are chosen", 180s, [&] {
     return voters == std::ranges::count_if(nodes_, [&](const Node& node) {
@@ -190,7 +262,6 @@ void Cluster::settle() {
              return status.get_bool("sync_standby") || status.get_bool("quorum_standby");
            });
   });
-  sql(conninfo(primary), "checkpoint");
 }
 
 void Cluster::switch_over(int leader) {
@@ -233,6 +304,22 @@ void Cluster::signal_node(int node, int signal) const {
   for (const auto pid : companions) ::kill(pid, signal);
   if (postmaster > 0) ::kill(postmaster, signal);
   for (const auto pid : server) ::kill(pid, signal);
+}
+
+void Cluster::silence_node(int node) const {
+  signal_node(node, SIGSTOP);
+  drop_packets_for(at(node).agent->pid());
+  for (const auto pid : processes_in(at(node).data_dir)) drop_packets_for(pid);
+}
+
+void Cluster::end_node(int node) {
+  for (const auto pid : processes_in(at(node).data_dir)) ::kill(pid, SIGKILL);
+  end(nodes_[static_cast<std::size_t>(node)]);
+}
+
+void Cluster::restart_agent(int node) {
+  at(node).agent->end(SIGKILL);
+  at(node).agent->start();
 }
 
 void Cluster::repair(int node, bool ended) {

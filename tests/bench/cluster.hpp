@@ -7,6 +7,7 @@
 #include <string_view>
 #include <vector>
 
+#include "bench.hpp"
 #include "rest_client.hpp"
 #include "store_server.hpp"
 #include "support/child.hpp"
@@ -29,7 +30,8 @@ class Cluster {
   Cluster(const std::string& programs,
           const std::string& directory,
           const std::string& store,
-          Settings settings);
+          Settings settings,
+          Parameters parameters = {});
   ~Cluster();
 
   std::vector<std::string> conninfos() const;  // for a client, in the order of the nodes
@@ -37,12 +39,19 @@ class Cluster {
   // Waits until two replicas stream from the leader, and are its voters as far as the mode says.
   // Then makes a checkpoint there.
   void settle();
+  void await_whole();  // the same without the checkpoint
+  // Changes the mode and the times, and waits until the old lease is over.
+  void reconfigure(Settings settings);
 
   // ---- faults -----------------------------------------------------------------------------------
   void switch_over(int leader);  // returns when the REST interface has answered
   void kill_postmaster(int node) const;
   void signal_agent(int node, int signal) const;
   void signal_node(int node, int signal) const;  // agent, guard and server at the same time
+  // Freezes the node, and drops all packets for its sockets, as if its machine were lost.
+  void silence_node(int node) const;
+  void end_node(int node);       // even if it is frozen or dead
+  void restart_agent(int node);  // with SIGKILL, if it still runs
   // If `ended` is true, waits until the agent has ended, and starts it again. Otherwise continues
   // the frozen processes. Returns when the cluster is healthy and this agent can take the lock as
   // quickly as the others.
@@ -53,6 +62,8 @@ class Cluster {
   StoreServer& store() noexcept { return *store_; }
   RestClient& rest_client() noexcept { return rest_; }
   std::string conninfo(int node) const;
+  const std::string& data_dir(int node) const { return at(node).data_dir; }
+  std::vector<std::string> log_files() const;  // of the agents and of their servers
   // The last lines of each node's log.
   std::string logs() const;
 
@@ -72,6 +83,7 @@ class Cluster {
   std::string programs_;
   std::string directory_;
   Settings settings_;
+  Parameters parameters_;
   std::unique_ptr<StoreServer> store_;
   std::array<Node, 3> nodes_;
   RestClient rest_;

@@ -2,6 +2,7 @@
 //
 //   spilo-bench --store etcd --rounds 5 --json figures.json
 //   spilo-bench --store sqlite --only switchover,postmaster-kill
+//   spilo-bench --in-use load,query --mode quorum --phases
 //   spilo-bench --store all        four stores one after the other, and a table of them in Markdown
 //
 // The benchmark starts three nodes and the server of the store. It measures the outage that a
@@ -29,6 +30,7 @@
 #include "cluster.hpp"
 #include "faults.hpp"
 #include "idle.hpp"
+#include "in_use.hpp"
 #include "postgres_alone.hpp"
 #include "results.hpp"
 #include "store_server.hpp"
@@ -46,6 +48,7 @@ struct Arguments {
   std::string json_file;
   std::vector<std::string> only;
   bool keep = false;
+  InUseOptions in_use;
 };
 
 // Autovacuum is off, because it would soon process the system catalogs of the new cluster, which
@@ -64,6 +67,12 @@ class Bench {
   }
 
   void run() {
+    if (!arguments_.in_use.conditions.empty()) {
+      measure_in_use({arguments_.in_use, arguments_.rounds, store_, programs_, directory_},
+                     results_);
+      return;
+    }
+
     for (const auto& floor : floors)
       if (wanted(floor.id)) measure_floor(floor);
     for (const auto& fault : faults())
@@ -340,8 +349,36 @@ int measure(const Arguments& arguments, std::ofstream& json) {
   if (std::none_of(
           measured.begin(), measured.end(), [](const auto& one) { return one.second.unsafe(); }))
     return 0;
-  std::fprintf(stderr, "spilo-bench: two primaries acknowledged rows\n");
+  std::fprintf(stderr,
+               "spilo-bench: two primaries acknowledged rows, or protected rows are lost\n");
   return 2;
+}
+
+void add_in_use_options(CLI::App& app, InUseOptions& options) {
+  auto* in_use = app.add_option("--in-use",
+                                options.conditions,
+                                "Measure a database in use instead; `all` omits `saturation`")
+                     ->delimiter(',')
+                     ->check(CLI::IsMember(condition_names()))
+                     ->excludes("--only");
+  const auto add = [&](const char* name, auto& value, const char* text) {
+    return app.add_option(name, value, text)->needs(in_use)->capture_default_str();
+  };
+
+  add("--mode", options.modes, "Synchronous modes")
+      ->delimiter(',')
+      ->check(CLI::IsMember({"quorum", "strict", "on"}));
+  add("--scale", options.size.scale, "Scale of pgbench")->check(CLI::Range(1, 10'000));
+  add("--rate", options.size.rate, "Transactions a second")->check(CLI::Range(1, 100'000));
+  add("--sessions", options.size.sessions, "Idle sessions of `load`")->check(CLI::Range(0, 900));
+  add("--load-seconds", options.size.seconds, "Load before each fault")->check(CLI::Range(1, 3600));
+  add("--saturation-seconds", options.saturation_seconds, "Length of `saturation`")
+      ->check(CLI::Range(1, 86'400));
+  add("--against", options.against, "Also measure the spilod in this directory")
+      ->check(CLI::ExistingDirectory)
+      ->transform([](const std::string& path) { return std::filesystem::absolute(path).string(); });
+  app.add_flag("--no-floor", options.no_floor, "Omit PostgreSQL alone")->needs(in_use);
+  app.add_flag("--phases", options.phases, "Print the steps of each outage")->needs(in_use);
 }
 
 }  // namespace
@@ -354,7 +391,7 @@ int main(int argc, char** argv) {
       "spilo-bench");
   app.footer(
       "Exit status: 0 measured, whatever the figures; 1 something could not be measured; 2 two "
-      "primaries acknowledged rows; 130 interrupted.");
+      "primaries acknowledged rows, or protected rows are lost; 130 interrupted.");
   Arguments arguments;
   auto known = store_names();
   known.emplace_back("all");
@@ -373,6 +410,7 @@ int main(int argc, char** argv) {
       ->delimiter(',')
       ->check(CLI::IsMember(row_ids()));
   app.add_flag("--keep", arguments.keep, "Keep logs and data directories");
+  add_in_use_options(app, arguments.in_use);
   CLI11_PARSE(app, argc, argv);
   if (std::ranges::find(arguments.stores, "all") != arguments.stores.end()) {
     arguments.stores = store_names();

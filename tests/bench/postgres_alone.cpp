@@ -19,21 +19,6 @@ namespace {
 
 constexpr const char* password = "seKret-of-postgres";
 
-using Connection = std::unique_ptr<PGconn, void (*)(PGconn*)>;
-
-Connection connect_to(const std::string& conninfo) {
-  Connection connection(PQconnectdb(conninfo.c_str()), PQfinish);
-  if (PQstatus(connection.get()) != CONNECTION_OK) throw Failure(PQerrorMessage(connection.get()));
-  return connection;
-}
-
-// Returns the first value of the result. Empty: there is none.
-std::string ask(PGconn* connection, const std::string& statement) {
-  const std::unique_ptr<PGresult, void (*)(PGresult*)> answer(PQexec(connection, statement.c_str()),
-                                                              PQclear);
-  return PQntuples(answer.get()) == 1 ? PQgetvalue(answer.get(), 0, 0) : "";
-}
-
 void set_upstream(PGconn* connection, const std::string& conninfo) {
   ask(connection, fmt::format("alter system set primary_conninfo = '{}'", conninfo));
   ask(connection, "select pg_reload_conf()");
@@ -41,8 +26,8 @@ void set_upstream(PGconn* connection, const std::string& conninfo) {
 
 }  // namespace
 
-PostgresAlone::PostgresAlone(const std::string& directory, bool synchronous)
-    : directory_(directory), synchronous_(synchronous) {
+PostgresAlone::PostgresAlone(const std::string& directory, bool synchronous, Parameters parameters)
+    : directory_(directory), synchronous_(synchronous), parameters_(std::move(parameters)) {
   std::filesystem::create_directories(directory_);
   std::ofstream(directory_ + "/password") << password;
   for (std::size_t n = 0; n < servers_.size(); ++n) {
@@ -87,12 +72,13 @@ std::vector<std::string> PostgresAlone::conninfos() const {
 
 // These settings must be the same as in the measured cluster.
 void PostgresAlone::configure(const Server& server) const {
-  std::ofstream(server.data_dir + "/postgresql.auto.conf")
-      << "listen_addresses = '127.0.0.1'\nport = " << server.port
-      << "\nunix_socket_directories = ''\nshared_buffers = 16MB\nmax_connections = 50\n"
-         "wal_level = replica\nwal_log_hints = on\nhot_standby = on\nmax_wal_senders = 10\n"
-         "wal_keep_size = 128MB\nwal_retrieve_retry_interval = 500ms\n"
-      << (synchronous_ ? "synchronous_standby_names = 'ANY 1 (*)'\n" : "");
+  std::ofstream file(server.data_dir + "/postgresql.auto.conf");
+  file << "listen_addresses = '127.0.0.1'\nport = " << server.port
+       << "\nunix_socket_directories = ''\nshared_buffers = 16MB\nmax_connections = 50\n"
+          "wal_level = replica\nwal_log_hints = on\nhot_standby = on\nmax_wal_senders = 10\n"
+          "wal_keep_size = 128MB\nwal_retrieve_retry_interval = 500ms\n"
+       << (synchronous_ ? "synchronous_standby_names = 'ANY 1 (*)'\n" : "");
+  for (const auto& [name, value] : parameters_) file << name << " = '" << value << "'\n";
 }
 
 void PostgresAlone::start(Server& server) {
@@ -134,12 +120,36 @@ void PostgresAlone::rebuild() {
                  "fast",
                  "--no-sync"},
                 server.data_dir + ".log");
-    configure(server);
-    std::ofstream(server.data_dir + "/postgresql.auto.conf", std::ios::app)
-        << "primary_conninfo = '" << conninfo(primary_) << "'\n";
-    std::ofstream standby_signal(server.data_dir + "/standby.signal");
-    start(server);
+    start_standby(server);
   }
+  await_standbys();
+}
+
+void PostgresAlone::rejoin(int node, bool crashed) {
+  auto& server = servers_[static_cast<std::size_t>(node)];
+  end(server);
+  if (crashed) {
+    sql(conninfo(primary_), "checkpoint");
+    run_program({spilo::test::programs_directory() + "/pg_rewind",
+                 "-D",
+                 server.data_dir,
+                 "--restore-target-wal",
+                 "--source-server=" + conninfo(primary_)},
+                server.data_dir + ".log");
+  }
+  start_standby(server);
+  await_standbys();
+}
+
+void PostgresAlone::start_standby(Server& server) {
+  configure(server);
+  std::ofstream(server.data_dir + "/postgresql.auto.conf", std::ios::app)
+      << "primary_conninfo = '" << conninfo(primary_) << "'\n";
+  std::ofstream standby_signal(server.data_dir + "/standby.signal");
+  start(server);
+}
+
+void PostgresAlone::await_standbys() {
   await("both standbys stream", 180s, [&] {
     return sql(conninfo(primary_),
                "select count(*) from pg_stat_replication where state = 'streaming'") == "2";
@@ -152,13 +162,15 @@ void PostgresAlone::promote_after(int signal, bool wait_for_end) {
   auto& old = servers_[static_cast<std::size_t>(primary_)];
   sql(conninfo(primary_), "checkpoint");
   const auto standby = connect_to(conninfo(candidate));
+  const auto other = connect_to(conninfo((primary_ + 2) % 3));
   const int ended = static_cast<int>(::syscall(SYS_pidfd_open, old.process->pid(), 0));
   old.process->signal(signal);
   // A fast shutdown ends only when each connected standby has confirmed all WAL.
   pollfd waiting{ended, POLLIN, 0};
-  const bool good = !wait_for_end || ::poll(&waiting, 1, 60'000) == 1;
+  const bool good = !wait_for_end || ::poll(&waiting, 1, 180'000) == 1;
   ::close(ended);
-  if (!good) throw Failure("PostgreSQL did not stop within a minute");
+  if (!good) throw Failure("PostgreSQL did not stop within three minutes");
+  if (synchronous_) set_upstream(other.get(), conninfo(candidate));
   promote(candidate, standby.get());
 }
 
@@ -175,20 +187,21 @@ void PostgresAlone::promote(int node, PGconn* connection) {
   primary_ = node;
 }
 
-void PostgresAlone::kill_fence_and_promote() {
+void PostgresAlone::fail_over(bool diverges) {
   const std::array nodes = {(primary_ + 1) % 3, (primary_ + 2) % 3};
-  sql(conninfo(primary_), "checkpoint");
   const std::array standbys = {connect_to(conninfo(nodes[0])), connect_to(conninfo(nodes[1]))};
-  for (const auto pid : processes_in(servers_[static_cast<std::size_t>(primary_)].data_dir))
-    ::kill(pid, SIGKILL);
+  const auto& data_dir = servers_[static_cast<std::size_t>(primary_)].data_dir;
+  if (diverges) withhold_last_wal(data_dir);
+  for (const auto pid : processes_in(data_dir)) ::kill(pid, SIGKILL);
   for (const auto& standby : standbys) set_upstream(standby.get(), "");
   std::array<std::uint64_t, 2> ends{};
   for (std::size_t n = 0; n < 2; ++n)
     await("the standby receives no WAL", 180s, [&] {
-      const auto end = ask(standbys[n].get(),
-                           "select pg_last_wal_receive_lsn() - '0/0' from pg_stat_activity "
-                           "where wait_event = 'RecoveryRetrieveRetryInterval' "
-                           "and current_setting('primary_conninfo') = ''");
+      const auto end =
+          ask(standbys[n].get(),
+              "select pg_last_wal_receive_lsn() - '0/0' from pg_stat_activity "
+              "where wait_event in ('RecoveryRetrieveRetryInterval', 'RestoreCommand') "
+              "and current_setting('primary_conninfo') = ''");
       ends[n] = std::strtoull(end.c_str(), nullptr, 10);
       return !end.empty();
     });

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "bench.hpp"
 #include "support/child.hpp"
 
 namespace bench {
@@ -17,7 +18,7 @@ namespace bench {
 class PostgresAlone {
  public:
   // All files are below `directory`. `synchronous`: each commit waits for one of the standbys.
-  PostgresAlone(const std::string& directory, bool synchronous);
+  PostgresAlone(const std::string& directory, bool synchronous, Parameters parameters = {});
   ~PostgresAlone();
 
   std::vector<std::string> conninfos() const;  // for a client, in the order of the nodes
@@ -30,9 +31,12 @@ class PostgresAlone {
   void kill_and_promote();
   // Kills all processes of the primary, stops both standbys from receiving, promotes the one with
   // more WAL, and lets the other one follow it.
-  void kill_fence_and_promote();
+  void kill_fence_and_promote() { fail_over(false); }
+  void fail_over(bool diverges);  // the same; see withhold_last_wal()
   // Replaces the other two servers by new standbys of the current primary.
   void rebuild();
+  // Makes the old primary a standby. After a crash this needs pg_rewind and an archive.
+  void rejoin(int node, bool crashed);
 
  private:
   struct Server {
@@ -43,6 +47,8 @@ class PostgresAlone {
   std::string conninfo(int node) const;
   void configure(const Server& server) const;
   void start(Server& server);
+  void start_standby(Server& server);
+  void await_standbys();
   void await_answers(int node);
   void end(Server& server);
   void promote_after(int signal, bool wait_for_end);
@@ -50,6 +56,7 @@ class PostgresAlone {
 
   std::string directory_;
   bool synchronous_;
+  Parameters parameters_;
   std::array<Server, 3> servers_;
   int primary_ = 0;
 };

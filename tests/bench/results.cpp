@@ -128,7 +128,8 @@ Value Results::as_json() const {
 
 bool Results::unsafe() const {
   return std::any_of(rows_.begin(), rows_.end(), [](const Row& row) {
-    return row.id.ends_with("-stale") && !row.samples.empty() && row.maximum() > 0;
+    const bool forbidden = row.id.ends_with("-stale") || (row.id.ends_with("-lost") && row.target);
+    return forbidden && !row.samples.empty() && row.maximum() > 0;
   });
 }
 

@@ -43,7 +43,8 @@ class Results {
   // Returns a text table with one line for each row. Rows without samples are left out.
   std::string table() const;
   spilo::json::Value as_json() const;
-  // True if an old primary has accepted rows while a new one did, too. This must never happen.
+  // True if an old primary has accepted rows while a new one did, too, or if rows are lost
+  // that the mode protects. This must never happen.
   bool unsafe() const;
 
  private:
