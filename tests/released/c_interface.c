@@ -6,6 +6,9 @@ typedef void (*spilo_on_change)(void*, int, const spilo_state*, const char*);
 typedef void (*spilo_on_phase)(void*, const char*, const char*, const char*, int64_t);
 typedef void (*spilo_on_role)(void*, int, int);
 typedef void (*spilo_on_event)(void*, int, uint64_t);
+typedef void (*spilo_on_log)(void*, int, const char*);
+typedef void (*spilo_on_demotion)(void*, const char*);
+typedef void (*spilo_on_leader)(void*, const char*);
 
 int spilo_version(void);
 void spilo_free(char*);
@@ -29,6 +32,9 @@ int spilo_client_patch_config(spilo_client*, const char*, int64_t, char**, char*
 int spilo_client_check_upgrade(spilo_client*, int, int64_t, char**, char**);
 int spilo_client_upgrade(spilo_client*, int, spilo_on_phase, void*, int64_t, char**, char**);
 int spilo_client_abort_upgrade(spilo_client*, int64_t, char**);
+int spilo_client_rolling_restart(
+    spilo_client*, const char* const*, spilo_on_phase, void*, int64_t, char**, char**);
+int spilo_client_doctor(spilo_client*, int64_t, char**, char**);
 void spilo_client_cancel(spilo_client*);
 int spilo_client_clone(spilo_client*, spilo_client**, char**);
 int spilo_client_cluster(spilo_client*, char**, char**);
@@ -75,6 +81,15 @@ int64_t spilo_election_time_left(spilo_election*);
 int spilo_election_leader(spilo_election*, int64_t, char**, char**);
 int spilo_election_resign(spilo_election*, int64_t, char**);
 int spilo_election_stop(spilo_election*, int64_t, char**);
+int spilo_election_on_leader(spilo_election*, spilo_on_leader, void*, char**);
+void spilo_election_cancel(spilo_election*);
+int spilo_election_clone(spilo_election*, spilo_election**, char**);
+int spilo_agent_from_text(const char*, spilo_agent**, char**);
+int spilo_agent_reload_text(spilo_agent*, const char*, int64_t, char**);
+int spilo_agent_on_log(spilo_agent*, spilo_on_log, void*, char**);
+int spilo_agent_before_demotion(spilo_agent*, spilo_on_demotion, void*, int64_t, char**);
+void spilo_agent_cancel(spilo_agent*);
+int spilo_agent_clone(spilo_agent*, spilo_agent**, char**);
 uint64_t spilo_agent_token(spilo_agent*);
 
 #define NUMBER(name, value) _Static_assert(name == value, #name)
@@ -99,6 +114,11 @@ NUMBER(SPILO_MEMBER_QUORUM_STANDBY, 4);
 NUMBER(SPILO_ACCEPT_LOSS, 1);
 NUMBER(SPILO_REINIT_FORCE, 1);
 NUMBER(SPILO_REINIT_FROM_LEADER, 2);
+NUMBER(SPILO_LOG_DEBUG, 0);
+NUMBER(SPILO_LOG_INFO, 1);
+NUMBER(SPILO_LOG_WARNING, 2);
+NUMBER(SPILO_LOG_ERROR, 3);
+NUMBER(SPILO_LOG_CRITICAL, 4);
 NUMBER(SPILO_ROLE_NONE, 0);
 NUMBER(SPILO_ROLE_REPLICA, 1);
 NUMBER(SPILO_ROLE_STANDBY_LEADER, 2);
