@@ -6,6 +6,7 @@
 #include "spilo/consul/consul_store.hpp"
 #include "spilo/consul/service_registration.hpp"
 #include "spilo/open_store.hpp"
+#include "src/consul_feed.hpp"
 
 namespace spilo::consul {
 
@@ -45,6 +46,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
     service.logger = request.log;
     out.registry = std::make_unique<ServiceRegistration>(executor, clock, std::move(service));
   }
+  out.feed = [options](dcs::FeedReader& reader) { return make_feed(reader, options); };
 
   auto store = std::make_unique<ConsulStore>(std::move(executor), clock, std::move(options));
   out.use_credentials = [used = store.get()](const config::StoreOptions& changed) {

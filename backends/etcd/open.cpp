@@ -5,6 +5,7 @@
 #include "../open_store/src/opening.hpp"
 #include "spilo/etcd/etcd_store.hpp"
 #include "spilo/open_store.hpp"
+#include "src/etcd_feed.hpp"
 
 namespace spilo::etcd {
 
@@ -32,6 +33,7 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   options.tls = tls_of(section.tls);
   options.seed = request.seed;
   options.logger = request.log;
+  out.feed = [options](dcs::FeedReader& reader) { return make_feed(reader, options); };
 
   auto store = std::make_unique<EtcdStore>(std::move(executor), clock, std::move(options));
   out.use_credentials = [used = store.get()](const config::StoreOptions& changed) {

@@ -13,6 +13,7 @@
 
 #include "spilo/open_store.hpp"
 #include "spilo/zookeeper/zookeeper_store.hpp"
+#include "src/zk_feed.hpp"
 
 namespace spilo::zookeeper {
 namespace {
@@ -137,6 +138,9 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
                                 fmt::join(section.hosts, ","),
                                 section.chroot.empty() ? "" : "/",
                                 section.chroot);
+  out.feed = [options, chroot = section.chroot](dcs::FeedReader& reader) {
+    return make_feed(reader, options, chroot);
+  };
 
   auto store = std::make_unique<ZookeeperStore>(std::move(executor), clock, std::move(options));
   out.use_credentials = [used = store.get()](const config::StoreOptions& changed) -> Result<void> {

@@ -65,11 +65,8 @@ Async<std::uint64_t> ConsulStore::Impl::wait_for_change(dcs::Index seen, TimePoi
     co_return answer.error().is(errc::timed_out) ? Error(errc::unavailable, answer.error().detail())
                                                  : answer.error();
   }
-  const auto index = wire::parse_index(answer->response.header("X-Consul-Index"));
-  if (!index)
-    co_return Error(errc::protocol,
-                    fmt::format("consul {}: waiting for a change: the answer has no X-Consul-Index",
-                                answer->server));
+  const auto index = index_of(*answer, "waiting for a change");
+  if (index.has_error()) co_return index.error();
   co_return std::max<std::uint64_t>(1, *index);
 }
 

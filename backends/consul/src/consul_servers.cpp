@@ -149,7 +149,7 @@ Async<Answer> Servers::call(
       if (!net::may_ask_another(last, effect_of(kind))) co_return attempts.outcome(last);
     }
     const auto now = clock_.now();
-    const auto wake = now + pauses.next();
+    const auto wake = now + std::min(pauses.next(), longest_pause);
     if (wake >= deadline) co_return attempts.outcome(last);
     logger().debug("consul: {}: no server answered, next attempt in {} ms ({})",
                    target,

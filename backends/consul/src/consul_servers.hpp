@@ -49,6 +49,7 @@ class Servers {
   // The blocking query must then end and start again at the new server. It might not notice by
   // itself that the old server is dead.
   std::function<void()> on_leave;
+  Duration longest_pause = Duration::max();  // between two rounds of call()
 
   net::Backoff backoff() noexcept { return servers_.backoff(); }
   std::uint64_t random() noexcept { return servers_.random(); }

@@ -14,37 +14,56 @@ namespace spilo::consul {
 
 using wire::Kind;
 
+namespace {
+
+// Fails if the token may not read the keys. A list leaves out the keys that a token may not see, so
+// with a wrong token the cluster looks empty. Only a request for a single key shows the difference.
+Async<bool> may_read(Servers& servers, std::string kv, std::string dc, TimePoint deadline) {
+  const auto key = wire::target(kv + "initialize", {dc});
+  const auto answer = co_await servers.call("GET", key, "", Kind::read, deadline);
+  if (answer.has_error())
+    co_return answer.error().in(
+        "consul: no keys found, and the check whether the token may read them failed");
+  co_return true;
+}
+
+}  // namespace
+
+Result<std::uint64_t> index_of(const Answer& answer, std::string_view what) {
+  if (const auto index = wire::parse_index(answer.response.header("X-Consul-Index"))) return *index;
+  return Error(errc::protocol,
+               fmt::format("consul {}: {}: the answer has no X-Consul-Index", answer.server, what));
+}
+
+Async<dcs::Snapshot> read_keys(
+    Servers& servers, std::string base, std::string how, std::string dc, TimePoint deadline) {
+  const auto kv = "/v1/kv/" + net::escaped(base);
+  const auto list = wire::target(kv, {"recurse", how, dc});
+  const auto answer = co_await servers.call("GET", list, "", Kind::read, deadline);
+  if (answer.has_error()) co_return answer.error();
+  const auto index = index_of(*answer, "reading " + base);
+  if (index.has_error()) co_return index.error();
+
+  if (answer->response.status() == 200) {
+    auto parsed = wire::parse_list(answer->response.body(), base, *index);
+    if (parsed.has_error())
+      co_return parsed.error().in(fmt::format("consul {}: reading {}", answer->server, base));
+    co_return parsed;
+  }
+
+  const auto allowed = co_await may_read(servers, kv, dc, deadline);
+  if (allowed.has_error()) co_return allowed.error();
+  dcs::Snapshot empty({}, dcs::Index{*index}, true);
+  co_return empty;
+}
+
 Async<dcs::Snapshot> ConsulStore::Impl::read(dcs::Freshness freshness, TimePoint deadline) {
   const bool linearizable = freshness == dcs::Freshness::linearizable;
   std::string how = "consistent";
   if (!linearizable) how = options.consistency == "default" ? "" : options.consistency;
-  std::vector<std::string> query;
-  query.emplace_back("recurse");
-  query.push_back(how);
-  const auto answer =
-      co_await servers.call("GET", path(kv, std::move(query)), "", Kind::read, deadline);
-  if (answer.has_error()) co_return answer.error();
-  const auto index = wire::parse_index(answer->response.header("X-Consul-Index"));
-  if (!index)
-    co_return Error(errc::protocol,
-                    fmt::format("consul {}: reading {}: the answer has no X-Consul-Index",
-                                answer->server,
-                                options.base));
-  dcs::Snapshot snapshot;
-  if (answer->response.status() == 200) {
-    auto parsed = wire::parse_list(answer->response.body(), options.base, *index);
-    if (parsed.has_error())
-      co_return parsed.error().in(
-          fmt::format("consul {}: reading {}", answer->server, options.base));
-    snapshot = std::move(*parsed);
-  } else {
-    const auto allowed = co_await may_read(deadline);
-    if (allowed.has_error()) co_return allowed.error();
-    std::vector<dcs::Entry> nothing;
-    dcs::Snapshot empty(std::move(nothing), dcs::Index{*index}, true);
-    snapshot = std::move(empty);
-  }
-  if (linearizable) owners = wire::owners_of(snapshot);
+
+  auto snapshot = co_await read_keys(servers, options.base, how, dc, deadline);
+  if (linearizable && snapshot.has_value()) owners = wire::owners_of(*snapshot);
   co_return snapshot;
 }
 
@@ -56,7 +75,7 @@ Async<std::set<std::string>> ConsulStore::clusters(TimePoint deadline) {
 
   std::set<std::string> names;
   if (answer->response.status() != 200) {
-    const auto allowed = co_await impl_->may_read(deadline);
+    const auto allowed = co_await may_read(impl_->servers, impl_->kv, impl_->dc, deadline);
     if (allowed.has_error()) co_return allowed.error();
     co_return names;
   }
@@ -68,17 +87,6 @@ Async<std::set<std::string>> ConsulStore::clusters(TimePoint deadline) {
         fmt::format("consul {}: the keys of {} are not a list", answer->server, folder));
   for (const auto& key : *list->as_array()) note_cluster(names, folder, key.scalar_text());
   co_return names;
-}
-
-// Fails if the token may not read the keys. A list leaves out the keys that a token may not see, so
-// with a wrong token the cluster looks empty. Only a request for a single key shows the difference.
-Async<bool> ConsulStore::Impl::may_read(TimePoint deadline) {
-  const auto answer =
-      co_await servers.call("GET", path(kv + "initialize"), "", Kind::read, deadline);
-  if (answer.has_error())
-    co_return answer.error().in(
-        "consul: no keys found, and the check whether the token may read them failed");
-  co_return true;
 }
 
 // Returns an error if the transaction is certain to fail, so that it need not be sent.

@@ -24,14 +24,24 @@ constexpr std::size_t transaction_bytes_max = 512 * 1024;
 constexpr std::size_t operations_max = 64;
 constexpr auto session_ttl_max = std::chrono::hours(24);
 
+inline std::string dc_query(const Options& options) {
+  return options.dc.empty() ? "" : "dc=" + net::escaped(options.dc);
+}
+
+// The header X-Consul-Index. `what` names the request in the error.
+Result<std::uint64_t> index_of(const Answer& answer, std::string_view what);
+// Reads all keys that begin with `base`. `how` and `dc` are parts of the query, and can be empty.
+Async<dcs::Snapshot> read_keys(
+    Servers& servers, std::string base, std::string how, std::string dc, TimePoint deadline);
+
 struct ConsulStore::Impl {
   Impl(asio::any_io_executor executor, Clock& time, Options chosen)
       : clock(time),
         options(std::move(chosen)),
         kv("/v1/kv/" + net::escaped(options.base)),
+        dc(dc_query(options)),
         servers(executor, time, options),
         left(executor, asio::steady_timer::time_point::max()) {
-    if (!options.dc.empty()) dc = "dc=" + net::escaped(options.dc);
     // A server that did not answer one call may also fail to report changes, so end the blocking
     // query.
     servers.on_leave = [this] {
@@ -41,7 +51,6 @@ struct ConsulStore::Impl {
   }
 
   Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline);
-  Async<bool> may_read(TimePoint deadline);
 
   std::optional<Error> refuse(const dcs::Transaction& transaction) const;
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);

@@ -538,7 +538,7 @@ Async<Answer> Members::call(
       if (looked_up.error().is(errc::cancelled)) co_return looked_up.error();
       if (round.empty()) last = looked_up.error();
     }
-    const auto wake = clock_.now() + pauses.next();
+    const auto wake = clock_.now() + std::min(pauses.next(), longest_pause);
     if (wake >= deadline) co_return given_up();
     if (round.empty() && !members_.empty()) continue;
     options_.logger.debug("etcd: {}: no member answered, next attempt in {} ms ({})",
@@ -549,8 +549,7 @@ Async<Answer> Members::call(
   }
 }
 
-Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
-                                                            std::uint64_t start_revision,
+Async<std::unique_ptr<net::LineStream>> Members::open_watch(WatchStarts watches,
                                                             MemberPtr& member,
                                                             TimePoint deadline) {
   if (options_.endpoints.empty() && options_.srv.empty())
@@ -574,7 +573,11 @@ Async<std::unique_ptr<net::LineStream>> Members::open_watch(std::string base,
   if (prepared.has_error()) co_return prepared.error();
   // etcd 3.3 refuses fields that it does not know, such as `fragment`.
   const bool fragments = member->prefix == "/v3";
-  auto message = request(*member, "watch", wire::watch_request(base, start_revision, fragments));
+  std::string body;
+  for (const auto& [base, start] : watches) body += wire::watch_request(base, start, fragments);
+  auto message = request(*member, "watch", std::move(body));
+  // On a kept-alive connection, Go's HTTP server discards the rest of a request when its answer begins.
+  if (watches.size() > 1) message.header("Connection", "close");
   // Without the header "hasleader" a member that is cut off from the others keeps the watch open
   // and reports nothing (etcd #10819).
   message.header("Grpc-Metadata-hasleader", "true");

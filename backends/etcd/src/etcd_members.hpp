@@ -3,6 +3,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -54,6 +55,9 @@ class Member {
 };
 using MemberPtr = std::shared_ptr<Member>;
 
+// For each prefix, the first revision that its watch reports.
+using WatchStarts = std::map<std::string, std::uint64_t>;
+
 class Members {
  public:
   Members(boost::asio::any_io_executor executor, Clock& clock, Options options);
@@ -63,10 +67,8 @@ class Members {
   Async<Answer> call(
       std::string path, std::string body, wire::Kind kind, bool linearizable, TimePoint deadline);
 
-  // Opens a watch on all keys below `base` at the current member, and stores this member in
-  // `member`.
-  Async<std::unique_ptr<net::LineStream>> open_watch(std::string base,
-                                                     std::uint64_t start_revision,
+  // Opens one stream with these watches at the current member, and stores this member in `member`.
+  Async<std::unique_ptr<net::LineStream>> open_watch(WatchStarts watches,
                                                      MemberPtr& member,
                                                      TimePoint deadline);
   // Call this after a request to the member has failed. The next request goes to another member.
@@ -91,6 +93,10 @@ class Members {
   std::function<void()> on_replaced;
   // True if our session may hold a lock, and its lease has not expired.
   std::function<bool()> holds_lock = [] { return false; };
+
+  Duration longest_pause = Duration::max();  // between two rounds of call()
+  // The checks of a member read keys below this prefix.
+  void probe_below(std::string base) { options_.base = std::move(base); }
 
   Result<void> use_credentials(std::string username, std::string password, net::TlsOptions tls);
 

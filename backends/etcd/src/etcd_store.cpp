@@ -403,7 +403,9 @@ Async<void> EtcdStore::Impl::ensure_watch(std::uint64_t start, TimePoint deadlin
   if (watch && watch->start <= start) co_return boost::system::in_place_value;
   watch.reset();
   MemberPtr member;
-  auto opened = co_await members.open_watch(base, start, member, deadline);
+  WatchStarts one;
+  one.emplace(base, start);
+  auto opened = co_await members.open_watch(one, member, deadline);
   if (opened.has_error()) {
     if (!opened.error().is(errc::cancelled) && member) members.leave(member, opened.error());
     co_return opened.error();

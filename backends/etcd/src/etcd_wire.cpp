@@ -267,6 +267,7 @@ Result<WatchMessage> parse_watch(std::string_view line) {
     return Error(errc::protocol, "a line of a watch has neither a result nor an error");
   WatchMessage out;
   out.header = header_of(*result);
+  out.watch_id = number(*result, "watch_id");
   out.created = result->get_bool("created");
   out.canceled = result->get_bool("canceled");
   out.compact_revision = number(*result, "compact_revision");

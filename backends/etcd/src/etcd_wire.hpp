@@ -68,6 +68,7 @@ struct WatchMessage {
   std::uint64_t compact_revision = 0;
   std::uint64_t newest = 0;  // the greatest revision of its events; 0: no events
   std::string reason;
+  std::uint64_t watch_id = 0;
 };
 // etcd 3.4.23 has the version (3, 4).
 struct ServerVersion {

@@ -405,6 +405,7 @@ void Link::turn() {
   if (expired_ || refused_) return;
   if (is_hanging(rc == ZOK && fd >= 0 && !is_connected(), now, limit)) {
     trouble_ = fmt::format("{} takes the connection, but does not answer", server());
+    ++hung_;
     drop_connection();
     return turn_soon();
   }
@@ -421,9 +422,10 @@ bool Link::is_hanging(bool connecting, TimePoint now, timeval& limit) {
     attempt_ = now;
     ++attempts_;
   }
-  if (!connecting || servers_ < 2) return false;
+  if (!connecting || (servers_ < 2 && !connect_patience)) return false;
   const auto rounds = (attempts_ - 1) / static_cast<int>(servers_) + 1;
-  const auto patience = std::chrono::milliseconds(asked_ms_) * std::min(rounds, 4) / 8;
+  Duration patience = std::chrono::milliseconds(asked_ms_) * std::min(rounds, 4) / 8;
+  if (connect_patience) patience = *connect_patience * (1 << std::min(hung_, 4));
   const auto left = attempt_ + patience - now;
   if (left <= Duration::zero()) return true;
   const auto span = std::chrono::seconds(limit.tv_sec) + std::chrono::microseconds(limit.tv_usec);
@@ -492,7 +494,7 @@ void Link::look_at_state() {
   if (connected == was_connected_ && was_over == (expired_ || refused_)) return;
   if (connected && !was_connected_) {
     ++connections_;
-    attempts_ = 0;
+    attempts_ = hung_ = 0;
     signs_.clear();
     // A server asks the leader before it opens or resumes a session. So at the time of the
     // handshake the leader knew that the session was alive.

@@ -97,6 +97,9 @@ class Link : public std::enable_shared_from_this<Link> {
   void set_addresses(const std::string& addresses);
   void use_credentials(const std::vector<Auth>& auths, const std::vector<Acl>& acls);
 
+  // If set, an attempt to connect gets this time, and twice as long after each one that has hung.
+  std::optional<Duration> connect_patience;
+
   bool is_connected() const noexcept;
   bool is_expired() const noexcept { return expired_ || told_expired_; }
   bool is_refused() const noexcept { return refused_; }
@@ -196,6 +199,7 @@ class Link : public std::enable_shared_from_this<Link> {
   bool said_trouble_ = false;
   std::size_t servers_ = 1;
   int attempts_ = 0;  // attempts to connect since the last connection
+  int hung_ = 0;      // those of them that were given up
   bool connecting_ = false;
   TimePoint attempt_{};   // when the present attempt began
   bool turning_ = false;  // turn() is scheduled

@@ -184,6 +184,7 @@ Async<void> Session::start(int timeout_ms, TimePoint deadline) {
     if (events_.reset) events_.reset();
   };
   auto link = std::make_shared<Link>(executor_, clock_, options_, std::move(events));
+  link->connect_patience = connect_patience;
   const auto opened = link->open(to_text(*addresses), timeout_ms, exists() ? &id_ : nullptr);
   if (opened.has_error()) co_return opened.error();
   link_ = std::move(link);

@@ -38,6 +38,8 @@ class Session : public std::enable_shared_from_this<Session> {
   void close_quietly() noexcept;  // for good: waiting operations end as cancelled
   bool is_shut() const noexcept { return shut_; }
 
+  std::optional<Duration> connect_patience;  // see Link
+
  private:
   bool exists() const noexcept { return id_.client_id != 0 && !lost_; }
   Async<void> open(TimePoint deadline);

@@ -5,11 +5,10 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "../../open_store/src/cluster_names.hpp"
-#include "zk_session.hpp"
+#include "zk_tree.hpp"
 
 namespace spilo::zookeeper {
 namespace asio = boost::asio;
@@ -24,29 +23,6 @@ constexpr std::size_t transaction_bytes_max = 1'040'000;
 // Limit for the attempts of one commit. An attempt is repeated if other clients have changed the
 // same keys. Each time at least one of these clients has made progress.
 constexpr int attempts_max = 50;
-constexpr Duration commit_retry_pause = 20ms;
-
-// True for a znode that only contains other znodes and is no key. The folders that we create have
-// no data at all. Patroni's folders have empty data, but so has its key `initialize` at first. So
-// Patroni's folders are recognised by their children or their names.
-bool is_folder(std::string_view key, const Reply& reply) {
-  if (reply.is_null) return true;
-  if (!reply.value.empty()) return false;
-  return reply.node.children > 0 || key == "members" || key == "optime";
-}
-
-// What a read has found so far. A read goes through the znodes of the scope level by level.
-struct Tree {
-  std::vector<std::string> to_list;  // folders whose children are not known yet, by key
-  std::vector<std::string> to_get;
-  std::set<std::string> listed;
-  std::vector<std::pair<std::string, Reply>> found;
-  Node root;
-};
-
-Error late(errc code, std::string_view what) {
-  return Error(code, fmt::format("zookeeper: {}: no answer before the deadline", what));
-}
 
 std::optional<Error> refuse(const dcs::Transaction& transaction, bool has_session) {
   std::size_t bytes = 0;
@@ -97,6 +73,7 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
   Impl(asio::any_io_executor executor, Clock& time, Options options)
       : clock(time),
         base(options.base),
+        reader(time, base),
         news(executor, time),
         session(std::make_shared<Session>(executor, time, std::move(options), events())) {}
 
@@ -113,15 +90,12 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
     return out;
   }
   void something_happened() {
-    ++generation;
+    ++reader.generation;
     news.tell();
   }
   std::string path(std::string_view key) const { return fmt::format("{}/{}", base, key); }
 
   Async<dcs::Snapshot> read(dcs::Freshness freshness, TimePoint deadline);
-  Async<dcs::Snapshot> read_once(std::shared_ptr<Link> link, bool synced, TimePoint deadline);
-  Async<bool> read_root(std::shared_ptr<Link> link, bool synced, Tree& tree, TimePoint deadline);
-  Async<void> read_level(std::shared_ptr<Link> link, Tree& tree, TimePoint deadline);
   Async<std::set<std::string>> clusters(TimePoint deadline);
   Async<dcs::Committed> commit(dcs::Transaction transaction, TimePoint deadline);
   Async<void> look(std::shared_ptr<Link> link,
@@ -138,141 +112,23 @@ struct ZookeeperStore::Impl : std::enable_shared_from_this<ZookeeperStore::Impl>
   Clock& clock;
   std::string base;
   Known known;
-  // Counts the events from watches and from the connection. If no event came since a read began,
-  // all watches that this read has set are still active.
-  std::uint64_t generation = 1;
-  std::uint64_t armed_at = 0;
-  // Folders that every read lists with its first request. If a read finds other folders, it adds
-  // them.
-  std::set<std::string> folders{"members"};
+  TreeReader reader;
+  std::uint64_t armed_at = 0;  // the generation at which the latest read began
   News news;
   std::shared_ptr<Session> session;
 };
 
 // ---- reading -----------------------------------------------------------------------------------
 
-// Reads the scope's own znode and its children. If the scope does not exist, returns false and
-// watches for its creation.
-Async<bool> ZookeeperStore::Impl::read_root(std::shared_ptr<Link> link,
-                                            bool synced,
-                                            Tree& tree,
-                                            TimePoint deadline) {
-  const auto batch = link->batch();
-  // Read the scope's own znode before everything below it, because see_life() relies on this order.
-  if (synced) link->sync(batch, base);
-  link->get(batch, base, true);
-  link->children(batch, base, true);
-  const std::vector<std::string> guesses(folders.begin(), folders.end());
-  for (const auto& folder : guesses) link->children(batch, path(folder), true);
-  const auto answered = co_await batch->wait(deadline);
-  if (answered.has_error()) co_return answered.error();
-  std::size_t at = 0;
-  if (synced && batch->replies[at].rc != ZOK)
-    co_return error_of(batch->replies[at].rc, true, false, "read: sync");
-  at += synced ? 1 : 0;
-  const Reply& root = batch->replies[at];
-  const Reply& names = batch->replies[at + 1];
-  if (root.rc == ZNONODE || names.rc == ZNONODE) {
-    const auto watch = link->batch();
-    link->exists(watch, base, true);
-    const auto watched = co_await watch->wait(deadline);
-    if (watched.has_error()) co_return watched.error();
-    const int rc = watch->replies.front().rc;
-    if (rc == ZNONODE) co_return false;
-    if (rc == ZOK)
-      co_return Error(
-          errc::unavailable,
-          "zookeeper: read: the cluster's keys were created during the read; try again");
-    co_return error_of(rc, true, false, "read " + base);
-  }
-  for (const Reply* reply : {&root, &names})
-    if (reply->rc != ZOK) co_return error_of(reply->rc, reply->sent, false, "read " + base);
-  tree.root = root.node;
-  tree.to_get = names.names;
-  for (std::size_t i = 0; i < guesses.size(); ++i) {
-    const Reply& reply = batch->replies[at + 2 + i];
-    if (reply.rc != ZOK) continue;  // read_level() finds out why
-    tree.listed.insert(guesses[i]);
-    for (const auto& name : reply.names) tree.to_get.push_back(guesses[i] + "/" + name);
-  }
-  co_return true;
-}
-
-Async<void> ZookeeperStore::Impl::read_level(std::shared_ptr<Link> link,
-                                             Tree& tree,
-                                             TimePoint deadline) {
-  const auto batch = link->batch();
-  const auto keys = std::exchange(tree.to_get, {});
-  const auto lists = std::exchange(tree.to_list, {});
-  for (const auto& key : keys) link->get(batch, path(key), true);
-  for (const auto& key : lists) link->children(batch, path(key), true);
-  const auto answered = co_await batch->wait(deadline);
-  if (answered.has_error()) co_return answered.error();
-  for (std::size_t i = 0; i < batch->replies.size(); ++i) {
-    Reply& reply = batch->replies[i];
-    const bool is_list = i >= keys.size();
-    const auto& key = is_list ? lists[i - keys.size()] : keys[i];
-    // The key was deleted in the meantime. The watch on its folder has fired, so the caller will
-    // read again.
-    if (reply.rc == ZNONODE) continue;
-    if (reply.rc != ZOK) co_return error_of(reply.rc, reply.sent, false, "read " + path(key));
-    if (is_list) {
-      for (const auto& name : reply.names) tree.to_get.push_back(key + "/" + name);
-      continue;
-    }
-    const bool folder = is_folder(key, reply);
-    if ((folder || reply.node.children > 0) && tree.listed.insert(key).second) {
-      tree.to_list.push_back(key);
-      folders.insert(key);
-    }
-    if (!folder) tree.found.emplace_back(key, std::move(reply));
-  }
-  co_return boost::system::in_place_value;
-}
-
-Async<dcs::Snapshot> ZookeeperStore::Impl::read_once(std::shared_ptr<Link> link,
-                                                     bool synced,
-                                                     TimePoint deadline) {
-  const auto began = generation;
-  Tree tree;
-  const auto exists = co_await read_root(link, synced, tree, deadline);
-  if (exists.has_error()) co_return exists.error();
-  while (!tree.to_get.empty() || !tree.to_list.empty()) {
-    const auto read = co_await read_level(link, tree, deadline);
-    if (read.has_error()) co_return read.error();
-  }
-  std::vector<dcs::Entry> entries;
-  if (*exists) known.see_life(tree.root.version);
-  for (auto& [key, reply] : tree.found) {
-    known.put(key, reply.node);
-    entries.emplace_back(
-        key, std::move(reply.value), version_of(reply.node), session_name(reply.node.owner));
-  }
-  armed_at = std::max(armed_at, began);
-  co_return dcs::Snapshot(std::move(entries), dcs::Index{began}, false);
-}
-
 Async<dcs::Snapshot> ZookeeperStore::Impl::read(dcs::Freshness freshness, TimePoint deadline) {
   const auto self = shared_from_this();
-  const bool synced = freshness == dcs::Freshness::linearizable;
-  for (;;) {
-    const auto link = co_await session->link(deadline);
-    if (link.has_error()) co_return link.error().in("read");
-    const TimePoint sent = clock.now();
-    auto snapshot = co_await read_once(*link, synced, deadline);
-    if (snapshot.has_value()) co_return snapshot;
-    const Error error = snapshot.error();
-    if (error.is(errc::timed_out)) {
-      if (clock.now() - sent >= 1s) (*link)->leave_silent_server(sent);
-      co_return late(errc::timed_out, "read");
-    }
-    if (!error.is(errc::unavailable) && !error.is(errc::session_lost)) co_return error;
-    // The connection broke, or the scope's folders changed. Reading again does no harm.
-    const bool slept =
-        co_await sleep_until(clock, std::min(deadline, clock.now() + commit_retry_pause));
-    if (!slept) co_return Error(errc::cancelled, "zookeeper: read");
-    if (clock.now() >= deadline) co_return Error(errc::unavailable, error.detail());
-  }
+  auto tree = co_await reader.read(*session, freshness == dcs::Freshness::linearizable, deadline);
+  if (tree.has_error()) co_return tree.error();
+
+  if (tree->root) known.see_life(tree->root->version);
+  for (const auto& [key, reply] : tree->found) known.put(key, reply.node);
+  armed_at = std::max(armed_at, tree->began);
+  co_return snapshot_of(std::move(*tree));
 }
 
 Async<std::set<std::string>> ZookeeperStore::Impl::clusters(TimePoint deadline) {
@@ -383,7 +239,7 @@ Async<std::optional<dcs::Committed>> ZookeeperStore::Impl::attempt(std::shared_p
     if (answered.error().is(errc::cancelled))
       co_return Error(errc::cancelled, "zookeeper: commit: cancelled while waiting for the answer");
     if (clock.now() - sent >= 1s) link->leave_silent_server(sent);
-    co_return late(errc::ambiguous, "commit");
+    co_return no_answer(errc::ambiguous, "commit");
   }
   if (!reply.sent && !link->is_connected()) co_return nothing;
   if (reply.rc == ZBADVERSION || reply.rc == ZNODEEXISTS) co_return nothing;
@@ -392,7 +248,7 @@ Async<std::optional<dcs::Committed>> ZookeeperStore::Impl::attempt(std::shared_p
     if (missing.empty()) co_return nothing;
     const auto made = co_await make_folders(link, missing, deadline);
     if (made.has_error() && made.error().is(errc::timed_out))
-      co_return late(errc::unavailable, "commit: creating folders");
+      co_return no_answer(errc::unavailable, "commit: creating folders");
     if (made.has_error()) co_return made.error();
     co_return nothing;
   }
@@ -422,7 +278,8 @@ Async<dcs::Committed> ZookeeperStore::Impl::commit(dcs::Transaction transaction,
       const auto looked = co_await look(*link, transaction, deadline);
       if (looked.has_error()) {
         const Error error = looked.error();
-        if (error.is(errc::timed_out)) co_return late(errc::unavailable, "commit: looking at keys");
+        if (error.is(errc::timed_out))
+          co_return no_answer(errc::unavailable, "commit: looking at keys");
         if (error.is(errc::session_lost) ||
             (error.is(errc::unavailable) && !(*link)->is_connected()))
           continue;
@@ -462,10 +319,10 @@ Async<dcs::Index> ZookeeperStore::Impl::changed_since(dcs::Index seen, TimePoint
     const auto state = co_await asio::this_coro::cancellation_state;
     if (session->is_shut() || state.cancelled() != asio::cancellation_type::none)
       co_return Error(errc::cancelled, "zookeeper: waiting for a change");
-    if (generation > seen.value) co_return dcs::Index{generation};
+    if (reader.generation > seen.value) co_return dcs::Index{reader.generation};
     if (clock.now() >= deadline)
       co_return Error(errc::timed_out, "zookeeper: no change before the deadline");
-    if (armed_at != generation) {
+    if (armed_at != reader.generation) {
       // The watches were not set again after the most recent event, so changes may have been
       // missed. Set the watches now, and then report a change.
       const auto armed = co_await read(dcs::Freshness::local_replica, deadline);
@@ -473,9 +330,9 @@ Async<dcs::Index> ZookeeperStore::Impl::changed_since(dcs::Index seen, TimePoint
         if (armed.error().is(errc::unavailable) || armed.error().is(errc::timed_out)) continue;
         co_return armed.error();
       }
-      if (armed_at != generation) continue;
+      if (armed_at != reader.generation) continue;
       something_happened();
-      armed_at = generation;
+      armed_at = reader.generation;
       continue;
     }
     const auto told = co_await news.wait(deadline);

@@ -18,6 +18,11 @@
 
 namespace spilo {
 
+namespace dcs {
+class Feed;
+class FeedReader;
+}  // namespace dcs
+
 struct StoreRequest {
   // `options.scope` must not be empty. A SQLite file stores the keys under "<name_space>/<scope>",
   // but leaves out the default name space "service".
@@ -46,6 +51,8 @@ struct OpenedStore {
   std::string outside_credentials = {};
   // Lists the clusters in the name space of `store`. Empty: the store can't do that.
   std::function<Async<std::set<std::string>>(TimePoint deadline)> clusters = {};
+  // Makes connections that the watches of many clusters share. Empty: each watch uses its own `store`.
+  std::function<std::unique_ptr<dcs::Feed>(dcs::FeedReader&)> feed = {};
 };
 
 // Does not connect yet. With must_exist it only checks that the SQLite file exists. The executor

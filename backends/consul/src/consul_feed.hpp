@@ -1,0 +1,11 @@
+// Follows many clusters with a limited number of blocking queries. Private.
+#pragma once
+
+#include "../../../libspilo/src/ports/feed.hpp"
+#include "spilo/consul/consul_store.hpp"
+
+namespace spilo::consul {
+
+std::unique_ptr<dcs::Feed> make_feed(dcs::FeedReader& reader, const Options& options);
+
+}  // namespace spilo::consul

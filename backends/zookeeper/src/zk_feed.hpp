@@ -1,0 +1,13 @@
+// Follows many clusters with the watches of one session. Private.
+#pragma once
+
+#include "../../../libspilo/src/ports/feed.hpp"
+#include "spilo/zookeeper/zookeeper_store.hpp"
+
+namespace spilo::zookeeper {
+
+std::unique_ptr<dcs::Feed> make_feed(dcs::FeedReader& reader,
+                                     const Options& options,
+                                     const std::string& chroot);
+
+}  // namespace spilo::zookeeper
