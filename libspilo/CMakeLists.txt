@@ -43,7 +43,7 @@ target_sources(spilo_node PRIVATE $<TARGET_OBJECTS:spilo_member>)
 set_target_properties(spilo_node PROPERTIES LINKER_LANGUAGE CXX)
 add_dependencies(spilo_node spilo_member)
 # What the classes of the front door share.
-spilo_component(front FILES front/callbacks.cpp front/failure.cpp front/worker.cpp PUBLIC spilo_stores)
+spilo_component(front FILES front/callback_pool.cpp front/callbacks.cpp front/failure.cpp front/worker.cpp PUBLIC spilo_stores)
 spilo_component(agent FILES front/agent.cpp PRIVATE spilo_front spilo_member)
 spilo_component(election FILES front/leader_election.cpp PRIVATE spilo_front)
 foreach(target IN ITEMS spilo_member spilo_agent)
@@ -53,7 +53,7 @@ endforeach()
 spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
 target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
 file(GLOB client_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/src src/front/client*.cpp)
-spilo_component(client FILES ${client_files} front/cancel_switch.cpp PRIVATE spilo_control spilo_front)
+spilo_component(client FILES ${client_files} front/cancel_switch.cpp front/subscription.cpp front/watch_group.cpp PRIVATE spilo_control spilo_front)
 
 # libspilo.so.1, the C interface. It contains the libraries above, and exports only the functions of spilo/spilo.h.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/src/c/*.cpp)

@@ -1,6 +1,7 @@
 // Tests the C interface from C. Without an argument the tests use SQLite and no server. With the
 // file of a stopped node n2, whose cluster n1 leads, they run that node and operate the cluster.
 #define _POSIX_C_SOURCE 200809L
+#include <poll.h>
 #include <pthread.h>
 #include <spilo/spilo.h>
 #include <sqlite3.h>
@@ -302,6 +303,29 @@ static void callback_closes_its_watch(const char* cluster, const char* word) {
   CHECK(noted(word));
 }
 
+static void event_loop_gets(const char* cluster, int code) {
+  spilo_client* client = client_of(cluster);
+  spilo_changes* changes;
+  spilo_watch* watch;
+  spilo_state* state;
+  uint64_t tag;
+  WORKS(spilo_changes_open(&changes, &error));
+  REFUSED(spilo_client_watch_into(client, NULL, 7, &watch, &error), "`changes`");
+  WORKS(spilo_client_watch_into(client, changes, 7, &watch, &error));
+
+  struct pollfd ready = {spilo_changes_descriptor(changes), POLLIN, 0};
+  CHECK(poll(&ready, 1, patience) == 1);
+  CHECK(spilo_changes_next(changes, &tag, &state, NULL) == code);
+  CHECK(tag == 7 && (state != NULL) == (code == SPILO_OK));
+  spilo_state_free(state);
+  WORKS(spilo_changes_next(changes, NULL, &state, &error));
+  CHECK(!state);
+
+  spilo_changes_close(changes);
+  spilo_watch_close(watch);
+  spilo_client_close(client);
+}
+
 static void client_without_a_store(void) {
   spilo_client* client = client_of("demo");
   spilo_state* state = (spilo_state*)client;
@@ -498,6 +522,8 @@ int main(int argc, char** argv) {
   lock_is_handed_over();  // this creates the store
   put_cluster();
   callback_closes_its_election();
+  event_loop_gets("demo", SPILO_OK);
+  event_loop_gets("dome", SPILO_NOT_FOUND);
   callback_closes_its_watch("dome", "no cluster;");
   callback_closes_its_watch("demo", "n2 leads;");
   client_shows_the_cluster();

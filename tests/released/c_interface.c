@@ -19,6 +19,11 @@ int spilo_client_state(spilo_client*, int64_t, spilo_state**, char**);
 void spilo_state_free(spilo_state*);
 int spilo_client_watch(spilo_client*, spilo_on_change, void*, spilo_watch**, char**);
 void spilo_watch_close(spilo_watch*);
+int spilo_changes_open(spilo_changes**, char**);
+void spilo_changes_close(spilo_changes*);
+int spilo_changes_descriptor(spilo_changes*);
+int spilo_changes_next(spilo_changes*, uint64_t*, spilo_state**, char**);
+int spilo_client_watch_into(spilo_client*, spilo_changes*, uint64_t, spilo_watch**, char**);
 int spilo_client_risks(spilo_client*, const char*, int64_t, char**, char**, char**);
 int spilo_client_switchover(
     spilo_client*, const char*, const char*, spilo_on_phase, void*, int64_t, char**, char**);

@@ -261,7 +261,7 @@ class Client {
     std::vector<std::string> slots;
   };
 
-  /// Keeps the callback of watch() running. It can be moved, also to another thread.
+  /// Keeps watch() or watch_into() running. It can be moved, also to another thread.
   class Watch {
    public:
     /// Watches nothing. Assign this to end a watch early.
@@ -278,6 +278,36 @@ class Client {
     friend class Client;
     struct Impl;
     std::unique_ptr<Impl> impl_;
+  };
+
+  /// What a watch of watch_into() has seen.
+  struct Change {
+    std::uint64_t tag;      ///< As given to watch_into().
+    Expected<State> state;  ///< As for the callback of watch().
+  };
+
+  /// Brings the changes of any number of watches to an event loop, through one descriptor. It keeps
+  /// only the latest change of each watch. Copies are the same queue, and any thread can use them.
+  class Changes {
+   public:
+    /// Makes an empty queue. Code::unavailable: the process has no free descriptor.
+    static Expected<Changes> open();
+    /// @{
+    /// A move copies, so a queue is always usable.
+    Changes(const Changes&) = default;
+    Changes& operator=(const Changes&) = default;
+    /// @}
+
+    /// For `poll()` and the like: readable while a change waits. Do not read or close it.
+    int descriptor() const noexcept;
+    /// Takes the change that has waited longest, if there is one. It never blocks.
+    std::optional<Change> next() const;
+
+   private:
+    friend class Client;
+    struct Impl;
+    explicit Changes(std::shared_ptr<Impl> impl) : impl_(std::move(impl)) {}
+    std::shared_ptr<Impl> impl_;
   };
 
   /// The default limit of a call that only reads.
@@ -340,9 +370,15 @@ class Client {
   /// does not count, and a state that lasts only a moment can be left out. If the store can't be
   /// read, the callback gets one failure, and the state as soon as the store answers again.
   ///
-  /// The calls come one at a time on a thread of the watch, perhaps before watch() has returned. An
+  /// The calls come one at a time on threads of the library, perhaps before watch() has returned. An
   /// exception from the callback ends the process. The callback runs with the caller's signal mask.
+  ///
+  /// The watches of a process share their threads. Those with the same store and credentials also
+  /// share their connections.
   Expected<Watch> watch(std::function<void(const Expected<State>&)> on_change) const;
+  /// Like watch(), but puts each change into `changes`, with a `tag` of your choice. The end of the
+  /// watch removes its waiting change.
+  Expected<Watch> watch_into(const Changes& changes, std::uint64_t tag = 0) const;
 
   /// Asks the members what would be lost if `candidate` became the leader now.
   Expected<Risks> risks(const std::string& candidate, TimeLimit limit = to_read) const;

@@ -147,6 +147,21 @@ int spilo_client_watch(spilo_client* client,
 /// Ends and frees the watch.
 void spilo_watch_close(spilo_watch* watch);
 
+/// Brings the latest change of any number of watches to an event loop. Since 0.3.0.
+typedef struct spilo_changes spilo_changes;
+/// Makes an empty queue.
+int spilo_changes_open(spilo_changes** changes, char** error);
+/// Frees the queue. You can close its watches before or afterwards.
+void spilo_changes_close(spilo_changes* changes);
+/// For `poll()` and the like: readable while a change waits. Do not read or close it. -1 for null.
+int spilo_changes_descriptor(spilo_changes* changes);
+/// Takes a change, and never blocks. #SPILO_OK with a null `*state`: no change waits. If a watch can't
+/// read its cluster, the call returns that failure, and sets `*tag` all the same.
+int spilo_changes_next(spilo_changes* changes, uint64_t* tag, spilo_state** state, char** error);
+/// Like spilo_client_watch(), but puts each change into `changes`, with a `tag` of your choice.
+int spilo_client_watch_into(
+    spilo_client* client, spilo_changes* changes, uint64_t tag, spilo_watch** watch, char** error);
+
 /// Tells what would be lost if `candidate` became the leader now: a sentence about commits, and a
 /// line for each logical slot. An empty text means that no loss is known.
 int spilo_client_risks(spilo_client* client,

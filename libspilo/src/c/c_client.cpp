@@ -7,6 +7,7 @@
 #include "client_handle.hpp"
 
 struct spilo_watch : spilo::Client::Watch {};
+struct spilo_changes : spilo::Client::Changes {};
 
 namespace spilo::c {
 namespace {
@@ -191,6 +192,44 @@ int spilo_client_watch(spilo_client* client,
 
 void spilo_watch_close(spilo_watch* watch) {
   delete watch;
+}
+
+int spilo_changes_open(spilo_changes** changes, char** error) {
+  const auto open = [&] {
+    auto& out = *given(changes, "changes");
+    out = new spilo_changes{value_of(Client::Changes::open())};
+  };
+  return guarded(error, open, changes);
+}
+
+void spilo_changes_close(spilo_changes* changes) {
+  delete changes;
+}
+
+int spilo_changes_descriptor(spilo_changes* changes) {
+  return changes != nullptr ? changes->descriptor() : -1;
+}
+
+int spilo_changes_next(spilo_changes* changes, uint64_t* tag, spilo_state** state, char** error) {
+  const auto take = [&] {
+    auto& out = *given(state, "state");
+    auto change = given(changes, "changes")->next();
+    if (!change) return;
+
+    if (tag != nullptr) *tag = change->tag;
+    out = new OwnedState(value_of(std::move(change->state)));
+  };
+  return guarded(error, take, tag, state);
+}
+
+int spilo_client_watch_into(
+    spilo_client* client, spilo_changes* changes, uint64_t tag, spilo_watch** watch, char** error) {
+  const auto begin = [&] {
+    auto& out = *given(watch, "watch");
+    out = new spilo_watch{
+        value_of(given(client, "client")->watch_into(*given(changes, "changes"), tag))};
+  };
+  return guarded(error, begin, watch);
 }
 
 int spilo_client_risks(spilo_client* client,

@@ -5,25 +5,30 @@
 #include <mutex>
 #include <utility>
 
+#include "process_local.hpp"
 #include "quiet_thread.hpp"
 
 namespace spilo::front {
 
 struct Callbacks::State {
-  void run() {
+  // A thread of the pool does not stay when the queue is empty.
+  void run(bool stay) {
     of_this_caller = this;
-    while (const auto callback = next()) {
+    while (const auto callback = next(stay)) {
       const SignalMask usual(signal_mask);
       callback();
     }
+    of_this_caller = nullptr;
   }
 
-  std::function<void()> next() {
+  std::function<void()> next(bool stay) {
     std::unique_lock lock(mutex);
     busy = false;
     changed.notify_all();
-    changed.wait(lock, [this] { return closed || !queue.empty(); });
-    if (closed) return {};
+    if (stay) changed.wait(lock, [this] { return closed || !queue.empty(); });
+    submitted = !queue.empty();
+    if (queue.empty()) return {};
+
     busy = true;
     auto out = std::move(queue.front());
     queue.pop_front();
@@ -32,7 +37,7 @@ struct Callbacks::State {
 
   // Notes that the caller waits for this thread. False if that would be a deadlock.
   bool begin_wait() {
-    const std::lock_guard lock(waits);
+    const std::lock_guard lock(process_local<Waits>());
     for (const auto* one = this; one != nullptr; one = one->waits_for)
       if (one == of_this_caller) return false;
     if (of_this_caller != nullptr) of_this_caller->waits_for = this;
@@ -40,7 +45,7 @@ struct Callbacks::State {
   }
 
   static void end_wait() {
-    const std::lock_guard lock(waits);
+    const std::lock_guard lock(process_local<Waits>());
     if (of_this_caller != nullptr) of_this_caller->waits_for = nullptr;
   }
 
@@ -49,16 +54,20 @@ struct Callbacks::State {
   std::deque<std::function<void()>> queue;
   bool busy = false;
   bool closed = false;
+  bool submitted = false;  // the pool has a job for this queue
   sigset_t signal_mask{};  // constant from the first post() on
 
   static inline thread_local State* of_this_caller = nullptr;  // null outside of callbacks
-  static inline std::mutex waits;                              // protects each `waits_for`
+  struct Waits : std::mutex {};                                // protects each `waits_for`
   const State* waits_for = nullptr;
 };
 
 Callbacks::Callbacks()
     : state_(std::make_shared<State>()),
-      thread_(quiet_thread([state = state_] { state->run(); })) {}
+      thread_(quiet_thread([state = state_] { state->run(true); })) {}
+
+Callbacks::Callbacks(std::shared_ptr<CallbackPool> pool)
+    : state_(std::make_shared<State>()), pool_(std::move(pool)) {}
 
 void Callbacks::adopt_signal_mask() {
   ::pthread_sigmask(SIG_BLOCK, nullptr, &state_->signal_mask);
@@ -69,6 +78,8 @@ void Callbacks::post(std::function<void()> callback) {
   if (state_->closed || !callback) return;
   state_->queue.push_back(std::move(callback));
   state_->changed.notify_all();
+  if (pool_ && !std::exchange(state_->submitted, true))
+    pool_->submit([state = state_] { state->run(false); });
 }
 
 bool Callbacks::flush(Duration limit) {
@@ -87,10 +98,16 @@ void Callbacks::mute() {
 }
 
 void Callbacks::close() {
-  if (!thread_.joinable()) return;
+  if (!pool_ && !thread_.joinable()) return;
   mute();
-  if (!state_->begin_wait()) return thread_.detach();
-  thread_.join();
+  if (!state_->begin_wait()) return pool_ ? void() : thread_.detach();
+
+  if (pool_) {
+    std::unique_lock lock(state_->mutex);
+    state_->changed.wait(lock, [this] { return !state_->busy; });
+  } else {
+    thread_.join();
+  }
   State::end_wait();
 }
 

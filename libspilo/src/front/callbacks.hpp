@@ -6,6 +6,7 @@
 #include <memory>
 #include <thread>
 
+#include "callback_pool.hpp"
 #include "spilo/core/time.hpp"
 
 namespace spilo::front {
@@ -13,6 +14,8 @@ namespace spilo::front {
 class Callbacks {
  public:
   Callbacks();
+  // Borrows a thread of the pool while callbacks are queued.
+  explicit Callbacks(std::shared_ptr<CallbackPool> pool);
   ~Callbacks() { close(); }
 
   // Lets the callbacks run with the caller's signal mask, because a process or thread that they
@@ -36,6 +39,7 @@ class Callbacks {
   struct State;
   std::shared_ptr<State> state_;
   std::thread thread_;
+  std::shared_ptr<CallbackPool> pool_;  // in place of the thread
 };
 
 }  // namespace spilo::front

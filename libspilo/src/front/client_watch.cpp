@@ -1,85 +1,84 @@
-// spilo::Client::watch(): follows the store on a thread of its own.
-#include <atomic>
-#include <stdexcept>
+// The watches of spilo::Client: they bring the changes of a subscription to a callback or a queue.
+#include <sys/eventfd.h>
 
+#include <algorithm>
+#include <deque>
+#include <mutex>
+#include <system_error>
+
+#include "../core/file_descriptor.hpp"
 #include "callbacks.hpp"
 #include "client_impl.hpp"
-#include "spilo/open_store.hpp"
-#include "worker.hpp"
+#include "failure.hpp"
+#include "subscription.hpp"
 
 namespace spilo {
-namespace {
 
-// A store that has fallen silent reports no change either, so the watch reads it this often.
-constexpr Duration watch_reads_after = std::chrono::seconds(10);
-constexpr Duration watch_retries_after = std::chrono::seconds(1);
-
-Failure failure_of_read(const Error& error) {
-  return front::failure_of(control::Stop(control::Exit::error, error.text(), error));
-}
-
-bool is_news(const Expected<Client::State>& before, const Expected<Client::State>& now) {
-  if (bool(before) != bool(now)) return true;
-  // The errors during one outage can differ.
-  if (!now)
-    return (before.error().code == Code::not_found) != (now.error().code == Code::not_found);
-  const auto without_lag = [](Client::State state) {
-    for (auto& member : state.members) member.lag = 0;
-    return state;
+struct Client::Changes::Impl {
+  struct Waiting {
+    const void* watch;
+    Change change;
   };
-  return without_lag(*before) != without_lag(*now);
+
+  void put(const void* watch, Change change) {
+    const std::lock_guard lock(mutex);
+    if (queue.empty()) ::eventfd_write(ready.get(), 1);
+
+    const auto earlier = std::ranges::find(queue, watch, &Waiting::watch);
+    if (earlier != queue.end())
+      earlier->change = std::move(change);
+    else
+      queue.push_back({watch, std::move(change)});
+  }
+
+  // Takes the change of this watch. Null: of any watch.
+  std::optional<Change> take(const void* watch) {
+    const std::lock_guard lock(mutex);
+    const auto found =
+        watch == nullptr ? queue.begin() : std::ranges::find(queue, watch, &Waiting::watch);
+    if (found == queue.end()) return {};
+
+    auto out = std::move(found->change);
+    queue.erase(found);
+    if (eventfd_t count = 0; queue.empty()) ::eventfd_read(ready.get(), &count);
+    return out;
+  }
+
+  std::mutex mutex;
+  std::deque<Waiting> queue;
+  const FileDescriptor ready{::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC)};
+};
+
+Expected<Client::Changes> Client::Changes::open() {
+  auto impl = std::make_shared<Impl>();
+  if (!impl->ready) return front::no_resources(std::system_error(errno, std::generic_category()));
+  return Changes(std::move(impl));
 }
 
-}  // namespace
+int Client::Changes::descriptor() const noexcept {
+  return impl_->ready.get();
+}
+
+std::optional<Client::Change> Client::Changes::next() const {
+  return impl_->take(nullptr);
+}
 
 struct Client::Watch::Impl {
   using OnChange = std::function<void(const Expected<State>&)>;
 
   ~Impl() {
-    callbacks.mute();
-    ending = true;
-    worker.close();
-    callbacks.close();
+    if (callbacks) callbacks->mute();
+    subscription.end();
+    if (callbacks) callbacks->close();
+    if (changes) changes->take(this);
   }
 
-  Async<void> open(StoreRequest request) {
-    auto store = open_store(worker.executor(), worker.clock(), request);
-    if (store.has_error()) co_return store.error();
-    opened = std::move(*store);
-    co_return Result<void>();
-  }
-
-  void report(const Result<ClusterView>& view) {
-    auto now = view.has_value() ? front::state_of(*view, cluster, opened.description)
-                                : failure_of_read(view.error().in(opened.description));
-    if (reported && !is_news(*reported, now)) return;
-    reported = now;
-    callbacks.post([callback = on_change, state = std::move(now)] { (*callback)(state); });
-  }
-
-  boost::asio::awaitable<void> follow() {
-    ClusterStore store(*opened.store, worker.clock());
-    while (!ending) {
-      const auto view = co_await store.load(dcs::Freshness::linearizable, worker.deadline(to_read));
-      report(view);
-      bool broken = view.has_error();
-      if (!broken && !ending) {
-        const auto changed = co_await opened.store->changed_since(
-            view->index, worker.clock().now() + watch_reads_after);
-        broken = changed.has_error() && !changed.error().is(errc::timed_out);
-      }
-      if (broken && !ending)
-        co_await sleep_until(worker.clock(), worker.clock().now() + watch_retries_after);
-    }
-  }
-
-  front::Worker worker;  // first, because the store uses its executor
-  front::Callbacks callbacks;
-  OpenedStore opened;
-  Scope cluster;
-  std::shared_ptr<const OnChange> on_change;  // a running call owns it, too
-  std::optional<Expected<State>> reported;
-  std::atomic<bool> ending = false;
+  front::Subscription subscription;
+  // Of watch(). A running call owns `on_change`, too.
+  std::optional<front::Callbacks> callbacks;
+  std::shared_ptr<const OnChange> on_change;
+  // Of watch_into().
+  std::shared_ptr<Changes::Impl> changes;
 };
 
 Client::Watch::Watch() noexcept = default;
@@ -87,27 +86,37 @@ Client::Watch::Watch(Watch&&) noexcept = default;
 Client::Watch& Client::Watch::operator=(Watch&&) noexcept = default;
 Client::Watch::~Watch() = default;
 
-Expected<Client::Watch> Client::watch(std::function<void(const Expected<State>&)> on_change) const {
+Expected<Client::Watch> Client::watch(std::function<void(const Expected<State>&)> on_change) const
+    try {
   if (!on_change) return Failure{Code::invalid_argument, "a watch needs a callback"};
+
   Watch out;
-  try {
-    out.impl_ = std::make_unique<Watch::Impl>();
-  } catch (const std::runtime_error& error) {
-    return front::no_resources(error);
-  }
-  auto& watch = *out.impl_;
-  StoreRequest request;
-  request.options = impl_->settings.store;
-  request.must_exist = true;
-  // The worker's thread runs already, and only that thread may use the store.
-  const auto opened = watch.worker.call<void>(
-      to_read, [&watch, request](TimePoint) { return watch.open(request); });
-  if (!opened) return opened.error();
-  watch.cluster = request.options.scope;
+  auto& watch = *(out.impl_ = std::make_unique<Watch::Impl>());
   watch.on_change = std::make_shared<const Watch::Impl::OnChange>(std::move(on_change));
-  watch.callbacks.adopt_signal_mask();
-  watch.worker.start([&watch] { return watch.follow(); });
+  watch.callbacks.emplace(front::shared_callback_pool()).adopt_signal_mask();
+
+  const auto begun = watch.subscription.begin(impl_->settings.store, [&watch](const auto& state) {
+    watch.callbacks->post([callback = watch.on_change, state] { (*callback)(state); });
+  });
+  if (!begun) return begun.error();
   return out;
+} catch (const std::runtime_error& error) {
+  return front::no_resources(error);
+}
+
+Expected<Client::Watch> Client::watch_into(const Changes& changes, std::uint64_t tag) const try {
+  Watch out;
+  auto& watch = *(out.impl_ = std::make_unique<Watch::Impl>());
+  watch.changes = changes.impl_;
+
+  const auto begun =
+      watch.subscription.begin(impl_->settings.store, [&watch, tag](const auto& state) {
+        watch.changes->put(&watch, {tag, state});
+      });
+  if (!begun) return begun.error();
+  return out;
+} catch (const std::runtime_error& error) {
+  return front::no_resources(error);
 }
 
 }  // namespace spilo
