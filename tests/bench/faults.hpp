@@ -109,6 +109,7 @@ inline std::vector<std::string> row_ids() {
   for (const auto& fault : faults()) out.emplace_back(fault.id);
   out.emplace_back("cancel");
   out.emplace_back("idle");
+  out.emplace_back("watches");
   return out;
 }
 

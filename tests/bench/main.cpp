@@ -35,6 +35,7 @@
 #include "results.hpp"
 #include "store_server.hpp"
 #include "support/postgres.hpp"
+#include "watches.hpp"
 
 namespace {
 
@@ -79,6 +80,7 @@ class Bench {
       if (wanted(fault.id) && results_.find(fault.id) == nullptr) measure_outages(fault.settings);
     if (wanted("cancel")) measure_cancellation(store_, arguments_.rounds, results_);
     if (wanted("idle")) measure_idle();
+    if (wanted("watches")) measure_watches(store_, arguments_.rounds, results_);
   }
   const std::string& store() const noexcept { return store_; }
   const Results& results() const noexcept { return results_; }
