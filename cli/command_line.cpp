@@ -248,6 +248,8 @@ void add_handovers(Builder& make) {
   planned.add_option("--candidate", v.candidate, "the next leader; without it, the healthiest")
       ->type_name("MEMBER");
   planned.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
+  planned.add_flag(
+      "--no-terminate", v.no_terminate, "give up instead of terminating a long transaction");
   make.force(planned);
   make.no_wait(planned);
   make.timeout(planned, "how long to wait for the outcome (30 s, or more with a long loop_wait)");

@@ -24,7 +24,7 @@ spilo_component(core FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVAT
 spilo_component(runtime FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
 spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
 spilo_component(guard FOLDERS guard PUBLIC spilo_runtime)
-spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE PostgreSQL::PostgreSQL)
+spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE PostgreSQL::PostgreSQL OpenSSL::Crypto)
 spilo_component(rest FOLDERS rest PUBLIC spilo_runtime spilo_net PRIVATE OpenSSL::SSL OpenSSL::Crypto)
 spilo_component(config FOLDERS config PUBLIC spilo_runtime PRIVATE yaml-cpp OpenSSL::Crypto)
 spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)

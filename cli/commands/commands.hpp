@@ -23,6 +23,7 @@ struct VerbOptions {
   double watch_s = 0;  // 0: only when something changes
   bool force = false;
   bool no_wait = false;
+  bool no_terminate = false;
   bool wait = false;
   double timeout_s = 0;  // 0: the default of the command
   std::string role;

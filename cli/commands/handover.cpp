@@ -101,6 +101,7 @@ Exit run(App& app, const VerbOptions& options, bool is_switchover) {
   if (options.timeout_s > 0)
     request.limit = std::chrono::ceil<std::chrono::seconds>(from_seconds(options.timeout_s));
   request.no_wait = options.no_wait;
+  request.no_terminate = options.no_terminate;
   choose_leader(app, cluster, options, picture.view, request);
   choose_candidate(app, cluster, options, picture.view, request);
   if (is_switchover) choose_time(app, options, picture.view, request);

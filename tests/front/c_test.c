@@ -263,6 +263,10 @@ static void client_gives_orders(void) {
   const char* const* tags = state->members[0]->tags;
   CHECK(!strcmp(tags[0], "rack") && !strcmp(tags[1], "7") && !tags[2] && !state->leader->tags[0]);
   spilo_state_free(state);
+  const char* const bad_switch[] = {"no_terminate", "yes", NULL};
+  REFUSED(spilo_client_switchover_with(
+              client, NULL, NULL, bad_switch, NULL, NULL, patience, NULL, &error),
+          "0 or 1");
   WORKS(spilo_client_flush_switchover(client, patience, &error));
 
   const char* options[] = {"start_timeout", "9s", NULL};

@@ -35,7 +35,7 @@ scenarios(frozen etcd node_frozen node_frozen_named node_frozen_named_synchronou
 scenarios(synchronous etcd synchronous)
 scenarios(guard_off etcd unguarded)
 set_tests_properties(integration_guard_off_etcd PROPERTIES ENVIRONMENT "SPILO_GUARD=off")
-scenarios(operator etcd store_restarted last_one_lost pause moved_in_pause restart reinit)
+scenarios(operator etcd store_restarted last_one_lost pause moved_in_pause restart reinit hold)
 scenarios(logical_slots etcd logical_slots)
 scenarios(rolling sqlite rolling)
 scenarios(rolling etcd rolling_refused rolling rolling_cascade)

@@ -5,7 +5,7 @@ target_link_libraries(odd_process PRIVATE spilo_warnings)
 # Tests with real PostgreSQL servers. PostgreSQL refuses to run as root, so the test program changes to an unprivileged user. Each test
 # process has its own ports and directories, so several can run at the same time.
 file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*_test.cpp)
-spilo_test(pg_tests BY_FILE SOURCES ${sources} LIBS spilo_pg LABELS slow TIMEOUT 600 COST 60)
+spilo_test(pg_tests BY_FILE SOURCES ${sources} LIBS spilo_pg PostgreSQL::PostgreSQL LABELS slow TIMEOUT 600 COST 60)
 target_include_directories(pg_tests PRIVATE ${PROJECT_SOURCE_DIR}/libspilo/src/pg)
 target_compile_definitions(pg_tests PRIVATE ODD_PROCESS="$<TARGET_FILE:odd_process>")
 add_dependencies(pg_tests odd_process)

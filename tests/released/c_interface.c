@@ -54,6 +54,15 @@ int spilo_client_versions(spilo_client*, int64_t, spilo_versions**, char**);
 void spilo_versions_free(spilo_versions*);
 int spilo_client_schedule_switchover(
     spilo_client*, int64_t, const char*, const char*, int64_t, char**);
+int spilo_client_switchover_with(spilo_client*,
+                                 const char*,
+                                 const char*,
+                                 const char* const*,
+                                 spilo_on_phase,
+                                 void*,
+                                 int64_t,
+                                 char**,
+                                 char**);
 int spilo_client_flush_switchover(spilo_client*, int64_t, char**);
 int spilo_client_restart_with(
     spilo_client*, const char*, const char* const*, spilo_on_phase, void*, int64_t, char**);

@@ -166,6 +166,24 @@ TEST_CASE("decide: an orderly stop") {
   });
 }
 
+TEST_CASE("decide: a planned stop holds the clients, and a stop that fences does not") {
+  auto c = healthy();
+  c.i_lead();
+  c.config().failsafe_mode = false;
+  c.facts.stop_requested = true;
+  const auto hold = [&c] {
+    const auto decision = ha::decide(c.id, c.facts, c.memory);
+    const auto* stop = effect_of<ha::StartTask>(decision);
+    REQUIRE(stop != nullptr);
+    return stop->task.hold;
+  };
+  CHECK(hold() == ha::HoldMode::usual);
+
+  c.facts.store_answers = false;
+  c.facts.session_valid_until = t0 + 1100ms;
+  CHECK(hold() == ha::HoldMode::none);
+}
+
 TEST_CASE("decide: an agent is told to stop, and knows no lease of its primary") {
   auto c = healthy();
   c.i_lead();

@@ -34,6 +34,25 @@ TEST_CASE("config: the smallest configuration of a node, and its defaults") {
   CHECK(config.postgresql.superuser.username == "postgres");
 }
 
+TEST_CASE("config: the routers' account and the times of the hold") {
+  const auto with = [](const std::string& before, const std::string& inside) {
+    std::string text(least);
+    const std::string accounts = "  authentication:\n";
+    return load_text(
+        text.replace(text.find(accounts), accounts.size(), before + accounts + inside));
+  };
+  CHECK(with("", "").config.value().postgresql.router.username == "");
+
+  const auto named = with("  drain_timeout: 500ms\n", "    router: {password: p}\n");
+  REQUIRE(shown(named.problems) == "");
+  CHECK(named.config->postgresql.router.username == "spilo_router");
+
+  CHECK_FALSE(with("", "    router: {username: postgres}\n").config.has_value());
+  for (const char* line :
+       {"  drain_timeout: 0\n", "  hold_timeout: soon\n", "  hold_timeout: [1]\n"})
+    CHECK(shown(with(line, "").problems).find("must be a time from") != std::string::npos);
+}
+
 TEST_CASE("config: a complete file of a Patroni user") {
   const auto result = load_text(R"(
 scope: demo

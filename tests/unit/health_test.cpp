@@ -340,7 +340,8 @@ TEST_CASE("status JSON: a primary, key by key") {
         R"("patroni": {"version": "4.1.4", "scope": "demo", "name": "n1"}, )"
         R"("spilo": {"version": ")" +
             version +
-            R"(", "rule": "leading", "summary": "no action", "outcome": "routine", )"
+            R"(", "can_hold": true, )"
+            R"("rule": "leading", "summary": "no action", "outcome": "routine", )"
             R"("logical_slots": [], )"
             R"("token": 42, "lease_ms": 5000}})");
   status.cluster->members[0].scheduled_restart =

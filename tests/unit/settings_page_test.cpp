@@ -269,6 +269,7 @@ TEST_CASE("settings: each variable that Patroni reads sets its key") {
       {"REPLICATION_", "postgresql.authentication.replication.", account},
       {"SUPERUSER_", "postgresql.authentication.superuser.", account},
       {"REWIND_", "postgresql.authentication.rewind.", account},
+      {"ROUTER_", "postgresql.authentication.router.", account},
       {"ETCD_", "etcd.", etcd},
       {"ETCD3_", "etcd3.", etcd},
       {"CONSUL_",

@@ -60,6 +60,8 @@ struct HandoverOptions {
   std::function<void(const HandoverPhase&)> on_phase = {};
   /// The call can take five seconds more, to find out what became of its request.
   TimeLimit limit = std::chrono::seconds(30);
+  /// For a switchover: fail instead of terminating a long transaction. The leader then continues.
+  bool no_terminate = false;
 };
 
 /// Options of Client::restart() and Client::schedule_restart(). The member tests the conditions when

@@ -328,6 +328,17 @@ int spilo_client_versions(spilo_client* client,
 /// Frees a result of spilo_client_versions().
 void spilo_versions_free(spilo_versions* versions);
 
+/// Like spilo_client_switchover(). `options` is null, or has names and values in turn and then null.
+/// With `no_terminate` set to `1`, the call fails instead of terminating a long transaction.
+int spilo_client_switchover_with(spilo_client* client,
+                                 const char* leader,
+                                 const char* candidate,
+                                 const char* const* options,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** new_leader,
+                                 char** error);
 /// Orders a switchover for a date. `leader` and `candidate` are as for spilo_client_switchover().
 int spilo_client_schedule_switchover(spilo_client* client,
                                      int64_t at_ms,

@@ -257,10 +257,28 @@ int spilo_client_switchover(spilo_client* client,
                             int64_t limit_ms,
                             char** new_leader,
                             char** error) {
+  return spilo_client_switchover_with(
+      client, leader, candidate, nullptr, on_phase, context, limit_ms, new_leader, error);
+}
+
+int spilo_client_switchover_with(spilo_client* client,
+                                 const char* leader,
+                                 const char* candidate,
+                                 const char* const* options,
+                                 spilo_on_phase on_phase,
+                                 void* context,
+                                 int64_t limit_ms,
+                                 char** new_leader,
+                                 char** error) {
   const auto hand_over = [&] {
-    const auto options = handover_options(leader, on_phase, context, limit_ms);
+    auto wanted = handover_options(leader, on_phase, context, limit_ms);
+    read_options(options, [&](const std::string& name, const std::string& value) {
+      if (name != "no_terminate") return false;
+      wanted.no_terminate = option_is_on(name, value);
+      return true;
+    });
     give_text(new_leader,
-              value_of(given(client, "client")->switchover(or_empty(candidate), options)));
+              value_of(given(client, "client")->switchover(or_empty(candidate), wanted)));
   };
   return guarded(error, hand_over, new_leader);
 }

@@ -38,6 +38,7 @@ constexpr Group groups[] = {
     {"REPLICATION_", "postgresql.authentication.replication"},
     {"SUPERUSER_", "postgresql.authentication.superuser"},
     {"REWIND_", "postgresql.authentication.rewind"},
+    {"ROUTER_", "postgresql.authentication.router"},
 };
 constexpr std::array<std::pair<std::string_view, std::string_view>, 3> old_names = {
     {{"LOGLEVEL", "log.level"}, {"LOGFORMAT", "log.format"}, {"LOG_DATEFMT", "log.dateformat"}}};

@@ -14,7 +14,8 @@ inline std::vector<std::string> example_passwords_in(const json::Value& document
   for (const char* path : {"restapi.authentication.password",
                            "postgresql.authentication.superuser.password",
                            "postgresql.authentication.replication.password",
-                           "postgresql.authentication.rewind.password"}) {
+                           "postgresql.authentication.rewind.password",
+                           "postgresql.authentication.router.password"}) {
     const auto* password = document.find_path(path);
     if (password != nullptr && password->scalar_text().starts_with("change-me"))
       out.emplace_back(path);

@@ -4,6 +4,7 @@
 #include <array>
 
 #include "../core/comma_list.hpp"
+#include "../model/hold_times.hpp"
 #include "address.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
@@ -49,6 +50,21 @@ void read_accounts(const json::Value& document, pg::PgOptions& out, Reporter& re
   if (out.replication.username.empty())
     report.error("postgresql.authentication.replication.username",
                  "is not set; name the account for replication. A new cluster creates it");
+}
+
+void read_router_settings(const json::Value& document, pg::PgOptions& out, Reporter& report) {
+  for (const auto& time : hold_times)
+    if (const auto problem = time.problem_in(out.local_document); !problem.empty())
+      report.error(fmt::format("postgresql.{}", time.key), problem);
+
+  const Section section(document, "postgresql.authentication.router");
+  if (!section.present()) return;
+  out.router = read_account(section);
+  if (out.router.username.empty()) out.router.username = "spilo_router";
+  for (const auto* other : {&out.superuser, &out.replication, &out.rewind})
+    if (other->username == out.router.username)
+      return report.error(section.path_of("username"),
+                          "is the name of another account; give the routers a role of their own");
 }
 
 CommandOptions read_options(const Section& section, std::string_view key, Reporter& report) {
@@ -213,6 +229,7 @@ pg::PgOptions read_postgresql(const json::Value& document, Reporter& report) {
   read_accounts(document, out, report);
   out.krbsrvname = section.text("krbsrvname");
   read_local_settings(section, out);
+  read_router_settings(document, out, report);
   out.use_pg_rewind = section.flag("use_pg_rewind", out.use_pg_rewind);
   out.rewind_options = read_options(section, "rewind", report);
   out.remove_data_directory_on_rewind_failure = section.flag(

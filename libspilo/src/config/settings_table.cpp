@@ -158,7 +158,8 @@ constexpr Key account[] = {{"username"},
                            {"sslnegotiation"}};
 constexpr Key accounts[] = {{"superuser", Kind::object, "", "", Use::used, account},
                             {"replication", Kind::object, "", "", Use::used, account},
-                            {"rewind", Kind::object, "", "", Use::used, account}};
+                            {"rewind", Kind::object, "", "", Use::used, account},
+                            {"router", Kind::object, "", "", Use::used, account}};
 constexpr Key programs[] = {{"pg_ctl"},
                             {"initdb"},
                             {"pg_controldata"},
@@ -189,8 +190,10 @@ constexpr Key postgresql[] = {
     {"authentication",
      Kind::object,
      "required",
-     "accounts `superuser`, `replication` and `rewind`: `username`, `password` and libpq's `ssl…`, "
-     "`gssencmode`, `channel_binding`. `rewind` is the superuser if it is missing",
+     "accounts `superuser`, `replication`, `rewind` and `router`: `username`, `password` and "
+     "libpq's `ssl…`, `gssencmode`, `channel_binding`. `rewind` is the superuser if it is missing. "
+     "With `router`, the leader creates [the routers' role and "
+     "database](../operating.md#the-routers-role)",
      Use::used,
      accounts},
     {"use_unix_socket", Kind::boolean, "`false`", "the agent connects through the socket"},
@@ -264,6 +267,21 @@ constexpr Key postgresql[] = {
      {},
      1,
      86400},
+    {"long_transaction_timeout",
+     Kind::any,
+     "5",
+     "seconds for which a [planned stop](../operating.md#planned-stops-and-long-transactions) "
+     "waits for long transactions while all clients still work; 0 to 10"},
+    {"drain_timeout",
+     Kind::any,
+     "2",
+     "seconds for which a planned stop waits for open transactions while the routers hold new "
+     "ones; 0.1 to 8. An older transaction counts as long"},
+    {"hold_timeout",
+     Kind::any,
+     "30",
+     "seconds after which the routers end a hold by themselves; 10 to 600. A major upgrade asks "
+     "for 600"},
     {"pg_rewind", Kind::object, "", "", Use::unlisted, account},  // accounts in the old layout
     {"replication", Kind::object, "", "", Use::unlisted, account},
     {"superuser", Kind::object, "", "", Use::unlisted, account},

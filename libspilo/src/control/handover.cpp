@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "control/late_request.hpp"
+#include "control/member_word.hpp"
 #include "control/phase_watch.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
@@ -16,11 +17,12 @@ namespace {
 using namespace std::chrono_literals;
 
 std::string body_of(const HandoverRequest& request) {
-  const auto& [switchover, leader, candidate, at, limit, no_wait] = request;
+  const auto& [switchover, leader, candidate, at, limit, no_wait, no_terminate] = request;
   json::Value out = json::Value::object();
   if (!candidate.empty()) out.set("candidate", candidate);
   if (!leader.empty()) out.set(switchover ? "leader" : "led_by", leader);
   if (at) out.set("scheduled_at", codec::dump_wall_time(*at));
+  if (no_terminate) out.set("no_terminate", true);
   return json::dump(out, json::Style::spaced);
 }
 
@@ -75,6 +77,18 @@ HandoverReport from_answer(Caller& caller, const HandoverRequest& request, const
   out.code = unknown ? Exit::unknown : began ? Exit::failed : Exit::refused;
   if (!caller.compat() && !answer.reason.empty()) out.text += "\nReason: " + answer.reason;
   return {refusal_of(out.code, out.text, answer)};
+}
+
+// Patroni and older agents would ignore `no_terminate`.
+void require_hold(Cluster& cluster, const ClusterView& view, const std::string& leader) {
+  if (const auto* member = view.member(NodeName(leader))) {
+    const auto status = status_in(ask_all(cluster, {*member}, "/patroni", 3s).front());
+    if (status.find_path("spilo.can_hold") != nullptr) return;
+  }
+  throw Stop(Exit::refused,
+             fmt::format("--no-terminate needs libspilo 0.3.0 or later on the leader, but {} runs "
+                         "another agent or does not answer. Nothing was changed.",
+                         leader));
 }
 
 class Handover {
@@ -260,6 +274,7 @@ class Handover {
     leader = NodeName(request_.leader);
     wanted.candidate = NodeName(request_.candidate);
     wanted.scheduled_at = request_.at;
+    wanted.no_terminate = request_.no_terminate;
     const auto written = caller_.wait(cluster_.store().write(keys::failover,
                                                              codec::dump_failover(wanted),
                                                              now.view.failover.version,
@@ -335,6 +350,7 @@ class Handover {
 HandoverReport hand_over(Cluster& cluster, const Picture& before, const HandoverRequest& request) {
   auto& caller = cluster.caller();
   const TimePoint start = caller.clock().now();
+  if (request.no_terminate) require_hold(cluster, before.view, request.leader);
   Handover handover(cluster, request, before);
   HandoverReport outcome = handover.confirm(handover.run());
   if (outcome.code == Exit::unknown && !caller.compat() && !request.at && cluster.has_store()) {

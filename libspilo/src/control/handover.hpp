@@ -13,8 +13,9 @@ struct HandoverRequest {
   std::string leader;     // empty: failover of a cluster without a leader
   std::string candidate;  // empty: the healthiest member
   std::optional<WallTime> at;
-  Duration limit{};      // zero: it depends on the cluster's loop_wait
-  bool no_wait = false;  // return as soon as the cluster has the request
+  Duration limit{};           // zero: it depends on the cluster's loop_wait
+  bool no_wait = false;       // return as soon as the cluster has the request
+  bool no_terminate = false;  // see FailoverRequest
 
   std::string action() const { return switchover ? "switchover" : "failover"; }
   std::string Action() const { return switchover ? "Switchover" : "Failover"; }

@@ -65,6 +65,7 @@ void erase_before(std::vector<Decision>& decisions, WallTime begun) {
 }
 
 std::string_view phase_of(std::string_view rule) noexcept {
+  if (rule == "hold") return "draining";  // the task that stops PostgreSQL makes these records
   for (const auto& [name, phase] : phases)
     if (name == rule) return phase;
   return {};

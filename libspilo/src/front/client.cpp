@@ -40,7 +40,9 @@ control::HandoverRequest request_of(ClientCall& call,
                                     const HandoverOptions& options) {
   if (!options.leader.empty())
     control::require_leader_is(call.cluster, call.picture.view, options.leader);
-  return checked_request(call, switchover, candidate);
+  auto request = checked_request(call, switchover, candidate);
+  request.no_terminate = switchover && options.no_terminate;
+  return request;
 }
 
 control::HandoverReport send_handover(ClientCall& call, control::HandoverRequest request) {

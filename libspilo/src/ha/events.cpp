@@ -265,6 +265,7 @@ void add(Update& u, PeerAnswered& event) {
 
 void add_event(Update& u, Event& event) {
   if (u.mem.started_at == TimePoint{}) lease::start_anew(u);
+  server::forget_called_off_stop(u);
   std::visit([&](auto& one) { add(u, one); }, event);
   server::note_server_url(u.id, u.facts);
   writers::note_overlap(u);

@@ -8,6 +8,7 @@
 
 #include "../core/comma_list.hpp"
 #include "checker.hpp"
+#include "hold_times.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/dynamic_config.hpp"
 #include "spilo/model/postgresql_keys.hpp"
@@ -250,6 +251,9 @@ void check_postgresql(Checker& check) {
     for (const char* role : {"", "_primary", "_replica", "_standby_leader"})
       check_lines(check, *section, fmt::format("{}{}", key, role));
   check_methods(check, *section, "postgresql.");
+  for (const auto& time : hold_times)
+    if (auto problem = time.problem_in(*section); !problem.empty())
+      check.say(fmt::format("postgresql.{}", time.key), std::move(problem));
   if (const auto* recovery = section->find("recovery_conf");
       recovery != nullptr && is_set(*recovery) && !recovery->is_object())
     check.say(

@@ -56,6 +56,14 @@ bool Node::Impl::make_parts() {
   cluster_store = std::make_unique<ClusterStore>(*store, clock);
   postgres = std::make_unique<pg::PgController>(executor, clock, config.postgresql, logger);
   postgres->before_planned_stop(before_planned_stop);
+  postgres->on_hold([this](std::string sentence) {
+    board.record({.wall = clock.wall_now(),
+                  .at = clock.now(),
+                  .node = config.identity.node,
+                  .rule = "hold",
+                  .sentence = std::move(sentence),
+                  .inputs = json::Value::object()});
+  });
   if (config.guard)
     guard.emplace(executor, node::guard_options(config), logger);
   else

@@ -404,6 +404,10 @@ void PgController::reconfigure(PgOptions options) {
   options.scope = impl_->local.scope;
   impl_->local = std::move(options);
   impl_->use_options();
+  impl_->router_access.note_reload();
+}
+void PgController::on_hold(std::function<void(std::string)> announce) {
+  impl_->for_holds.announce = std::move(announce);
 }
 void PgController::remember(const ClusterMemory& memory) {
   if (impl_->copier.keeps_data_aside()) {

@@ -32,6 +32,8 @@
 #include "rejoin/kept_files.hpp"
 #include "rejoin/rewinder.hpp"
 #include "rejoin/standby_report.hpp"
+#include "routers/hold.hpp"
+#include "routers/router_access.hpp"
 #include "server/checkpoints.hpp"
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
@@ -178,7 +180,8 @@ struct PgController::Impl {
   Async<void> stop_server(ha::StopMode mode,
                           bool checkpoint_first,
                           Duration timeout,
-                          bool starts_again = false);
+                          bool starts_again = false,
+                          ha::HoldMode hold_mode = ha::HoldMode::none);
   boost::asio::awaitable<void> checkpoint_before_stop(bool writes);
   // Call this before a stop. It ends the connections of replicas, and of other readers of the WAL,
   // that no longer respond, because the shutdown would wait for them. `writes`: the server is a
@@ -465,6 +468,7 @@ struct PgController::Impl {
   Subscriptions subscriptions{session, clock, background, log};
   RecentPadding recent_padding{places, clock, background};
   ArchiveHealth archive_health{session, clock, background, log};
+  RouterAccess router_access{options, postmaster, session, clock, background, log};
   ReplayWatch replay;
   PendingRestart pending;
 
@@ -472,6 +476,7 @@ struct PgController::Impl {
   std::string kept_failure;  // the directory of the last creation that failed
   TimePoint may_write_until = TimePoint::max();
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
+  Hold::Server for_holds{options, dynamic, may_write_until, session, clock, log, {}};
 
   bool refused_start = false;      // the last postmaster ended before it accepted its configuration
   bool started_as_before = false;  // see NodeView::started_as_before

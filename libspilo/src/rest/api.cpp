@@ -292,6 +292,15 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
     if (value != nullptr && !value->is_null() && !value->is_string())
       co_return text_reply(400, fmt::format("{} must be text, not {}", key, value->type_name()));
   }
+
+  const auto* flag = document.find("no_terminate");
+  if (flag != nullptr && !flag->is_null() && !flag->is_bool())
+    co_return text_reply(
+        400, fmt::format("no_terminate must be true or false, not {}", flag->type_name()));
+  const bool no_terminate = document.get_bool("no_terminate");
+  if (no_terminate && !switchover)
+    co_return text_reply(400, "no_terminate applies only to POST /switchover");
+
   NodeName leader(document.get_string("leader"));
   std::string named = document.get_string("candidate");
   if (named.empty()) named = document.get_string("member");
@@ -300,7 +309,7 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   Outcome outcome;
   if (switchover) {
     outcome = co_await operations_.switchover(
-        std::move(leader), std::move(candidate), std::move(scheduled_at));
+        std::move(leader), std::move(candidate), std::move(scheduled_at), no_terminate);
   } else {
     NodeName led_by(document.get_string("led_by"));
     outcome = co_await operations_.failover(

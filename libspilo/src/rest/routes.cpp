@@ -113,7 +113,8 @@ constexpr std::array table = {
           "switchover",
           Action::switchover,
           authorised,
-          "hands over from `leader`, to `candidate` if given, now or later (`scheduled_at`)",
+          "hands over from `leader`, to `candidate` if given, now or later (`scheduled_at`); with "
+          "`no_terminate`, gives up instead of terminating a long transaction",
           "200, 202, 400, 412, 422, 503"},
     Route{"DELETE",
           "switchover",

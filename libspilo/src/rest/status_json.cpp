@@ -81,6 +81,7 @@ json::Value logical_slots_json(const NodeView& node) {
 json::Value own_part(const PublicStatus& status, Instant at) {
   auto out = json::Value::object();
   out.set("version", SPILO_VERSION);
+  out.set("can_hold", true);
   out.set("rule", status.rule);
   out.set("summary", status.summary);
   out.set("outcome", std::string(ha::to_text(status.outcome)));

@@ -39,7 +39,13 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
     tell(LogLevel::info);
   }
 
-  if (!changed) return ports.board.restate(decision.summary);
+  if (!changed) {
+    // The newest record can also be a step of the hold.
+    const auto& records = ports.board.records();
+    if (!records.empty() && records.back().rule == last_rule_)
+      ports.board.restate(decision.summary);
+    return;
+  }
   last_rule_ = decision.rule;
   ports.board.record(make_record(machine, event, decision, ++sequence_));
 }

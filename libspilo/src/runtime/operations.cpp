@@ -125,6 +125,7 @@ struct Operations::Request {
   ClusterView view;     // as it was when the request was checked
   NodeName old_leader;  // holder of the lock at that time
   NodeName led_by;      // the leader that the operator has seen
+  bool no_terminate = false;
   dcs::Version written;
   std::uint64_t record = 0;  // number of the board's last decision before the request
   TimePoint started{};
@@ -190,8 +191,19 @@ bool Operations::hands_over() const noexcept {
 asio::awaitable<Outcome> Operations::switchover(NodeName leader,
                                                 NodeName candidate,
                                                 std::string scheduled_at) {
-  return change_leader(
-      Kind::switchover, std::move(leader), std::move(candidate), std::move(scheduled_at), {});
+  return switchover(std::move(leader), std::move(candidate), std::move(scheduled_at), false);
+}
+
+asio::awaitable<Outcome> Operations::switchover(NodeName leader,
+                                                NodeName candidate,
+                                                std::string scheduled_at,
+                                                bool no_terminate) {
+  return change_leader(Kind::switchover,
+                       std::move(leader),
+                       std::move(candidate),
+                       std::move(scheduled_at),
+                       {},
+                       no_terminate);
 }
 
 asio::awaitable<Outcome> Operations::failover(NodeName leader,
@@ -211,11 +223,16 @@ asio::awaitable<Outcome> Operations::failover(NodeName leader,
                        std::move(led_by));
 }
 
-asio::awaitable<Outcome> Operations::change_leader(
-    Kind kind, NodeName leader, NodeName candidate, std::string scheduled_at, NodeName led_by) {
+asio::awaitable<Outcome> Operations::change_leader(Kind kind,
+                                                   NodeName leader,
+                                                   NodeName candidate,
+                                                   std::string scheduled_at,
+                                                   NodeName led_by,
+                                                   bool no_terminate) {
   co_await asio::this_coro::throw_if_cancelled(false);
   Request request;
   request.led_by = std::move(led_by);
+  request.no_terminate = no_terminate;
   request.kind = kind;
   request.leader = std::move(leader);
   request.candidate = std::move(candidate);
@@ -353,6 +370,7 @@ asio::awaitable<std::optional<Outcome>> Operations::write_request(Request& reque
   value.candidate = request.candidate;
   if (request.leader.empty()) value.led_by = request.old_leader;
   value.scheduled_at = request.scheduled_at;
+  value.no_terminate = request.no_terminate;
   std::string text = codec::dump_failover(value);
   const std::optional<dcs::Version> unconditional;
   const std::optional<LeaderKey> no_fence;

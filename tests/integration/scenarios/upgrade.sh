@@ -10,14 +10,20 @@ scenario_upgrade() {
     sql "$node" "alter system set default_statistics_target = 77"
     as_user touch "$WORK/$node/data/notes.txt"
   done
-  server=$(postmaster "$OLD") configuration=$(ctl show-config) slots=$(slots_of_leader) decisions=$(decisions_so_far) line=$(timeline "$OLD")
+  server=$(postmaster "$OLD") slots=$(slots_of_leader) decisions=$(decisions_so_far) line=$(timeline "$OLD")
   need "the nodes have recorded decisions" test -n "$decisions"
 
   since
   upgrade_succeeds --check
   still_as_before "$server"
 
+  # The upgrade must not take the stop that was called off for a failure of its own stop.
+  router_start
+  switchover_gives_up
+  configuration=$(ctl show-config)
   upgrade_succeeds --force
+  router_was_told '"upgrade":true'
+  check "the router can still log in" gives 0 as_router "$OLD" -c "select count(*) from spilo.logins()"
   check "the table without statistics has some" gives "3|1" shop "$OLD" -c \
     "select (select count(*) from pg_stats where tablename = 'orders'), (select count(*) from pg_stats_ext where n_distinct is not null)"
   check "the extensions are updated" gives 0 shop "$OLD" -c "select count(*) from pg_available_extensions where installed_version <> default_version"

@@ -52,6 +52,14 @@ enum class StopMode {
   immediate,  // SIGQUIT, then SIGKILL to every process; the next start needs crash recovery
 };
 
+// How a stop treats the clients of the server.
+enum class HoldMode {
+  usual,         // routers hold new transactions, and the stop terminates long ones
+  upgrade,       // the same, for the longer outage of a major upgrade
+  no_terminate,  // a long transaction ends the task with `cancelled`, and the server keeps running
+  none,          // the stop is not planned, and must not wait
+};
+
 // The server that a replica gets its WAL from.
 struct Upstream {
   NodeName name;
@@ -144,6 +152,7 @@ struct Task {
   // durably, the server has no WAL receiver, and it starts none before a task names an upstream.
   // Zero: no fence.
   std::uint64_t fences = 0;
+  HoldMode hold = HoldMode::none;  // for stop and restart
   bool operator==(const Task&) const = default;
 };
 

@@ -108,6 +108,8 @@ struct FailoverRequest {  // key `failover`; cleared by writing {}
   // For a failover: the leader when it was requested. Empty: no node led then, so the operator
   // accepts any loss of commits. libspilo only.
   NodeName led_by;
+  // For a switchover: the leader gives up instead of terminating a long transaction. libspilo only.
+  bool no_terminate = false;
   bool requested() const noexcept { return !leader.empty() || !candidate.empty(); }
   bool operator==(const FailoverRequest&) const = default;
 };

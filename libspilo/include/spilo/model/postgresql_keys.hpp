@@ -9,7 +9,7 @@
 
 namespace spilo {
 
-inline constexpr std::array<std::string_view, 45> postgresql_keys = {
+inline constexpr std::array<std::string_view, 48> postgresql_keys = {
     "listen",
     "connect_address",
     "proxy_address",
@@ -55,6 +55,9 @@ inline constexpr std::array<std::string_view, 45> postgresql_keys = {
     "replication",
     "superuser",
     "scope",
+    "long_transaction_timeout",
+    "drain_timeout",
+    "hold_timeout",
 };
 
 // Parameters that belong to one server, such as its port and the paths of its files. The cluster's

@@ -88,6 +88,8 @@ class PgController final : public Postgres {
   void reconfigure(PgOptions options);
   // See Node::before_planned_stop().
   void before_planned_stop(std::function<Async<void>(std::string reason)> prepare);
+  // `announce` gets a sentence for each step of the hold before a planned stop.
+  void on_hold(std::function<void(std::string)> announce);
 
  private:
   struct Impl;

@@ -100,6 +100,8 @@ struct PgOptions {
   // The file in which a backup program reports its work, as a JSON object. Empty: none.
   std::string backup_status;
 
+  Credentials router;  // empty username: the agent creates nothing for routers
+
   bool operator==(const PgOptions&) const = default;
 };
 

@@ -85,6 +85,11 @@ class Operations {
   boost::asio::awaitable<Outcome> switchover(NodeName leader,
                                              NodeName candidate,
                                              std::string scheduled_at);
+  // As above, with FailoverRequest::no_terminate.
+  boost::asio::awaitable<Outcome> switchover(NodeName leader,
+                                             NodeName candidate,
+                                             std::string scheduled_at,
+                                             bool no_terminate);
   // Promotes `candidate`, with or without a current leader. If `leader` is given, this is a
   // switchover.
   boost::asio::awaitable<Outcome> failover(NodeName leader,
@@ -122,8 +127,12 @@ class Operations {
   enum class Kind { switchover, failover };
   struct Request;
 
-  boost::asio::awaitable<Outcome> change_leader(
-      Kind kind, NodeName leader, NodeName candidate, std::string scheduled_at, NodeName led_by);
+  boost::asio::awaitable<Outcome> change_leader(Kind kind,
+                                                NodeName leader,
+                                                NodeName candidate,
+                                                std::string scheduled_at,
+                                                NodeName led_by,
+                                                bool no_terminate = false);
   boost::asio::awaitable<Outcome> carry_out(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> objection(Request& request);
   boost::asio::awaitable<std::optional<Outcome>> write_request(Request& request);

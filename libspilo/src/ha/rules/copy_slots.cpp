@@ -74,7 +74,8 @@ bool copy_slots(Plan& plan) {
   plan.start(Task{.kind = TaskKind::restart,
                   .upstream = server::leader_of(plan),
                   .copy_slots = std::move(missing),
-                  .reason = "logical slots are to be copied"});
+                  .reason = "logical slots are to be copied",
+                  .hold = HoldMode::usual});
   return plan.say("Copying logical slots [{}] from the primary", names);
 }
 

@@ -204,12 +204,15 @@ bool stop_server(Plan& plan) {
     return plan.say("stopping PostgreSQL without a checkpoint: this primary has no known lease");
   }
   const bool primary = plan.is_primary();
+  // The lease does not limit a replica's hold.
+  const bool being_promoted = plan.writable && !primary;
   // Give a replica two minutes to stop. No other node waits for this, and the restartpoint that the
   // replica writes at shutdown makes its next start faster.
   plan.start(Task{.kind = TaskKind::stop,
                   .checkpoint_first = primary,
                   .timeout = primary ? Duration{} : Duration(2min),
-                  .reason = "the agent stops"});
+                  .reason = "the agent stops",
+                  .hold = being_promoted ? HoldMode::none : HoldMode::usual});
   return plan.say("stopping PostgreSQL, because the agent was told to stop");
 }
 

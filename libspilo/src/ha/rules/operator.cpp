@@ -168,7 +168,8 @@ bool restart(Plan& plan) {
     if (plan.node->down()) return false;  // the rules for a server that is down start it
     plan.start(Task{.kind = TaskKind::restart,
                     .timeout = start_patience(plan, request),
-                    .reason = "an operator asked"});
+                    .reason = "an operator asked",
+                    .hold = HoldMode::usual});
     return plan.say("restarting PostgreSQL on an operator's request");
   }
   auto& scheduled = plan.memory.scheduled_restart;
@@ -201,7 +202,8 @@ bool restart(Plan& plan) {
   if (!restart_matches(plan, due)) return missed("its conditions are not satisfied");
   plan.start(Task{.kind = TaskKind::restart,
                   .timeout = start_patience(plan, due),
-                  .reason = "it was scheduled"});
+                  .reason = "it was scheduled",
+                  .hold = HoldMode::usual});
   return plan.say("restarting PostgreSQL as scheduled");
 }
 

@@ -300,7 +300,7 @@ bool streams_as_stranger(const Situation& s, const Upstream& upstream) {
 bool catch_up_for_switchover(Plan& plan, const Upstream& upstream) {
   const auto& request = plan.request;
   const bool due = request.requested() && plan.f.wall >= request.scheduled_at.value_or(plan.f.wall);
-  if (!due || plan.paused || plan.standby != nullptr) return false;
+  if (!due || request.no_terminate || plan.paused || plan.standby != nullptr) return false;
   // Without a synchronous mode or a named candidate, this standby may not be needed.
   if (request.candidate != plan.id.node && !may_delay_commits(plan)) return false;
   if (!plan.node->streaming || !plan.node->replays) return false;

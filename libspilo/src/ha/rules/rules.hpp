@@ -156,7 +156,7 @@ bool makes_room(Plan& plan);
 // Without the store, a stopped primary can't release its lock, and the cluster has no primary.
 bool waits_for_store(Plan& plan, const NodeName& candidate);
 // Stops the server for a handover. If `named` is empty, any member with the whole log may lead.
-void hand_over(Plan& plan, const NodeName& named);
+void hand_over(Plan& plan, const NodeName& named, HoldMode hold = HoldMode::usual);
 bool switchover(Plan& plan);
 bool handover_failed(Plan& plan);
 

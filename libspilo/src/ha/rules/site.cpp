@@ -82,7 +82,8 @@ bool demote_cluster(Plan& plan) {
   plan.start(Task{.kind = TaskKind::stop,
                   .upstream = std::move(upstream),
                   .checkpoint_first = true,
-                  .reason = "standby_cluster is set"});
+                  .reason = "standby_cluster is set",
+                  .hold = HoldMode::usual});
   return plan.say("demoting this cluster: it is to follow {}",
                   plan.outside->host.empty() ? "an archive" : plan.outside->host);
 }

@@ -111,12 +111,13 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
                   candidate.str());
 }
 
-void hand_over(Plan& plan, const NodeName& named) {
+void hand_over(Plan& plan, const NodeName& named, HoldMode hold) {
   plan.memory.handover = Handover{.candidate = named, .started = plan.now};
   plan.start(Task{
       .kind = TaskKind::stop,
       .checkpoint_first = true,
-      .reason = "the lock is handed over to " + (named.empty() ? "another member" : named.str())});
+      .reason = "the lock is handed over to " + (named.empty() ? "another member" : named.str()),
+      .hold = hold});
 }
 
 bool switchover(Plan& plan) {
@@ -174,7 +175,8 @@ bool switchover(Plan& plan) {
     return plan.say("switchover: waiting for the candidate: {}", why);
   }
   if (waits_for_promise(plan, *candidates.best) || waits_for_store(plan, name)) return true;
-  hand_over(plan, request.candidate);
+  hand_over(
+      plan, request.candidate, request.no_terminate ? HoldMode::no_terminate : HoldMode::usual);
   return plan.say("{}: demoting myself, {} can lead",
                   request.leader.empty() ? "manual failover" : "switchover",
                   next_leader(plan, *candidates.best));
@@ -188,6 +190,8 @@ bool handover_failed(Plan& plan) {
   auto why = last && last->failure ? "PostgreSQL did not stop: " + last->failure->text()
                                    : std::string("PostgreSQL is running again");
   if (!plan.request.requested()) return plan.say("not handing the lock over: {}", why);
+  // Otherwise the switchover would begin again before the store has deleted the request.
+  plan.settle_request(plan.request.version);
   return refuse(plan, std::move(why));
 }
 

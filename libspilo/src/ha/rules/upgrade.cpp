@@ -23,7 +23,10 @@ bool stop_for_upgrade(Plan& plan, const upgrade::Record& record) {
   if (plan.failed_task(TaskKind::stop) != nullptr)
     plan.kill("it did not stop for the upgrade");
   else
-    plan.start(Task{.kind = TaskKind::stop, .checkpoint_first = true, .reason = "an upgrade"});
+    plan.start(Task{.kind = TaskKind::stop,
+                    .checkpoint_first = true,
+                    .reason = "an upgrade",
+                    .hold = HoldMode::upgrade});
   return plan.say("{}", upgrade::describe(record, *plan.cluster));
 }
 

@@ -149,6 +149,13 @@ void forget_last_task(Update& u) {
   u.facts.last_task.reset();
 }
 
+void forget_called_off_stop(Update& u) {
+  const auto& last = u.f.last_task;
+  if (!last || last->task.hold != HoldMode::no_terminate || u.mem.handover) return;
+  const bool cancelled = last->failure && last->failure->is(errc::cancelled);
+  if (cancelled && u.f.node_current() && u.f.node->accepts_writes()) forget_last_task(u);
+}
+
 void note_observation(Update& u, const NodeView& view) {
   const auto* before = u.f.node ? &*u.f.node : nullptr;
   const bool ended = before != nullptr && before->alive() && view.down();

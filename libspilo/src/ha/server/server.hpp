@@ -32,6 +32,9 @@ bool may_miss_server(const Situation& s);
 void note_change(Update& u);
 // Forgets the result of the last task, because it no longer tells anything about the next one.
 void forget_last_task(Update& u);
+// Forgets a cancelled stop after which the primary still runs. Later rules would take it for
+// their own stop that has failed, and kill the server.
+void forget_called_off_stop(Update& u);
 // Compares a new observation with the last one.
 void note_observation(Update& u, const NodeView& view);
 // Ends the running task. After a failure, the next attempt waits longer each time.

@@ -93,14 +93,15 @@ Async<void> stop_server(UpgradeContext& context) {
   auto& postgres = context.host->postgres();
   const bool ran = context.host->server_runs();
   const auto control = context.host->control();
+  const bool was_primary = control.has_value() && !control->was_in_recovery();
 
   ha::Task stop;
   stop.kind = ha::TaskKind::stop;
   stop.timeout = 10min;
+  if (!was_primary) stop.hold = ha::HoldMode::upgrade;
   auto done = co_await postgres.perform(stop);
   if (done.has_error() && !done.error().is(errc::cancelled)) done = postgres.kill_now();
 
-  const bool was_primary = control.has_value() && !control->was_in_recovery();
   if (ran && done.has_value())
     postgres.run_callback("on_stop", was_primary ? "primary" : "replica");
   co_return done;

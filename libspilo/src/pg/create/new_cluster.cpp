@@ -9,6 +9,7 @@
 
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
+#include "base/passwords.hpp"
 #include "datadir/writers.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/command.hpp"
@@ -91,13 +92,9 @@ Async<void> NewCluster::create_users() {
       clock_, session_.params(*file, true), answer_due(clock_, options_, 10s));
   if (opened.has_error()) co_return opened.error().in("create users");
   const auto connection = std::move(*opened);
-  // A login compares the bytes of names and passwords, so the server must not convert them here. Only
-  // a single-byte encoding accepts all bytes.
-  const std::string keep_bytes =
-      "SELECT set_config('client_encoding', 'SQL_ASCII', false) "
-      "WHERE pg_encoding_max_length(pg_char_to_encoding(getdatabaseencoding())) = 1";
-  const auto kept = co_await connection->query(keep_bytes, answer_due(clock_, options_, 10s));
-  if (kept.has_error()) co_return kept.error().in("create users");
+  const auto prepared =
+      co_await prepare_for_passwords(connection.get(), answer_due(clock_, options_, 10s));
+  if (prepared.has_error()) co_return prepared.error().in("create users");
   // Do not let a DO block choose between CREATE and ALTER: after an error, the server would log its
   // statement, with the password. So the agent first asks which roles exist.
   const auto known = [](const Credentials& account) {
@@ -111,20 +108,6 @@ Async<void> NewCluster::create_users() {
   const auto roles = co_await connection->query(question, answer_due(clock_, options_, 10s));
   if (roles.has_error()) co_return roles.error().in("create users");
   std::vector<std::string> statements;
-  // These settings keep passwords out of the server's log. Commits must not wait for a standby,
-  // because none exists yet. A backup's DDL triggers must not refuse the grants.
-  for (const char* setting : {"log_statement=none",
-                              "log_min_duration_statement=-1",
-                              "log_min_error_statement=panic",
-                              "log_min_duration_sample=-1",
-                              "log_transaction_sample_rate=0",
-                              "synchronous_commit=local",
-                              "session_replication_role=replica"}) {
-    const std::string_view text = setting;
-    const auto equals = text.find('=');
-    statements.push_back(
-        fmt::format("SET {} = '{}'", text.substr(0, equals), text.substr(equals + 1)));
-  }
   // initdb has created the superuser with the configured password. But in a restored cluster, the
   // superuser still has the password from the time of the backup, so set the configured one.
   if (session_.is_private() && !options_.superuser.username.empty() &&

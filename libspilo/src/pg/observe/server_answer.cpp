@@ -327,6 +327,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   // A primary that has just opened needs the kept connection to set its synchronous standbys.
   if (dynamic.synchronous_mode && !replica && !view.just_opened)
     add_problem(view, subscriptions.warning());
+  if (!replica) add_problem(view, router_access.problem());
   if (rows.is_true(0, Column::archives) && !view.just_opened)
     view.archive_problem = archive_health.problem(view.postmaster_pid);
 }

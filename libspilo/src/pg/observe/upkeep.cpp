@@ -90,6 +90,9 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
     if (primary) {
       marks.offer_to_archive(server, [this](TimelineId line) { return is_archived(line); });
       marks.keep_history(view.timeline);
+      // A commit could prevent the demotion of this site.
+      if (clock.now() < may_write_until && !dynamic.standby_cluster)
+        router_access.look_after(server);
     }
     if (view.role == NodeView::Role::replica) marks.clean(server);
   }

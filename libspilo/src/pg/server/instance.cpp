@@ -283,7 +283,8 @@ asio::awaitable<void> PgController::Impl::checkpoint_before_stop(bool writes) {
 Async<void> PgController::Impl::stop_server(ha::StopMode mode,
                                             bool checkpoint_first,
                                             Duration timeout,
-                                            bool starts_again) {
+                                            bool starts_again,
+                                            ha::HoldMode hold_mode) {
   const bool fast = mode == ha::StopMode::fast;
   const bool writes = !postmaster.is_standby();
   if (fast && !options.before_stop.empty() && !bootstrapping && postmaster.live()) {
@@ -306,7 +307,11 @@ Async<void> PgController::Impl::stop_server(ha::StopMode mode,
   if (hands_over) co_await await_replay_of_standbys(session, clock, clock.now() + 5s);
   if (fast && checkpoint_first) co_await checkpoint_before_stop(writes);
   if (fast) co_await leave_silent_readers(writes, starts_again);
-  if (co_await is_cancelled()) co_return Error(errc::cancelled, "stop PostgreSQL");
+
+  Hold hold(for_holds, hold_mode, writes);
+  const auto drained = co_await hold.drain(*file);
+  if (drained.has_error()) co_return drained.error();
+
   say(fast ? "stopping PostgreSQL" : "stopping PostgreSQL at once");
   postmaster.note_stop();
   postmaster.signal(file->pid, fast ? SIGINT : SIGQUIT);
@@ -371,13 +376,18 @@ bool PgController::Impl::only_read_from() {
 }
 
 Async<void> PgController::Impl::stop_in_order(ha::Task task) {
+  Hold hold(for_holds, task.hold, !postmaster.is_standby());
+  const auto awaited = co_await hold.await_long_transactions();
+  if (awaited.has_error()) co_return awaited.error();
+
   // A stop that fences has no checkpoint, and the rule `lease-expiring` cancels a stop that has one.
   if (task.checkpoint_first && before_planned_stop) {
     const auto prepared = co_await before_planned_stop(task.reason);
     if (prepared.has_error()) co_return prepared.error();
   }
 
-  auto stopped = co_await stop_server(task.mode, task.checkpoint_first, task.timeout);
+  auto stopped =
+      co_await stop_server(task.mode, task.checkpoint_first, task.timeout, false, task.hold);
   if (task.timeout > Duration{}) co_return stopped;
   const auto limit = clock.now() + 1h;
   while (stopped.has_error() && stopped.error().is(errc::timed_out) && only_read_from() &&
@@ -448,9 +458,14 @@ Async<void> PgController::Impl::restart(ha::Task task) {
     const auto reached = co_await reach_readers(slots);
     if (reached.has_error()) co_return reached.error();
   }
+
+  Hold hold(for_holds, task.hold, !standby);
+  const auto awaited = co_await hold.await_long_transactions();
+  if (awaited.has_error()) co_return awaited.error();
+
   // The operator's time limit applies only to the start. The stop has its usual limit: the server
   // writes a checkpoint before the stop, and still serves clients during that time.
-  auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true);
+  auto stopped = co_await stop_server(ha::StopMode::fast, true, Duration{}, true, task.hold);
   if (stopped.has_error()) co_return stopped.error();
   const auto written = co_await slot_files.install(task.upstream, slots);
   warn_of(log, written);

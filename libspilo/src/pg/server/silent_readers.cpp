@@ -112,8 +112,10 @@ boost::asio::awaitable<bool> SilentReaders::wait_for_end(pid_t postmaster,
                                                          TimePoint deadline,
                                                          Background* observer) {
   if (!std::exchange(stopping_, true)) {
+    // The routers' drain can have taken seconds since the last look.
     for (auto& reader : readers_)
-      if (reader.has_read) reader.active = clock_.now();
+      if (reader.may_never_finish ? reader.has_read : !reader.told_to_end)
+        reader.active = clock_.now();
     if (std::ranges::any_of(readers_, &Reader::may_never_finish)) look(false);
   }
 

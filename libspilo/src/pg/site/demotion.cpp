@@ -62,7 +62,11 @@ Async<void> PgController::Impl::stop(ha::Task task) {
   }
   const auto before = co_await giving_way.ask(task.upstream);
   if (before.has_error()) co_return before.error().in("PostgreSQL was not stopped");
-  if (*before != GiveWay::stands_by) task.upstream.may_take_over = false;
+  if (*before != GiveWay::stands_by) {
+    task.upstream.may_take_over = false;
+    // The other site has its own primary. It would lack the commit that notifies the routers.
+    task.hold = ha::HoldMode::none;
+  }
   const auto stopped = co_await stop_in_order(task);
   if (stopped.has_error()) co_return stopped.error();
   const auto after = co_await giving_way.ask(task.upstream);

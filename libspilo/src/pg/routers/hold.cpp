@@ -1,0 +1,234 @@
+#include "routers/hold.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <chrono>
+
+#include "base/answer_due.hpp"
+#include "routers/router_database.hpp"
+
+namespace spilo::pg {
+using namespace std::chrono_literals;
+
+namespace {
+
+constexpr int hold_lock_class = 0x7370696c;  // "spil"
+constexpr int hold_lock = 1;
+constexpr int serving_lock = 2;
+
+// The supervisor cancels a planned stop before the lease expires. This margin does not depend on that.
+constexpr Duration hold_lease_margin = 500ms;
+// PostgreSQL ends the hold of an agent that sends nothing for this long.
+constexpr Duration silent_holder_limit = 5s;
+
+// The result has no query text, because GET /why shows it without a login.
+constexpr const char* long_transactions_sql = R"(
+SELECT format('pid %s (user %s, database %s%s, %s, open for %s s)', pid, to_json(usename),
+    to_json(datname), ', application ' || to_json(nullif(application_name, ''))::text, state,
+    round(extract(epoch FROM now() - xact_start))),
+  count(*) OVER ()
+FROM pg_stat_activity
+WHERE backend_type = 'client backend' AND xact_start < now() - interval '{} ms' AND datname <> '{}'
+  AND NOT (usename = session_user AND application_name = current_setting('application_name'))
+ORDER BY xact_start LIMIT 3)";
+
+// PostgreSQL reads its lock table only if the database exists.
+constexpr const char* serving_routers_sql = R"(
+SELECT (SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND database = d.oid
+    AND classid = {} AND objid = {} AND objsubid = 2 AND mode = 'ShareLock' AND granted)
+FROM pg_database d WHERE datname = '{}' AND {})";
+
+// The commit waits neither for the disk nor for a standby. The session then stays in a transaction,
+// because PostgreSQL 13 has no timeout for other idle sessions.
+constexpr const char* begin_hold_sql = R"(
+BEGIN;
+SET idle_in_transaction_session_timeout = {};
+SET synchronous_commit = off;
+SELECT pg_advisory_lock({}, {});
+{};
+COMMIT AND CHAIN)";
+
+constexpr const char* await_routers_sql =
+    "ROLLBACK AND CHAIN; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = {}; "
+    "SELECT pg_advisory_lock({}, {})";
+constexpr std::string_view lock_timeout_state = "55P03";
+
+int count_in(const Rows& rows, std::size_t column) {
+  return static_cast<int>(parse_integer(json::Value(rows.text(0, column))).value_or(0));
+}
+
+}  // namespace
+
+Async<void> Hold::await_long_transactions() {
+  // While a standby drains, the routers send new transactions to other servers.
+  if (mode_ == ha::HoldMode::none || !primary_) co_return Result<void>{};
+  auto open = co_await long_transactions();
+
+  bool waits = open.has_value() && !open->empty();
+  if (waits && mode_ != ha::HoldMode::no_terminate) {
+    const auto routers = co_await serving_routers();
+    waits = routers.has_value() && *routers > 0;
+  }
+
+  auto& clock = server_.clock;
+  const auto patience = waits ? configured(long_transaction_timeout) : Duration{};
+  const auto end = clock.now() + patience;
+  if (patience > Duration{})
+    say(fmt::format("waiting up to {:g} s for {}", in_seconds(patience), *open));
+  while (open.has_value() && !open->empty() && clock.now() < within_lease(end)) {
+    const bool slept = co_await sleep_until(clock, within_lease(clock.now() + 50ms));
+    if (!slept) break;
+    open = co_await long_transactions();
+  }
+
+  // drain() reports a server that does not answer.
+  std::string obstacle;
+  if (open.has_value() && !open->empty()) obstacle = "the server has " + *open;
+  co_return co_await stop_despite(std::move(obstacle));
+}
+
+Async<void> Hold::drain(PostmasterFile postmaster) {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled, "stop PostgreSQL");
+  if (mode_ == ha::HoldMode::none) co_return Result<void>{};
+  const bool spares = mode_ == ha::HoldMode::no_terminate;
+
+  std::string obstacle;
+  const auto routers = co_await serving_routers();
+  if (routers.has_error() && (spares || !server_.options.router.username.empty()))
+    obstacle = "the routers are not known: " + routers.error().detail();
+
+  if (routers.has_value() && *routers > 0) {
+    say(fmt::format(
+        "asking {} router{} to hold new transactions", *routers, *routers == 1 ? "" : "s"));
+    auto drained = co_await notify_routers(std::move(postmaster));
+    if (drained.has_value()) drained = co_await await_routers();
+    if (drained.has_value())
+      say("the routers have no open transaction");
+    else
+      obstacle = drained.error().detail();
+  }
+
+  // A transaction can have become long during the checkpoint or the drain.
+  if (spares || (holder_ && holder_->usable() && !obstacle.empty())) {
+    const auto open = co_await long_transactions();
+    if (open.has_value() && !open->empty())
+      obstacle += fmt::format("{}the server has {}", obstacle.empty() ? "" : "; ", *open);
+    if (open.has_error() && obstacle.empty())
+      obstacle = "the open transactions are not known: " + open.error().detail();
+  }
+  co_return co_await stop_despite(std::move(obstacle));
+}
+
+// Describes the transactions that are older than the drain time. Empty: there is none.
+Async<std::string> Hold::long_transactions() {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled);
+  auto sql = fmt::format(long_transactions_sql, configured(drain_timeout) / 1ms, router_database);
+  const auto rows = co_await server_.session.ask(std::move(sql), answer_deadline());
+  if (rows.has_error()) co_return rows.error();
+  if (rows->empty()) co_return std::string();
+
+  const int count = count_in(*rows, 1);
+  auto out = fmt::format("{} long transaction{}", count, count == 1 ? "" : "s");
+  if (std::cmp_greater(count, rows->all().size())) out += ", of which the oldest are";
+  for (std::size_t row = 0; row < rows->all().size(); ++row)
+    out += fmt::format("{} {}", row == 0 ? ':' : ',', rows->text(row, 0));
+  co_return out;
+}
+
+Async<int> Hold::serving_routers() {
+  const auto deadline = answer_deadline();
+  if (deadline <= server_.clock.now()) co_return Error(errc::timed_out, "the lease ends soon");
+  auto sql = fmt::format(
+      serving_routers_sql, hold_lock_class, serving_lock, router_database, owned_by_superuser);
+  const auto rows = co_await server_.session.ask(std::move(sql), deadline);
+  if (rows.has_error()) co_return rows.error();
+  co_return count_in(*rows, 0);
+}
+
+Async<void> Hold::notify_routers(PostmasterFile postmaster) {
+  auto login = server_.session.params(postmaster, true);
+  login.set("dbname", router_database);
+  auto opened = co_await Connection::open(server_.clock, std::move(login), answer_deadline());
+  if (opened.has_error()) co_return opened.error().in("the routers were not notified");
+  holder_ = std::move(*opened);
+
+  const bool upgrade = mode_ == ha::HoldMode::upgrade;
+  const auto limit = upgrade ? hold_timeout.most : configured(hold_timeout);
+  auto payload = json::Value::object();
+  payload.set("drain_ms", configured(drain_timeout) / 1ms);
+  payload.set("limit_ms", limit / 1ms);
+  payload.set("upgrade", upgrade);
+
+  // A standby can't notify, so the routers watch its lock.
+  const auto notify = primary_ ? "NOTIFY spilo_hold, " + sql_literal(json::dump(payload)) : "";
+
+  auto sql =
+      fmt::format(begin_hold_sql, silent_holder_limit / 1ms, hold_lock_class, hold_lock, notify);
+  const auto sent = co_await holder_->query(std::move(sql), answer_deadline());
+  if (sent.has_value()) co_return Result<void>{};
+  holder_.reset();
+  co_return sent.error().in("the routers were not notified");
+}
+
+// PostgreSQL must end each wait itself: a missed deadline closes the session, and the routers that have
+// drained would resume. With a short ttl there are several waits, between which the lease is renewed.
+Async<void> Hold::await_routers() {
+  auto& clock = server_.clock;
+  const auto began = clock.now();
+  const auto end = began + configured(drain_timeout);
+  for (;;) {
+    const auto until = within_lease(end);
+    const auto wait = (until - clock.now()) / 1ms;
+    if (wait < 1) break;
+
+    const auto deadline = std::min<TimePoint>(until + server_.options.answer_limit,
+                                              lease_end() - hold_lease_margin / 2);
+    auto sql = fmt::format(await_routers_sql, wait, hold_lock_class, serving_lock);
+    const auto locked = co_await holder_->query(std::move(sql), deadline);
+    if (locked.has_value()) co_return Result<void>{};
+    if (holder_->sqlstate() != lock_timeout_state)
+      co_return locked.error().in("the hold has failed");
+  }
+  co_return Error(
+      errc::timed_out,
+      fmt::format("a router has not drained after {:.1f} s", in_seconds(clock.now() - began)));
+}
+
+// Decides whether the stop continues. `obstacle`: why it will cause errors; can be empty.
+Async<void> Hold::stop_despite(std::string obstacle) {
+  const bool cancelled = co_await is_cancelled();
+  if (cancelled) co_return Error(errc::cancelled, "stop PostgreSQL");
+  if (obstacle.empty()) co_return Result<void>{};
+
+  if (mode_ == ha::HoldMode::no_terminate)
+    co_return Error(errc::cancelled, obstacle + ". Try again later, or without --no-terminate");
+  say(obstacle + ". The stop terminates open transactions", LogLevel::warning);
+  co_return Result<void>{};
+}
+
+Duration Hold::configured(const HoldTime& time) const {
+  const auto of_cluster = time.in(server_.dynamic.document.find("postgresql"));
+  return time.in(&server_.options.local_document).value_or(of_cluster.value_or(time.usual));
+}
+
+TimePoint Hold::lease_end() const {
+  return primary_ ? server_.may_write_until : TimePoint::max();
+}
+
+TimePoint Hold::within_lease(TimePoint wanted) const {
+  return std::min<TimePoint>(wanted, lease_end() - hold_lease_margin);
+}
+
+TimePoint Hold::answer_deadline() const {
+  return within_lease(answer_due(server_.clock, server_.options, Duration{}));
+}
+
+void Hold::say(std::string sentence, LogLevel level) const {
+  server_.log.write(level, sentence);
+  if (server_.announce) server_.announce(std::move(sentence));
+}
+
+}  // namespace spilo::pg

@@ -1,0 +1,61 @@
+// Asks the routers to hold new transactions before a planned stop of the server, so that their clients
+// wait instead of failing. README.md in this folder has the protocol.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "../../model/hold_times.hpp"
+#include "server/local_session.hpp"
+#include "spilo/ha/task.hpp"
+#include "spilo/model/dynamic_config.hpp"
+
+namespace spilo::pg {
+
+// The two steps are independent. The destruction of this object ends the hold that drain() has begun.
+//
+// On a primary, both steps end before the lease does. They fail only with `cancelled`, and the server must
+// then keep running: the task was cancelled, or HoldMode::no_terminate has called the stop off.
+class Hold {
+ public:
+  struct Server {
+    const PgOptions& options;
+    const DynamicConfig& dynamic;
+    const TimePoint& may_write_until;
+    LocalSession& session;
+    Clock& clock;
+    Logger log;
+    std::function<void(std::string)> announce;  // gets each step; can be empty
+  };
+
+  Hold(const Server& server, ha::HoldMode mode, bool primary)
+      : server_(server), mode_(mode), primary_(primary) {}
+
+  // Names the long transactions. If the drain would have to wait for them, gives them time to end
+  // while all clients still work.
+  Async<void> await_long_transactions();
+  // Begins the hold, and waits until no router has an open transaction.
+  Async<void> drain(PostmasterFile postmaster);
+
+ private:
+  Async<std::string> long_transactions();
+  Async<int> serving_routers();
+  Async<void> notify_routers(PostmasterFile postmaster);
+  Async<void> await_routers();
+  Async<void> stop_despite(std::string obstacle);
+
+  Duration configured(const HoldTime& time) const;
+  TimePoint lease_end() const;
+  TimePoint within_lease(TimePoint wanted) const;
+  TimePoint answer_deadline() const;
+  void say(std::string sentence, LogLevel level = LogLevel::info) const;
+
+  const Server& server_;
+  const ha::HoldMode mode_;
+  const bool primary_;
+  std::unique_ptr<Connection> holder_;  // the session that has the lock HOLD
+};
+
+}  // namespace spilo::pg

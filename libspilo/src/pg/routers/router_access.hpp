@@ -1,0 +1,55 @@
+// Keeps the routers' role, their database and its function as `postgresql.authentication.router` says.
+// It changes only objects that it has created, and writes nothing if they are correct.
+#pragma once
+
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "base/background.hpp"
+#include "server/local_session.hpp"
+
+namespace spilo::pg {
+
+class RouterAccess {
+ public:
+  RouterAccess(const PgOptions& options,
+               Postmaster& postmaster,
+               LocalSession& session,
+               Clock& clock,
+               Background& background,
+               Logger log)
+      : options_(options),
+        postmaster_(postmaster),
+        session_(session),
+        clock_(clock),
+        background_(background),
+        log_(std::move(log)) {}
+
+  // Call this for each observation of the leader's primary. The work runs in the background: once for
+  // each postmaster and each reload, and again after a failure.
+  void look_after(pid_t server);
+  void note_reload();
+  // Why routers can't use this server. Empty: no problem is known.
+  const std::string& problem() const noexcept { return problem_; }
+
+ private:
+  Async<void> run();
+  Async<void> provide_database(std::string role);
+  Async<void> provide_role(Credentials account);
+  Async<std::unique_ptr<Connection>> connect(std::string database);
+  TimePoint deadline() const;
+
+  const PgOptions& options_;
+  Postmaster& postmaster_;
+  LocalSession& session_;
+  Clock& clock_;
+  Background& background_;
+  Logger log_;
+  pid_t checked_server_ = 0;
+  TimePoint retry_at_ = TimePoint::max();
+  bool running_ = false;
+  std::string problem_;
+};
+
+}  // namespace spilo::pg

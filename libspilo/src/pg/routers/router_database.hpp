@@ -1,0 +1,13 @@
+// The database through which the agent and the routers communicate: see README.md in this folder.
+#pragma once
+
+namespace spilo::pg {
+
+inline constexpr const char* router_database = "spilo_router";
+
+// A condition on the row `d` of pg_database. Each role with CREATEDB can create a database with that
+// name, but can't give it to a superuser.
+inline constexpr const char* owned_by_superuser =
+    "(SELECT rolsuper FROM pg_roles WHERE oid = d.datdba)";
+
+}  // namespace spilo::pg
