@@ -1,4 +1,4 @@
-# `cpack -G DEB` in the build directory makes three packages: `spilo` (agent, guard, spiloctl, systemd unit), `libspilo1` (the C interface) and
+# `cpack -G DEB` in the build directory makes three packages: `spilo` (agent, guard, spiloctl, router, systemd units), `libspilo1` (the C interface) and
 # `libspilo-dev`. Build the target `installed` first. Installing or upgrading them starts and stops no service.
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@libspilo.invalid>" CACHE STRING "Maintainer of the Debian packages")
@@ -20,10 +20,11 @@ set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME spilo)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_RECOMMENDS postgresql)
-set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS pgbackrest)
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS "pgbackrest, pgbouncer (>= 1.18)")
 set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - agent and command line
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
-spiloctl operates the cluster, and spilo-backup makes its backups.")
+spiloctl operates the cluster, spilo-backup makes its backups,
+and spilo-router gives it one address.")
 
 set(CPACK_DEBIAN_SHARED_PACKAGE_NAME libspilo1)
 set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)

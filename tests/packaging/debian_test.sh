@@ -49,6 +49,7 @@ source=$(cd "$(dirname "$0")/../.." && pwd)
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/lib/systemd/system/spilod@.service |
   grep >/dev/null -xF 'ExecStart=/usr/bin/spilod /etc/spilo/%i.yml' || die "the unit does not start the program of the package"
 grep -q '^ExecStart=/usr/bin/spilo-backup ' "$files/usr/lib/systemd/system/spilo-backup@.service" || die "the package lacks the unit for backups"
+grep -qxF 'ExecStart=/usr/bin/spilo-router /etc/spilo/%i.yml' "$files/usr/lib/systemd/system/spilo-router@.service" || die "the router has no unit"
 
 flags() { PKG_CONFIG_PATH=$(dirname "$(find "$files" -name spilo.pc)") pkg-config "$@"; }
 mkdir "$work/programs"

@@ -318,6 +318,10 @@ constexpr Key node_keys[] = {
      "`true`",
      "a separate process kills PostgreSQL before the lease expires. Without it two primaries are "
      "possible"},
+    {.name = "router",
+     .kind = Kind::object,
+     .about = "read only by [spilo-router](../router.md#settings)",
+     .variable = false},
     {.name = "tags",
      .kind = Kind::object,
      .about = "see [Tags](../replication.md#tags)",

@@ -1,0 +1,113 @@
+#!/usr/bin/env bash
+# Runs pgbench through spilo-router during a switchover, restarts and a crash. For each event it prints the errors,
+# the longest wait and the lost rows. It fails if a planned event causes an error, or if a row is lost.
+# On a fresh Debian 12 or 13 it installs missing packages and builds. Run it as root or as a user with sudo.
+#
+#   examples/router/demo.sh [--build DIRECTORY]
+#
+# --build: use binaries that are already built, in DIRECTORY/bin.
+set -euo pipefail
+
+build=""
+case "$#:${1:-}" in
+  0:) ;;
+  2:--build) build=$(realpath "$2") ;;
+  1:-h | 1:--help) sed -n '2,8p' "$0" | cut -c3-; exit 0 ;;
+  *) echo "demo.sh: unknown arguments '$*'; see --help" >&2; exit 2 ;;
+esac
+cd "$(dirname "$0")/../.."
+
+source tests/support/install.sh
+install_packages "${build_packages[@]}" pgbouncer
+if [ -z "$build" ]; then
+  build=$PWD/build
+  echo "building (the first time, about three minutes on two CPUs)"
+  configure_preset default
+  with_progress cmake --build --preset default -j "$(compile_jobs)" --target spilod spiloctl spilo_router
+fi
+
+STORE=sqlite TTL=10 RETRY_TIMEOUT=4
+source examples/cluster.sh
+WORK=$(mktemp -d /tmp/spilo-router-demo-XXXXXX)
+BIN=$WORK/bin
+# The servers run as another user, who might have no access to the build directory.
+install -D -t "$BIN" "$build"/bin/{spilod,spilo-guard,spiloctl,spilo-router}
+router="" pgbench="" port="" status_port="" clients=8 failed=0
+
+finish() {
+  local status=$?
+  set +e
+  [ "$status" = 0 ] || tail -n 15 "$WORK"/*.log >&2
+  [ -z "$pgbench" ] || kill "$pgbench"
+  [ -z "$router" ] || { kill "$router" && wait_for 30 gone "$router"; }
+  cluster_destroy
+  exit "$status"
+}
+trap finish EXIT
+trap 'exit 130' INT TERM
+
+ctl() { as_user "$BIN/spiloctl" -c "$WORK/n1.yml" "$@" >>"$WORK/spiloctl.log" 2>&1; }
+app() { "$PG_BIN/psql" -XAtqc "$1"; }
+is_healthy() {
+  local node
+  replicas_stream || return 1
+  for node in "${NODES[@]}"; do [ "$node" = "$LEADER" ] || role_is "$node" quorum || return 1; done
+}
+has_more_rows() { gone "$pgbench" || [ "$(app 'SELECT count(*) FROM demo')" -gt $(($1 + 100)) ]; }
+await_rows() { wait_for 60 has_more_rows "$(app 'SELECT count(*) FROM demo')" || die "pgbench writes no rows"; }
+
+# event planned|crash TITLE COMMAND…
+event() {
+  local errors lost longest
+  app 'TRUNCATE demo'
+  "$PG_BIN/pgbench" -n -c $clients -T 600 -D n=0 -f "$WORK/script.sql" -l --log-prefix "$WORK/commits" >"$WORK/pgbench.log" 2>&1 &
+  pgbench=$!
+  await_rows
+  "${@:3}"
+  wait_for 120 is_healthy || die "the cluster has not recovered"
+  await_rows
+  gone "$pgbench" || kill -ALRM "$pgbench" # ends the run as its time limit would
+  wait_for 60 gone "$pgbench" || die "a client hangs"
+
+  # pgbench logs each acknowledged commit with its client and its microseconds. A client stops at its first error.
+  errors=$(grep -c 'client [0-9]* .*aborted' "$WORK/pgbench.log" || :)
+  longest=$(awk '$3 > most { most = $3 } END { printf "%.2f", most / 1e6 }' "$WORK/commits.$pgbench")
+  lost=$(comm -23 <(awk '{ print $1 "|" ++count[$1] }' "$WORK/commits.$pgbench" | sort) <(app 'TABLE demo' | sort) | wc -l)
+  pgbench=""
+  printf '%-26s %6s %11s s %10s\n' "$2" "$errors" "$longest" "$lost"
+  if [ "$lost" != 0 ] || [[ $1 = planned && $errors != 0 ]]; then failed=1; fi
+}
+replace_leader() { # replace_leader COMMAND…: the command stops the leader's node
+  local old=$LEADER
+  "$@"
+  node_gone "$old"
+  wait_for 60 new_leader "$old" || die "no other node leads"
+  node_start "$old"
+}
+
+say "starting three nodes with quorum commit, and a router"
+cluster_create n1 n2 n3
+sed -i 's/^  authentication:/&\n    router: {password: seKret-of-router}/; s/^  dcs:/&\n    synchronous_mode: quorum/' "$WORK"/n?.yml
+cluster_start
+wait_for 60 is_healthy || die "commits do not wait for the replicas after 60 s"
+sql "$LEADER" "CREATE ROLE app LOGIN PASSWORD 'seKret-of-app'; CREATE TABLE demo (client int, n int); GRANT ALL ON demo TO app"
+
+free_port port
+free_port status_port
+(become env SPILO_ROUTER_ACCESS='host postgres app 127.0.0.1/32 scram-sha-256' SPILO_ROUTER_RUN_DIR="$WORK/router" \
+  SPILO_ROUTER_WRITE_PORT="$port" SPILO_ROUTER_READ_PORT=0 SPILO_ROUTER_SESSION_PORT=0 SPILO_ROUTER_STATUS_LISTEN="127.0.0.1:$status_port" \
+  "$BIN/spilo-router" "$WORK/n1.yml" >"$WORK/router.log" 2>&1) &
+router=$!
+wait_for 60 has_status "$status_port" /health || die "the router has not started"
+
+export PGHOST=127.0.0.1 PGPORT=$port PGUSER=app PGPASSWORD=seKret-of-app PGDATABASE=postgres
+printf '%s\n' '\set n :n + 1' 'BEGIN;' 'INSERT INTO demo VALUES (:client_id, :n);' 'COMMIT;' '\sleep 20 ms' >"$WORK/script.sql"
+say "$clients pgbench clients write through the router; they never reconnect or retry"
+printf '\n%-26s %6s %13s %10s\n' event errors "longest wait" "lost rows"
+event planned "switchover" ctl switchover --force
+event planned "restart of the primary" ctl restart --force demo "$LEADER"
+event planned "rolling restart" ctl restart --force --rolling demo
+event planned "SIGTERM to the leader" replace_leader node_kill "$LEADER" TERM
+sleep "$TTL" # the restarted agent takes no part in a failover during its first ttl
+event crash "leader killed (unplanned)" replace_leader kill_node "$LEADER"
+exit $failed

@@ -1,0 +1,118 @@
+#include "journal.hpp"
+
+namespace router {
+namespace {
+
+class MetricsText {
+ public:
+  void begin(std::string_view name, std::string_view help) {
+    name_ = fmt::format("spilo_router_{}", name);
+    text += fmt::format("# HELP {0} {1}\n# TYPE {0} {2}\n",
+                        name_,
+                        help,
+                        name.ends_with("_total") ? "counter" : "gauge");
+  }
+  // The plus turns a bool into a number.
+  void add(auto value) { text += fmt::format("{} {}\n", name_, +value); }
+  void add(std::string_view label, std::string_view which, auto value) {
+    text += fmt::format("{}{{{}=\"{}\"}} {}\n", name_, label, which, +value);
+  }
+
+  std::string text;
+
+ private:
+  std::string name_;
+};
+
+constexpr struct {
+  const char *name, *table, *column, *help;
+} pool_metrics[] = {
+    {"clients_active", "POOLS", "cl_active", "Connected clients that do not wait."},
+    {"clients_waiting", "POOLS", "cl_waiting", "Clients that wait for a server connection."},
+    {"server_connections", "DATABASES", "current_connections", "Connections to PostgreSQL."},
+    {"transactions_total", "STATS", "total_xact_count", "Transactions of clients."},
+};
+
+}  // namespace
+
+const char* name_of(Phase phase) {
+  return std::array{"serving", "holding", "waiting", "failing"}.at(static_cast<std::size_t>(phase));
+}
+
+long total(const Rows& rows, const std::string& column) {
+  long sum = 0;
+  for (const auto& row : rows)
+    if (row.at("database") != "pgbouncer") sum += number_in(row, column);
+  return sum;
+}
+
+void Journal::record(const Routes& routes, const std::vector<Server>& servers, Time now) {
+  servers_ = servers;
+  const auto before = std::exchange(routes_, routes);
+  const auto is_new = [](const Route& was, const Route& is) {
+    return is.phase == Phase::serving && (was.phase != is.phase || was.servers != is.servers);
+  };
+
+  std::string waited;
+  if (paused_since_ && !routes.write.paused()) {
+    const std::chrono::duration<double> time = now - *std::exchange(paused_since_, std::nullopt);
+    paused_for_ += time;
+    waited = fmt::format(" after {:.2f} s", time.count());
+  }
+  if (is_new(before.write, routes.write))
+    log_line("LOG", "writes go to " + describe(routes.write.servers) + waited);
+  if (is_new(before.read, routes.read))
+    log_line("LOG", "reads go to " + describe(routes.read.servers));
+  if (phase() == before.write.phase) return;
+
+  ++entered_[phase()];
+  if (routes.write.paused()) paused_since_ = now;
+  const auto limit = std::chrono::ceil<std::chrono::seconds>(routes.write.limit).count();
+  if (phase() == Phase::holding)
+    log_line(
+        "LOG",
+        fmt::format("the primary is about to stop; new transactions wait for at most {} s", limit));
+  if (phase() == Phase::waiting)
+    log_line("WARNING",
+             fmt::format("no primary answers; new transactions wait for at most {} s", limit));
+  if (phase() == Phase::failing)
+    log_line(
+        "ERROR",
+        fmt::format(
+            "no primary is ready after {} s, so clients are no longer held; see `spiloctl why`",
+            limit));
+}
+
+std::string Journal::metrics(std::vector<Pooler>& poolers, bool store_answers) const {
+  using enum Phase;
+  MetricsText out;
+  out.begin("phase", "1 for the present phase of the write port.");
+  for (const auto one : {serving, holding, waiting, failing})
+    out.add("phase", name_of(one), one == phase());
+  out.begin("phases_total", "How often the write port has entered the phase.");
+  for (const auto one : {serving, holding, waiting, failing})
+    out.add("phase", name_of(one), entered_.contains(one) ? entered_.at(one) : 0);
+  out.begin("paused_seconds_total", "The length of all completed holds and waits.");
+  out.add(paused_for_.count());
+  out.begin("store_up", "1 if the router can read the cluster from the store.");
+  out.add(store_answers);
+
+  out.begin("server_up", "1 if the server answers the router.");
+  for (const auto& [member, seen] : servers_)
+    out.add("server", describe({member.endpoint}), seen.status != Observation::Status::unreachable);
+  out.begin("write_target", "1 for the server of the write and session ports.");
+  for (const auto& server : routes_.write.servers) out.add("server", describe({server}), 1);
+  out.begin("read_target", "1 for each server of the read port.");
+  for (const auto& server : routes_.read.servers) out.add("server", describe({server}), 1);
+
+  out.begin("pgbouncer_up", "1 if the PgBouncer of the port runs.");
+  for (const auto& pooler : poolers) out.add("port", name_of(pooler.service()), pooler.runs());
+  for (const auto& metric : pool_metrics) {
+    out.begin(metric.name, metric.help);
+    for (auto& pooler : poolers)
+      out.add("port", name_of(pooler.service()), total(pooler.show(metric.table), metric.column));
+  }
+  return out.text;
+}
+
+}  // namespace router

@@ -1,0 +1,246 @@
+#include "link.hpp"
+
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <yaml-cpp/yaml.h>
+
+#include <algorithm>
+#include <mutex>
+#include <thread>
+
+#include "session.hpp"
+#include "system.hpp"
+
+namespace router {
+namespace {
+
+// A role with CREATEDB could have made a database of this name, with a list of logins of its own.
+constexpr const char* is_trusted =
+    "SELECT rolsuper FROM pg_database JOIN pg_roles r ON r.oid = datdba "
+    "WHERE datname = current_database()";
+constexpr const char* take_serving = "SELECT pg_try_advisory_lock_shared(1936746860, 2)";
+constexpr const char* is_hold_free = "SELECT pg_try_advisory_xact_lock_shared(1936746860, 1)";
+constexpr const char* and_state =
+    ", pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() "
+    "ELSE pg_current_wal_flush_lsn() END - '0/0'";
+constexpr const char* digest_of_logins =
+    "SELECT sha256(textsend(concat(array_agg(l ORDER BY username)))) FROM spilo.logins() l";
+
+// A standby can't notify, so it is asked for a hold more often than the primary.
+constexpr Duration ask_primary_after{1000};
+constexpr Duration ask_standby_after{500};
+// A planned restart is shorter, and needs no warning.
+constexpr Duration complain_after = std::chrono::seconds(3);
+
+std::optional<Duration> announced_limit(const std::string& payload) try {
+  const Duration limit(YAML::Load(payload)["limit_ms"].as<std::int64_t>());
+  return std::clamp<Duration>(limit, Duration(0), std::chrono::hours(1));
+} catch (const YAML::Exception&) {
+  return std::nullopt;
+}
+
+}  // namespace
+
+struct Link::Shared {
+  struct Orders {
+    Member member;
+    Account account;
+    int confirmed = 0;
+    bool closed = false;
+  };
+
+  void wake() const { ::eventfd_write(alarm.get(), 1); }
+
+  const Descriptor alarm{::eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
+  std::function<void()> on_change;
+  std::mutex mutex;  // for the members below
+  Orders orders;
+  Report report;
+};
+
+class Link::Observer {
+ public:
+  explicit Observer(std::shared_ptr<Shared> shared) : shared_(std::move(shared)) {}
+
+  void run() {
+    for (wait(Duration(0)); !orders_.closed;) {
+      try {
+        attend();
+      } catch (const std::exception& error) {
+        publish(Status::unreachable);
+        if (clock_now() - report_.answered > complain_after) complain(error.what());
+        wait(orders_.member.leads() ? soon() : ask_primary_after);
+      }
+    }
+  }
+
+ private:
+  using Status = Observation::Status;
+
+  // One session, until a hold has ended. The agent's session also ends when its server shuts down,
+  // so only a new login shows that the server goes on.
+  void attend() {
+    if (auto found = resolve(orders_.member.endpoint); !found.empty())
+      report_.addresses = std::move(found);
+    publish(report_.seen.status);  // the addresses keep the reads of an adopted PgBouncer alive
+
+    Session session(
+        orders_.member.endpoint, orders_.account, [this] { publish(Status::unreachable); });
+    if (!session.is_true(is_trusted))
+      fail("the database spilo_router does not belong to a superuser");
+    about_server_.clear();
+
+    report_.seen.hold_limit.reset();
+    if (session.is_true(take_serving)) observe(session);
+    if (!orders_.closed) hold(session);
+  }
+
+  // Returns when the agent asks for a hold.
+  void observe(Session& session) {
+    bool listening = false;
+    std::optional<std::int64_t> earlier;
+    while (!orders_.closed) {
+      refresh_logins(session);
+      const auto row = session.query(std::string(is_hold_free) + and_state).at(0);
+      if (is_notified(session) || row.at(0) != "t") return;
+
+      const bool standby = row.at(1) == "t";
+      if (!standby && !std::exchange(listening, true)) {
+        session.query("LISTEN spilo_hold");
+        continue;  // a hold may have begun before this
+      }
+
+      // The leader's position must be older than those of the replicas. Otherwise the WAL that was
+      // written between two observations would count as lag.
+      const std::int64_t position = std::atoll(row.at(2).c_str());
+      report_.seen.position = orders_.member.leads() ? earlier.value_or(position) : position;
+      earlier = position;
+      publish(standby ? Status::standby : Status::primary);
+
+      const bool promoting = standby && orders_.member.part == Member::Part::leader;
+      const auto usual = standby ? ask_standby_after : ask_primary_after;
+      wait(promoting ? soon() : usual, session.socket());
+    }
+  }
+
+  void hold(Session& session) {
+    ++report_.hold;
+    bool serving = true;
+    do {
+      is_notified(session);
+      publish(Status::stopping);
+      wait(soon(), session.socket());
+      if (orders_.confirmed == report_.hold && std::exchange(serving, false))
+        session.query("SELECT pg_advisory_unlock_all()");
+    } while (!orders_.closed && !session.is_true(is_hold_free));
+  }
+
+  bool is_notified(Session& session) {
+    const auto payload = session.notification();
+    if (payload) report_.seen.hold_limit = announced_limit(*payload);
+    return payload.has_value();
+  }
+
+  // PostgreSQL has no trigger for roles, so the router has to ask.
+  void refresh_logins(Session& session) try {
+    if (!orders_.member.leads()) return report_.logins.reset();
+    if (clock_now() < next_logins_) return;
+    next_logins_ = clock_now() + ask_primary_after;
+
+    const auto digest = session.query(digest_of_logins).at(0).at(0);
+    if (report_.logins && digest == digest_) return;
+    Logins logins;
+    for (const auto& row : session.query("SELECT username, secret FROM spilo.logins()"))
+      logins[row.at(0)] = row.at(1);
+    report_.logins = std::make_shared<const Logins>(std::move(logins));
+    digest_ = digest;
+    about_logins_.clear();
+  } catch (const std::runtime_error& error) {
+    if (!session.idle()) throw;
+    about_logins_.raise(fmt::format("the roles can't be read: {}", error.what()));
+  }
+
+  void publish(Status status) {
+    const bool changed = std::exchange(report_.seen.status, status) != status;
+    if (changed) last_change_ = clock_now();
+    if (status != Status::unreachable) report_.answered = clock_now();
+
+    const std::lock_guard lock(shared_->mutex);
+    const auto before = std::exchange(shared_->report, report_);
+    if (shared_->orders.closed) return;
+    // Each call during a drain makes the router look for remaining transactions.
+    const bool draining = status == Status::stopping && shared_->orders.confirmed != report_.hold;
+    if (changed || draining || before.seen.hold_limit != report_.seen.hold_limit ||
+        before.logins != report_.logins)
+      shared_->on_change();
+  }
+
+  void complain(std::string_view cause) {
+    const bool never = report_.answered == Time();
+    about_server_.raise(fmt::format(
+        "{} is unreachable: {}{}",
+        describe({orders_.member.endpoint}),
+        cause,
+        never
+            ? "; each node needs postgresql.authentication.router, and pg_hba must admit that role"
+            : ""));
+  }
+
+  // While clients wait, asking adds a twentieth to their wait.
+  Duration soon() const {
+    const auto waited = std::chrono::duration_cast<Duration>(clock_now() - last_change_);
+    return std::clamp(waited / 20, Duration(5), Duration(400));
+  }
+
+  // Waits until the time has passed, the socket has input or the orders have changed.
+  void wait(Duration limit, int socket = -1) {
+    pollfd sources[] = {{.fd = shared_->alarm.get(), .events = POLLIN},
+                        {.fd = socket, .events = POLLIN}};
+    ::poll(sources, 2, static_cast<int>(limit.count()));
+    if (eventfd_t count = 0; ::eventfd_read(shared_->alarm.get(), &count) == 0)
+      last_change_ = clock_now();
+
+    const std::lock_guard lock(shared_->mutex);
+    orders_ = shared_->orders;
+  }
+
+  std::shared_ptr<Shared> shared_;
+  Shared::Orders orders_;
+  Report report_;
+  Time last_change_ = clock_now();
+  Time next_logins_{};
+  std::string digest_;
+  Complaint about_server_, about_logins_;
+};
+
+Link::Link(const Member& member, const Account& account, std::function<void()> on_change)
+    : shared_(std::make_shared<Shared>()) {
+  shared_->on_change = std::move(on_change);
+  update(member, account);
+  // The destructor can't wait for the thread, because a DNS lookup can't be interrupted.
+  std::thread([shared = shared_] { Observer(shared).run(); }).detach();
+}
+
+Link::~Link() {
+  const std::lock_guard lock(shared_->mutex);
+  shared_->orders.closed = true;
+  shared_->wake();
+}
+
+void Link::update(const Member& member, const Account& account) {
+  const std::lock_guard lock(shared_->mutex);
+  shared_->orders.account = account;
+  if (std::exchange(shared_->orders.member, member) != member) shared_->wake();
+}
+
+Link::Report Link::report() const {
+  const std::lock_guard lock(shared_->mutex);
+  return shared_->report;
+}
+
+void Link::confirm(int hold) {
+  const std::lock_guard lock(shared_->mutex);
+  if (std::exchange(shared_->orders.confirmed, hold) != hold) shared_->wake();
+}
+
+}  // namespace router

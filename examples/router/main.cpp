@@ -1,0 +1,98 @@
+// spilo-router: one address for a cluster. libspilo/manual/router.md tells how to use it, and
+// README.md how it works.
+#include <malloc.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <csignal>
+
+#include "spilo/version.hpp"
+#include "system.hpp"
+#include "watchdog.hpp"
+#include "worker.hpp"
+
+namespace {
+
+struct Arguments {
+  std::string file, url, scope;
+  bool validate = false;
+};
+
+spilo::Client open_client(const Arguments& arguments) {
+  // With an empty file, the variables of a node name the store.
+  const auto client =
+      arguments.url.empty()
+          ? spilo::Client::from_file(arguments.file.empty() ? "/dev/null" : arguments.file,
+                                     arguments.scope)
+          : spilo::Client::from_url(arguments.url, arguments.scope);
+  if (!client) router::fail("{}", client.error().message);
+  return *client;
+}
+
+void prepare_process() {
+  if (::geteuid() == 0)
+    router::fail("PgBouncer does not run as root; start the router as another user");
+  std::signal(SIGPIPE, SIG_IGN);
+  ::mallopt(M_ARENA_MAX, 1);  // a heap for each thread would only cost memory
+
+  // PgBouncer inherits this limit, and needs a descriptor for each connection.
+  if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0) {
+    files.rlim_cur = files.rlim_max;
+    ::setrlimit(RLIMIT_NOFILE, &files);
+  }
+}
+
+int run(const Arguments& arguments) {
+  auto settings = router::load_settings(arguments.file);
+  const auto client = open_client(arguments);
+  if (arguments.validate) return 0;
+  prepare_process();
+
+  const auto reload = [&] {
+    auto next = router::load_settings(arguments.file);
+    if (next.place != settings.place)
+      router::fail("a change of addresses, ports or run_dir needs a restart");
+    settings = std::move(next);
+  };
+  const auto reload_quietly = [&] {
+    try {
+      reload();
+    } catch (const std::runtime_error&) {
+      // The worker reads the same file, and logs the error.
+    }
+  };
+  return router::run_watched(
+      settings.place.run_dir,
+      [&] { router::run_worker(client, settings, reload); },
+      reload_quietly);
+}
+
+}  // namespace
+
+int main(int argc, char** argv) try {
+  Arguments arguments;
+  CLI::App app(
+      "Gives a PostgreSQL cluster one address. Runs PgBouncer, and holds new transactions\n"
+      "during a switchover, a restart or a failover. SIGHUP reloads the settings.",
+      "spilo-router");
+  app.add_option(
+      "file", arguments.file, "A node's YAML file, or one with the store and the sections below");
+  auto* scope =
+      app.add_option("--scope", arguments.scope, "The name of the cluster")->envname("SPILO_SCOPE");
+  app.add_option("-d,--dcs-url", arguments.url, "The store, such as etcd3://10.0.0.1:2379")
+      ->needs(scope);
+  app.add_flag("--validate-config", arguments.validate, "Check the settings, and exit");
+  app.set_version_flag("--version", "spilo-router " SPILO_VERSION);
+  app.footer(router::describe_settings());
+
+  try {
+    app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? 0 : 2;
+  }
+  return run(arguments);
+} catch (const std::exception& error) {
+  fmt::print(stderr, "spilo-router: {}\n", error.what());
+  return 1;
+}

@@ -1,0 +1,72 @@
+#include "members.hpp"
+
+#include <unistd.h>
+
+#include <algorithm>
+#include <fstream>
+#include <map>
+
+namespace router {
+namespace {
+
+// The host goes into pgbouncer.ini, where other characters have a meaning.
+bool has_address(const spilo::Client::Member& member) {
+  const auto plain = [](unsigned char c) {
+    return std::isalnum(c) != 0 || c == '.' || c == ':' || c == '-' || c == '_';
+  };
+  return member.port > 0 && !member.host.empty() && std::ranges::all_of(member.host, plain);
+}
+
+Member::Part part_of(const spilo::Client::Member& member) {
+  if (member.role == spilo::Client::Role::leader) return Member::Part::leader;
+  if (member.role == spilo::Client::Role::standby_leader) return Member::Part::standby_leader;
+
+  const std::set<std::string> off = {"false", "0", "null", ""};
+  const auto tag = member.tags.find("noloadbalance");
+  const bool excluded = tag != member.tags.end() && !off.contains(tag->second);
+  return member.state == "streaming" && !excluded ? Member::Part::reader : Member::Part::none;
+}
+
+}  // namespace
+
+Members::Members(const std::string& run_dir) : path_(run_dir + "/members") {
+  std::ifstream file(path_);
+  Endpoint endpoint;
+  for (int part = 0; file >> endpoint.host >> endpoint.port >> part;)
+    members_.push_back({endpoint, static_cast<Member::Part>(part)});
+}
+
+void Members::update(const spilo::Expected<spilo::Client::State>& state) {
+  store_answers_ = bool(state);
+  if (!state) return about_store_.raise(state.error().message + "; the route stays as it is");
+  about_store_.clear();
+
+  // A new Pod can get the address of a member whose key has not expired yet.
+  std::map<Endpoint, Member::Part> parts;
+  for (const auto& member : state->members) {
+    if (!has_address(member)) continue;
+    auto& part = parts[{member.host, member.port}];
+    part = std::max(part, part_of(member));
+  }
+
+  std::vector<Member> members;
+  for (const auto& [endpoint, part] : parts) members.push_back({endpoint, part});
+  members_ = keep_leader(members_, std::move(members));
+  save();
+}
+
+void Members::save() try {
+  std::string text;
+  for (const auto& [endpoint, part] : members_)
+    text += fmt::format("{} {} {}\n", endpoint.host, endpoint.port, static_cast<int>(part));
+  write_private(path_, text);
+  about_file_.clear();
+} catch (const std::runtime_error& error) {
+  about_file_.raise(error.what());
+}
+
+void Members::remove_file() const {
+  ::unlink(path_.c_str());
+}
+
+}  // namespace router

@@ -1,0 +1,92 @@
+#include "routing.hpp"
+
+#include <algorithm>
+#include <map>
+
+namespace router {
+namespace {
+
+// For a router that has connected after the notification.
+constexpr Duration unannounced_hold_limit = std::chrono::seconds(30);
+
+// The lock moves before the promotion, so the store's word alone is not enough.
+bool is_ready(const Server& leader) {
+  using enum Observation::Status;
+  return leader.seen.status == primary ||
+         (leader.seen.status == standby && leader.member.part == Member::Part::standby_leader);
+}
+
+// PgBouncer takes several hosts, but only one port. Returns the largest group that it can use, and
+// among equal groups the one in use.
+Endpoints best_group(const Endpoints& candidates, const Endpoints& in_use, bool several) {
+  std::map<Endpoint, Endpoints> groups;
+  for (const auto& one : candidates) groups[{several ? "" : one.host, one.port}].insert(one);
+
+  Endpoints best;
+  for (const auto& [key, group] : groups)
+    if (group.size() > best.size() || (group.size() == best.size() && group == in_use))
+      best = group;
+  return best;
+}
+
+}  // namespace
+
+std::vector<Member> keep_leader(const std::vector<Member>& before, std::vector<Member> now) {
+  const auto last = std::ranges::find_if(before, &Member::leads);
+  if (last == before.end() || std::ranges::any_of(now, &Member::leads)) return now;
+
+  std::erase_if(now, [&](const Member& member) { return member.endpoint == last->endpoint; });
+  now.push_back(*last);
+  return now;
+}
+
+Routes Routing::decide(const std::vector<Server>& servers, const Policy& policy, Time now) {
+  const auto found = std::ranges::find_if(servers, &Member::leads, &Server::member);
+  const Server* leader = found == servers.end() ? nullptr : &*found;
+  decide_writes(leader, policy, now);
+
+  Endpoints candidates;
+  for (const auto& server : servers)
+    if (can_read(server, leader, policy)) candidates.insert(server.member.endpoint);
+  readers_ = best_group(candidates, readers_, policy.several_readers);
+
+  if (readers_.empty()) return {write_, write_};
+  return {write_, {readers_, Phase::serving}};
+}
+
+Time Routing::deadline() const {
+  return write_.paused() && paused_since_ ? *paused_since_ + write_.limit : Time::max();
+}
+
+void Routing::decide_writes(const Server* leader, const Policy& policy, Time now) {
+  if (leader != nullptr) write_.servers = {leader->member.endpoint};
+  if (leader != nullptr && is_ready(*leader)) {
+    write_.phase = Phase::serving;
+    paused_since_.reset();
+    return;
+  }
+
+  const bool asked = leader != nullptr && leader->seen.status == Observation::Status::stopping;
+  if (!paused_since_) {
+    paused_since_ = now;
+    write_.phase = asked ? Phase::holding : Phase::waiting;
+    write_.limit = asked ? unannounced_hold_limit : policy.failover_timeout;
+  }
+  if (asked) write_.limit = leader->seen.hold_limit.value_or(write_.limit);
+  if (now >= deadline()) write_.phase = Phase::failing;
+}
+
+bool Routing::can_read(const Server& server, const Server* leader, const Policy& policy) const {
+  using enum Observation::Status;
+  const bool in_use = readers_.contains(server.member.endpoint);
+  // Without a primary no replica streams, and no lag is known.
+  if (write_.phase != Phase::serving)
+    return in_use && (server.seen.status == standby || server.seen.status == primary);
+  if (server.member.part != Member::Part::reader || server.seen.status != standby) return false;
+
+  // Each change of the route renews the pool, so a replica near the limit must not come and go.
+  const auto lag = leader->seen.position - server.seen.position;
+  return lag <= (in_use ? policy.max_lag : policy.max_lag / 2);
+}
+
+}  // namespace router

@@ -1,0 +1,94 @@
+// Decides where each port leads, and whether its clients wait. This code has no clock, socket or
+// file, so tests can give it any order of events.
+#pragma once
+
+#include <chrono>
+#include <compare>
+#include <cstdint>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+namespace router {
+
+using Duration = std::chrono::milliseconds;
+using Time = std::chrono::steady_clock::time_point;
+
+struct Endpoint {
+  std::string host;
+  int port = 0;
+  auto operator<=>(const Endpoint&) const = default;
+};
+using Endpoints = std::set<Endpoint>;
+
+// What the store says about a member.
+struct Member {
+  enum class Part { none, reader, leader, standby_leader };
+  Endpoint endpoint;
+  Part part = Part::none;  // a reader streams, and has no tag `noloadbalance`
+
+  bool leads() const { return part == Part::leader || part == Part::standby_leader; }
+  bool operator==(const Member&) const = default;
+};
+
+// What the member's PostgreSQL server says about itself.
+struct Observation {
+  enum class Status { unreachable, standby, primary, stopping };
+  Status status = Status::unreachable;  // `stopping`: the agent has asked for a hold
+  std::int64_t position = 0;            // in the WAL, in bytes
+  std::optional<Duration> hold_limit;   // as the agent has announced it
+};
+
+struct Server {
+  Member member;
+  Observation seen;
+};
+
+struct Policy {
+  Duration failover_timeout{};
+  std::int64_t max_lag = 0;
+  bool several_readers = true;
+};
+
+enum class Phase {
+  serving,
+  holding,  // clients wait, because the primary's agent has asked for it
+  waiting,  // clients wait, because no primary answers
+  failing,  // the wait has reached its limit, so clients go to the last known leader
+};
+
+struct Route {
+  Endpoints servers;  // all with the same port
+  Phase phase = Phase::waiting;
+  Duration limit{};  // of the wait
+
+  bool paused() const { return phase == Phase::holding || phase == Phase::waiting; }
+  bool operator==(const Route&) const = default;
+};
+
+struct Routes {
+  Route write;
+  Route read;
+};
+
+// Returns `now`, with the leader of `before` if `now` has none. A primary can outlive its lock: in
+// a paused cluster, or in failsafe mode. Stopping it is the job of its agent and guard.
+std::vector<Member> keep_leader(const std::vector<Member>& before, std::vector<Member> now);
+
+class Routing {
+ public:
+  Routes decide(const std::vector<Server>& servers, const Policy& policy, Time now);
+  // The time at which decide() must be called even if nothing has changed.
+  Time deadline() const;
+
+ private:
+  void decide_writes(const Server* leader, const Policy& policy, Time now);
+  bool can_read(const Server& server, const Server* leader, const Policy& policy) const;
+
+  Route write_;
+  std::optional<Time> paused_since_;
+  Endpoints readers_;
+};
+
+}  // namespace router

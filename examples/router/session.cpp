@@ -1,0 +1,101 @@
+#include "session.hpp"
+
+#include <poll.h>
+#include <unistd.h>
+
+#include "system.hpp"
+
+namespace router {
+namespace {
+
+constexpr Duration overdue_after = std::chrono::seconds(3);
+constexpr Duration lost_after = std::chrono::seconds(7);
+
+// With the keepalives, the server frees the lock of a router whose machine has died. With the
+// timeout, a locked catalog does not look like a silent server.
+constexpr const char* session_options =
+    "-c search_path=pg_catalog -c lock_timeout=200 -c tcp_keepalives_idle=5 "
+    "-c tcp_keepalives_interval=1 -c tcp_keepalives_count=5 -c tcp_user_timeout=10000";
+
+}  // namespace
+
+Session::Session(const Endpoint& server, const Account& account, std::function<void()> on_silence)
+    : on_silence_(std::move(on_silence)) {
+  const Values parameters = {{"host", server.host},
+                             {"port", std::to_string(server.port)},
+                             {"dbname", "spilo_router"},
+                             {"user", account.username},
+                             {"password", account.password},
+                             {"sslmode", account.sslmode},
+                             {"sslrootcert", account.sslrootcert},
+                             {"sslcert", account.sslcert},
+                             {"sslkey", account.sslkey},
+                             {"gssencmode", "disable"},
+                             {"target_session_attrs", "any"},
+                             {"application_name", "spilo-router"},
+                             {"options", session_options}};
+  std::vector<const char*> names, values;
+  for (const auto& [name, value] : parameters) {
+    names.push_back(name.c_str());
+    values.push_back(value.c_str());
+  }
+  names.push_back(nullptr);
+
+  connection_.reset(PQconnectStartParams(names.data(), values.data(), 0));
+  PQsetNoticeProcessor(
+      connection_.get(), [](void*, const char*) {}, nullptr);
+  for (auto next = PGRES_POLLING_WRITING; next != PGRES_POLLING_OK;
+       next = PQconnectPoll(connection_.get())) {
+    if (next == PGRES_POLLING_FAILED || PQstatus(connection_.get()) == CONNECTION_BAD)
+      throw_error();
+    if (!wait(next == PGRES_POLLING_READING ? POLLIN : POLLOUT, lost_after))
+      fail("the server does not answer");
+  }
+}
+
+Session::Table Session::query(const std::string& statement) {
+  if (PQsendQuery(connection_.get(), statement.c_str()) == 0) throw_error();
+
+  Table table;
+  bool failed = false;
+  for (;;) {
+    while (PQisBusy(connection_.get()) != 0) {
+      if (!wait(POLLIN, overdue_after)) {
+        on_silence_();
+        if (!wait(POLLIN, lost_after)) fail("the server does not answer");
+      }
+      if (PQconsumeInput(connection_.get()) == 0) throw_error();
+    }
+
+    const std::unique_ptr<PGresult, decltype(&PQclear)> result(PQgetResult(connection_.get()),
+                                                               PQclear);
+    if (!result) break;
+    failed |= PQresultStatus(result.get()) == PGRES_FATAL_ERROR;
+    for (int row = 0; row < PQntuples(result.get()); ++row) {
+      table.emplace_back();
+      for (int column = 0; column < PQnfields(result.get()); ++column)
+        table.back().emplace_back(PQgetvalue(result.get(), row, column));
+    }
+  }
+  if (failed) throw_error();
+  return table;
+}
+
+std::optional<std::string> Session::notification() {
+  const std::unique_ptr<PGnotify, decltype(&PQfreemem)> message(PQnotifies(connection_.get()),
+                                                                PQfreemem);
+  if (!message) return std::nullopt;
+  return message->extra;
+}
+
+bool Session::wait(short event, Duration limit) const {
+  pollfd wanted{.fd = socket(), .events = event};
+  return TEMP_FAILURE_RETRY(::poll(&wanted, 1, static_cast<int>(limit.count()))) > 0;
+}
+
+void Session::throw_error() const {
+  const std::string_view text = PQerrorMessage(connection_.get());
+  fail("{}", text.substr(0, text.find('\n')));
+}
+
+}  // namespace router

@@ -1,0 +1,37 @@
+// A libpq connection whose calls have deadlines.
+#pragma once
+
+#include <libpq-fe.h>
+
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "settings.hpp"
+
+namespace router {
+
+class Session {
+ public:
+  using Table = std::vector<std::vector<std::string>>;
+
+  // Logs in to the database spilo_router. `on_silence` is called when an answer is overdue; the
+  // query then waits some seconds more before it fails.
+  Session(const Endpoint& server, const Account& account, std::function<void()> on_silence);
+
+  Table query(const std::string& statement);
+  bool is_true(const std::string& statement) { return query(statement).at(0).at(0) == "t"; }
+  // The payload of a notification that has arrived during a query.
+  std::optional<std::string> notification();
+  int socket() const { return PQsocket(connection_.get()); }
+  bool idle() const { return PQtransactionStatus(connection_.get()) == PQTRANS_IDLE; }
+
+ private:
+  bool wait(short event, Duration limit) const;
+  [[noreturn]] void throw_error() const;
+
+  std::unique_ptr<PGconn, decltype(&PQfinish)> connection_{nullptr, PQfinish};
+  std::function<void()> on_silence_;
+};
+
+}  // namespace router

@@ -1,0 +1,330 @@
+#include "settings.hpp"
+
+#include <unistd.h>
+#include <yaml-cpp/yaml.h>
+
+#include <algorithm>
+#include <charconv>
+#include <filesystem>
+#include <span>
+
+#include "access.hpp"
+#include "credentials.hpp"
+#include "pooler_file.hpp"
+#include "system.hpp"
+
+namespace router {
+namespace {
+
+struct Key {
+  std::string_view name, fallback, meaning;
+};
+
+constexpr Key router_keys[] = {
+    {"access", "", "lines as in pg_hba.conf; required"},
+    {"listen", "127.0.0.1", "IP addresses for clients, or * for all"},
+    {"write_port", "6432", "the primary, in transaction mode"},
+    {"read_port", "6433", "the replicas, in transaction mode; 0: off"},
+    {"session_port", "6434", "the primary, in session mode; 0: off"},
+    {"status_listen", "127.0.0.1:8009", "address of /health, /liveness and /metrics"},
+    {"certfile", "", "certificate for TLS with clients"},
+    {"keyfile", "", "its key, unless certfile contains it"},
+    {"cafile", "", "CA certificate; each client then needs a certificate"},
+    {"pool_size", "20", "server connections for each role, database and port"},
+    {"session_pool_size", "20", "the same for the session port"},
+    {"max_clients", "1000", "client connections for each port"},
+    {"max_lag", "16MB", "a replica that lacks more WAL gets no reads"},
+    {"failover_timeout", "60", "seconds for which clients wait for a primary"},
+    {"shutdown_timeout", "10", "seconds for clients to leave after SIGTERM"},
+    {"run_dir", "", "private directory; default: that of systemd, or in /tmp"},
+    {"pgbouncer_binary", "pgbouncer", "PgBouncer 1.18 or later"},
+    {"pgbouncer", "", "further settings of PgBouncer, as NAME=VALUE"},
+};
+constexpr Key account_keys[] = {
+    {"username", "spilo_router", "the router's role"},
+    {"password", "", "its password, as on the nodes"},
+    {"password_file", "", "or a file with that password"},
+    {"sslmode", "", "default: prefer, or verify-full with sslrootcert"},
+    {"sslrootcert", "", "CA certificate of the PostgreSQL servers"},
+    {"sslcert", "", "client certificate for the PostgreSQL servers"},
+    {"sslkey", "", "its key"},
+};
+constexpr std::string_view account_section = "postgresql.authentication.router";
+
+std::string variable_of(std::string_view key, std::string name = "SPILO_ROUTER_") {
+  for (const char c : key) name += static_cast<char>(std::toupper(c));
+  return name;
+}
+
+// The entries of a YAML map, with those of its merge key.
+std::map<std::string, YAML::Node> entries_of(const YAML::Node& node, int depth = 0) {
+  if (depth > 16) fail("the merge keys (<<) of the configuration form a loop");
+  std::map<std::string, YAML::Node> entries;
+  if (node.IsSequence() && depth > 0)
+    for (const auto& item : node) entries.merge(entries_of(item, depth + 1));
+  if (!node.IsMap()) return entries;
+
+  for (const auto& entry : node) entries.emplace(entry.first.Scalar(), entry.second);
+  if (const auto merged = entries.extract("<<"))
+    entries.merge(entries_of(merged.mapped(), depth + 1));
+  return entries;
+}
+
+// Gives a list or a map the form that it has in a variable.
+std::string flat_text(const std::string& key, const YAML::Node& node) {
+  const auto scalar = [&](const YAML::Node& item) {
+    if (!item.IsScalar()) fail("router.{}: each entry must be a single value", key);
+    return item.Scalar();
+  };
+  if (node.IsScalar()) return node.Scalar();
+
+  std::string text;
+  if (node.IsSequence())
+    for (const auto& item : node) text += scalar(item) + '\n';
+  for (const auto& [name, item] : entries_of(node)) text += name + '=' + scalar(item) + '\n';
+  return text;
+}
+
+// The text of each setting.
+class Given {
+ public:
+  Given(const std::vector<std::string>& documents, const Values& variables) {
+    add("router", router_keys, documents);
+    add(account_section, account_keys, documents);
+    for (auto& [key, value] : values_)
+      for (const char* prefix : {"PATRONI_ROUTER_", "SPILO_ROUTER_"})
+        if (const auto at = variables.find(variable_of(key, prefix));
+            at != variables.end() && !at->second.empty())
+          value = at->second;
+  }
+
+  const std::string& text(const std::string& key) const { return values_.at(key); }
+
+  [[noreturn]] void refuse(const std::string& key, std::string_view expected) const {
+    fail("{} ({}) is '{}', but must be {}", key, variable_of(key), text(key), expected);
+  }
+
+  int number(const std::string& key, int least, int most) const {
+    const auto [value, rest] = leading_number(text(key));
+    if (!rest.empty() || value < least || value > most)
+      refuse(key, fmt::format("a whole number from {} to {}", least, most));
+    return static_cast<int>(value);
+  }
+
+  std::int64_t bytes(const std::string& key) const {
+    const std::map<std::string_view, int> shifts = {{"", 0}, {"kB", 10}, {"MB", 20}, {"GB", 30}};
+    const auto [value, unit] = leading_number(text(key));
+    if (value < 0 || !shifts.contains(unit) || value > INT64_MAX >> shifts.at(unit))
+      refuse(key, "a number of bytes, kB, MB or GB");
+    return value << shifts.at(unit);
+  }
+
+  Endpoint endpoint(const std::string& key) const {
+    const std::string_view all = text(key);
+    const auto colon = all.rfind(':');
+    const auto [port, rest] = leading_number(all.substr(colon + 1));
+    if (colon == all.npos || !rest.empty() || port < 1 || port > 65535) refuse(key, "ADDRESS:PORT");
+
+    std::string host(all.substr(0, colon));
+    std::erase_if(host, [](char c) { return c == '[' || c == ']'; });
+    return {host, static_cast<int>(port)};
+  }
+
+  std::string path(const std::string& key) const {
+    if (text(key).find_first_of("\r\n") != std::string::npos) refuse(key, "one line");
+    return text(key).empty() ? "" : std::filesystem::absolute(text(key)).string();
+  }
+
+ private:
+  // Returns -1 if the text does not begin with a number.
+  static std::pair<std::int64_t, std::string_view> leading_number(std::string_view text) {
+    std::int64_t value = -1;
+    const char* end = text.data() + text.size();
+    const char* rest = std::from_chars(text.data(), end, value).ptr;
+    return {value, std::string_view(rest, end)};
+  }
+
+  void add(std::string_view section,
+           std::span<const Key> keys,
+           const std::vector<std::string>& documents) {
+    for (const auto& key : keys) values_.emplace(key.name, key.fallback);
+    for (const auto& document : documents) {
+      auto entries = entries_of(YAML::Load(document));
+      for (const auto& name : split(section, ".")) entries = entries_of(entries[name]);
+
+      for (const auto& [name, node] : entries) {
+        if (std::ranges::find(keys, std::string_view(name), &Key::name) == keys.end())
+          fail("{}.{} is not a setting of the router; `spilo-router --help` lists them",
+               section,
+               name);
+        if (!node.IsNull()) values_[name] = flat_text(name, node);
+      }
+    }
+  }
+
+  Values values_;
+};
+
+Place place_of(const Given& given, const Values& variables) {
+  Place place;
+  place.listen = split(given.text("listen"), ",\n");
+  if (place.listen.empty()) given.refuse("listen", "a list of IP addresses, or *");
+  place.status = given.endpoint("status_listen");
+
+  std::set<int> taken = {place.status.port};
+  for (const auto service : services) {
+    const auto key = fmt::format("{}_port", name_of(service));
+    const int port = given.number(key, service == Service::write ? 1 : 0, 65535);
+    if (port == 0) continue;
+    if (!taken.insert(port).second) given.refuse(key, "different from the router's other ports");
+    place.ports[service] = port;
+  }
+
+  place.run_dir = given.path("run_dir");
+  if (place.run_dir.empty() && variables.contains("RUNTIME_DIRECTORY"))
+    place.run_dir = variables.at("RUNTIME_DIRECTORY");
+  if (place.run_dir.empty())
+    place.run_dir =
+        fmt::format("/tmp/spilo-router-{}-{}", ::geteuid(), place.ports[Service::write]);
+  if (place.run_dir.size() > 80) given.refuse("run_dir", "at most 80 bytes long: it holds sockets");
+  return place;
+}
+
+Account account_of(const Given& given, const Values& variables) {
+  Account account{given.text("username"),
+                  given.text("password"),
+                  given.text("sslmode"),
+                  given.path("sslrootcert"),
+                  given.path("sslcert"),
+                  given.path("sslkey")};
+  if (std::filesystem::path file = given.text("password_file"); !file.empty()) {
+    // For LoadCredential= of systemd. An absolute path stays as it is.
+    if (variables.contains("CREDENTIALS_DIRECTORY"))
+      file = variables.at("CREDENTIALS_DIRECTORY") / file;
+    account.password = read_text(file);
+    account.password.erase(account.password.find_last_not_of("\r\n") + 1);
+  }
+  if (account.password.empty() && account.sslcert.empty())
+    fail(
+        "{}.password (SPILO_ROUTER_PASSWORD) is not set; give the router and each node the same "
+        "one",
+        account_section);
+
+  if (account.sslmode.empty())
+    account.sslmode = account.sslrootcert.empty() ? "prefer" : "verify-full";
+  // libpq does the same. PgBouncer would not verify.
+  if (account.sslmode == "require" && !account.sslrootcert.empty()) account.sslmode = "verify-ca";
+  const std::set<std::string> modes = {"disable", "prefer", "require", "verify-ca", "verify-full"};
+  if (!modes.contains(account.sslmode))
+    given.refuse("sslmode", "disable, prefer, require, verify-ca or verify-full");
+  if (account.sslmode.starts_with("verify") && account.sslrootcert.empty())
+    given.refuse("sslrootcert", "set for sslmode " + account.sslmode);
+  return account;
+}
+
+Values further_settings(const Given& given) {
+  Values values;
+  for (const auto& line : split(given.text("pgbouncer"), ";\n")) {
+    const auto equals = line.find('=');
+    const auto name =
+        line.substr(0, line.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_"));
+    if (name.empty() || equals == line.npos || line.find_first_not_of(' ', name.size()) != equals ||
+        line.find_first_of("\r\n") != line.npos)
+      given.refuse("pgbouncer", "a list of NAME=VALUE");
+    if (is_reserved(name)) fail("router.pgbouncer: the router itself sets {}; remove it", name);
+
+    auto value = line.substr(equals + 1);
+    values[name] = value.erase(0, value.find_first_not_of(' '));
+  }
+  return values;
+}
+
+std::string find_pgbouncer(const std::string& name, const std::string& search_path) {
+  for (const auto& directory : split(search_path + ":/usr/sbin", ":")) {
+    const auto path = name.find('/') == name.npos ? directory + '/' + name : name;
+    if (::access(path.c_str(), X_OK) == 0) return path;
+  }
+  fail("the binary {} was not found; install the package pgbouncer, or set router.pgbouncer_binary",
+       name);
+}
+
+}  // namespace
+
+const char* name_of(Service service) {
+  return std::array{"write", "read", "session"}.at(static_cast<std::size_t>(service));
+}
+
+Settings parse_settings(const std::vector<std::string>& documents, const Values& variables) {
+  const Given given(documents, variables);
+  Settings settings;
+  settings.place = place_of(given, variables);
+  settings.account = account_of(given, variables);
+
+  settings.certfile = given.path("certfile");
+  settings.keyfile = given.path(given.text("keyfile").empty() ? "certfile" : "keyfile");
+  settings.cafile = given.path("cafile");
+  if (settings.certfile.empty() && !(settings.keyfile + settings.cafile).empty())
+    given.refuse("certfile", "set together with keyfile or cafile");
+  settings.access = access_file(split(given.text("access"), ";\n"), !settings.certfile.empty());
+
+  settings.policy.failover_timeout =
+      std::chrono::seconds(given.number("failover_timeout", 1, 3600));
+  settings.policy.max_lag = given.bytes("max_lag");
+  // PgBouncer compares a server's certificate with the whole list of hosts, as if it were one name.
+  settings.policy.several_readers = settings.account.sslmode != "verify-full";
+  settings.shutdown_timeout = std::chrono::seconds(given.number("shutdown_timeout", 0, 86400));
+
+  settings.pool_size = given.number("pool_size", 1, 100'000);
+  settings.session_pool_size = given.number("session_pool_size", 1, 100'000);
+  settings.max_clients = given.number("max_clients", 1, 1'000'000);
+  settings.binary = given.text("pgbouncer_binary");
+  settings.pgbouncer = further_settings(given);
+  return settings;
+}
+
+Settings load_settings(const std::string& path) try {
+  Values variables;
+  for (char** entry = environ; *entry != nullptr; ++entry) {
+    const std::string_view text = *entry;
+    variables.emplace(text.substr(0, text.find('=')), text.substr(text.find('=') + 1));
+  }
+
+  std::set<std::string> files;
+  if (std::error_code ignored; std::filesystem::is_directory(path, ignored)) {
+    for (const auto& file : std::filesystem::directory_iterator(path))
+      if (file.path().extension() == ".yml" || file.path().extension() == ".yaml")
+        files.insert(file.path());
+  } else if (!path.empty()) {
+    files.insert(path);
+  }
+  std::vector<std::string> documents;
+  for (const auto& file : files) documents.push_back(read_text(file));
+
+  auto settings = parse_settings(documents, variables);
+  settings.binary = find_pgbouncer(settings.binary, variables["PATH"]);
+  check_tls_files(read_tls_files(settings), settings);
+  return settings;
+} catch (const YAML::Exception& error) {
+  // The parser's own message can quote a part of a password.
+  fail("{} is not valid YAML: see line {}, column {}",
+       path,
+       error.mark.line + 1,
+       error.mark.column + 1);
+}
+
+std::string describe_settings() {
+  std::string text;
+  const auto add = [&](std::string_view section, std::span<const Key> keys) {
+    text += fmt::format("Settings in the section `{}`:\n", section);
+    for (const auto& key : keys)
+      text += fmt::format("  {:<18} {:<15} {}\n", key.name, key.fallback, key.meaning);
+    text += '\n';
+  };
+  add("router", router_keys);
+  add(account_section, account_keys);
+  return text +
+         "Each setting is also a variable, such as SPILO_ROUTER_WRITE_PORT. There, separate the\n"
+         "entries of `access` and `pgbouncer` by semicolons or line breaks.";
+}
+
+}  // namespace router

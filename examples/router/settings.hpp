@@ -1,0 +1,54 @@
+// The router's settings: the section `router` of a YAML file, and the variables SPILO_ROUTER_*.
+#pragma once
+
+#include <array>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "routing.hpp"
+
+namespace router {
+
+using Values = std::map<std::string, std::string>;
+
+// One port for clients. Each has a PgBouncer of its own, so that each can pause by itself.
+enum class Service { write, read, session };
+constexpr std::array services = {Service::write, Service::read, Service::session};
+const char* name_of(Service service);
+
+// How the router logs in to PostgreSQL. PgBouncer uses the same TLS settings.
+struct Account {
+  std::string username, password, sslmode, sslrootcert, sslcert, sslkey;
+};
+
+// The settings that a reload cannot change.
+struct Place {
+  std::vector<std::string> listen;
+  std::map<Service, int> ports;  // only those that are switched on
+  Endpoint status;
+  std::string run_dir;
+  bool operator==(const Place&) const = default;
+};
+
+struct Settings {
+  Place place;
+  Account account;
+  Policy policy;
+  std::string access;  // the text of PgBouncer's file
+  std::string certfile, keyfile, cafile;
+  int pool_size = 0, session_pool_size = 0, max_clients = 0;
+  Duration shutdown_timeout{};
+  std::string binary;
+  Values pgbouncer;
+};
+
+// Later documents override earlier ones, and variables override all documents.
+Settings parse_settings(const std::vector<std::string>& documents, const Values& variables);
+// Reads a file, a directory of files or nothing, and the variables of this process. Checks that
+// PgBouncer and the certificates are there.
+Settings load_settings(const std::string& path);
+// The list of settings for --help.
+std::string describe_settings();
+
+}  // namespace router

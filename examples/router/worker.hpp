@@ -1,0 +1,16 @@
+// The router's event loop: it collects observations, asks Routing, and steers the PgBouncers.
+#pragma once
+
+#include <functional>
+
+#include "settings.hpp"
+#include "spilo/client.hpp"
+
+namespace router {
+
+// Returns after an orderly stop. On SIGHUP it calls `reload`, which changes `settings` or throws.
+void run_worker(const spilo::Client& client,
+                const Settings& settings,
+                const std::function<void()>& reload);
+
+}  // namespace router
