@@ -30,6 +30,7 @@ x-environment: &environment
   ETCD3_HOSTS: 10.77.0.2:2379
   PGPASSWORD_SUPERUSER: ${PGPASSWORD_SUPERUSER:-change-me}
   PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:-change-me-too}
+  SPILO_ROUTER_PASSWORD: ${ROUTER_PASSWORD:-} # if set, the leader creates the router's role
   BACKUP_DIRECTORY: /backups # in production a directory on another machine, or an S3 bucket
 
 services:
@@ -70,6 +71,24 @@ services:
       BACKUP_DIRECTORY: "" # the copy has no backups of its own
     volumes: ["/home/postgres/pgdata", "backups:/backups:ro"]
     networks: {cluster: {ipv4_address: 10.77.0.14}}
+  # Clients of localhost:6432 see no error in a switchover; 6433 is for reads, and 6434 for sessions. README.md tells how to start it.
+  router:
+    <<: *node
+    profiles: [router]
+    entrypoint: [spilo-router]
+    environment:
+      SPILO_SCOPE: demo
+      SPILO_ETCD3_HOSTS: 10.77.0.2:2379
+      SPILO_ROUTER_PASSWORD: ${ROUTER_PASSWORD:-}
+      SPILO_ROUTER_SSLMODE: require
+      SPILO_ROUTER_LISTEN: "*"
+      SPILO_ROUTER_ACCESS: host all all 10.77.0.0/24 scram-sha-256 # published ports arrive from this network, too
+    healthcheck:
+      test: [CMD, bash, -c, 'exec 3<>/dev/tcp/127.0.0.1/8009; printf "GET /health HTTP/1.0\r\n\r\n" >&3; grep "200 OK" <&3']
+      interval: 5s
+      start_period: 5m
+    ports: ["127.0.0.1:6432-6434:6432-6434"]
+    networks: {cluster: {ipv4_address: 10.77.0.4}}
   # One member is enough for a test. In production use three on different machines: then the store survives the loss of one.
   etcd:
     <<: *service

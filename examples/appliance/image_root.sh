@@ -16,7 +16,7 @@ read -ra extensions <<<"${EXTENSIONS:-}"
 old_zone=/usr/share/zoneinfo/Asia/Calcutta
 
 if [ "$target" = --packages ]; then
-  packages=(binutils ca-certificates hostname less locales nano ncurses-base pgbackrest procps tzdata "${majors[@]/#/postgresql-}" "${extensions[@]}")
+  packages=(binutils ca-certificates hostname less locales nano ncurses-base pgbackrest pgbouncer procps tzdata "${majors[@]/#/postgresql-}" "${extensions[@]}")
   [ ${#majors[@]} -gt 0 ] || packages+=(postgresql)
   [ -e "$old_zone" ] || [ -z "$(apt-cache show tzdata-legacy 2>/dev/null)" ] || packages+=(tzdata-legacy)
   echo "${packages[*]}"
@@ -112,6 +112,10 @@ done
 ln -s less "$target/usr/bin/pager"
 ln -s nano "$target/usr/bin/editor"
 add_packages ncurses-base
+
+# The router, for containers with the entry point spilo-router.
+cp "$programs/usr/bin/spilo-router" "$target/usr/bin/"
+cp /usr/sbin/pgbouncer "$target/usr/bin/" || fail "install the package pgbouncer"
 
 # Backups. With the link, `pgbackrest` finds its configuration without arguments. A directory for the backups can be mounted at /backups.
 cp /usr/bin/pgbackrest "$target/usr/bin/" || fail "install the package pgbackrest"

@@ -7,7 +7,7 @@ source "$1/tests/appliance/podman.sh"
 load_images
 cd "$1"
 page=$appliance/README.md
-export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20 PGPASSWORD=change-me
+export DOCKER_HOST=unix://$work/podman.sock PGCONNECT_TIMEOUT=20 PGPASSWORD=change-me ROUTER_PASSWORD=of-the-router
 podman system service --time 0 "$DOCKER_HOST" >"$work/service.log" 2>&1 &
 until_true 30 test -S "$work/podman.sock"
 printf '#!/bin/sh\n[ "$1" = compose ] || exec podman "$@"\nshift\nexec docker-compose "$@"\n' | install -D /dev/stdin "$work/bin/docker"
@@ -58,6 +58,14 @@ say "the compose file can be left running"
 ! PGCONNECT_TIMEOUT=2 pg_isready -q -h 10.77.0.1 -p 5000 || die "the superuser is published on more than 127.0.0.1"
 is 256MB primary 'SHOW shared_buffers' || die "the nodes have no limit of memory"
 shown etcd '{{.Config.Cmd}}' | grep >/dev/null auto-compaction-retention || die "etcd does not compact"
+
+say "the router"
+COMPOSE_PROFILES=router docker compose -f "$appliance/compose.yaml" up -d router
+primary "CREATE ROLE app LOGIN PASSWORD '$PGPASSWORD'"
+until_true 60 is f psql -h localhost -p 6432 -U app -d postgres -XAtc 'SELECT pg_is_in_recovery()'
+until_true 60 podman healthcheck run "$(id_of router)"
+podman stop "$(id_of router)"
+is 0 shown router '{{.State.ExitCode}}' || die "the router was killed"
 
 say "commands in a node"
 primary "CREATE TABLE mytable AS SELECT generate_series(1, 1000) AS id"
