@@ -85,6 +85,7 @@ if [ "$(count_tests build "${selected[@]}" -L '^basic$')" != "$count" ]; then
   target=all
   install_packages "${full_packages[@]}"
   [ "$level" = full ] || install_packages "${long_packages[@]}"
+  [ "$level" = full ] || install_node_pg
   install_newer
   for major in 15 18; do install_postgres_major "$major" || echo "The tests of major upgrades are skipped."; done
   [ "$level" = full ] || install_postgres_major 19 || echo "The tests with PostgreSQL 19 are skipped."

@@ -9,10 +9,11 @@ pod_packages=(containerd runc containernetworking-plugins busybox-static iptable
 basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-jre-headless) # for tests/run.sh without an option
 # What tests/run.sh --full adds. The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves
 # out the one for etcd. So python3-etcd is in this list.
-full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy locales pgbackrest
+full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
   mmdebstrap less nano "${pod_packages[@]}")
-long_packages=(spin python3-yaml) # only for tests with the label `long`
+# Only for tests with the label `long`.
+long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived)
 
 is_installed() {
   case "$1" in
@@ -155,9 +156,11 @@ install_consul() {
 newer_root=$consul_cache/newer
 next_root=$consul_cache/next
 s3_root=$consul_cache/s3
+pgbouncer_root=$consul_cache/pgbouncer
 install_newer() {
   unpack_from forky "$newer_root" unpack_newer "PostgreSQL 18, etcd, ZooKeeper and Patroni"
   unpack_from trixie "$s3_root" unpack_s3 "moto, a server for S3"
+  unpack_from trixie "$pgbouncer_root" unpack_pgbouncer "PgBouncer 1.24"
 }
 # unpack_from SUITE DIRECTORY FUNCTION SERVERS: calls FUNCTION, which downloads packages of SUITE and unpacks them into the directory `root`. Then
 # copies `root` to DIRECTORY. SERVERS is a description for the output.
@@ -183,25 +186,31 @@ unpack_newer() {
   local packages
   mapfile -t packages < <("${apt[@]}" -s --no-install-recommends install postgresql-18 |
     awk '$1 == "Inst" && $2 ~ /^(lib|zlib1g$|postgresql-(client-)?18$)/ && $2 !~ /^lib(perl|systemd-shared)/ { print $2 }')
-  unpack_postgres 18 "$newer_root" "${packages[@]}" etcd-server libzookeeper-java patroni
+  unpack_programs usr/lib/postgresql/18/bin "$newer_root" "${packages[@]}" etcd-server libzookeeper-java patroni
 }
 # In these suites, apt often finds no set of packages that can be installed together. So this function only follows the dependencies.
 unpack_next() {
   local packages
   mapfile -t packages < <(apt-cache "${apt[@]:1}" depends --recurse --important -o APT::Cache::ShowOnlyFirstOr=true postgresql-19 |
     awk '/^(lib|zlib1g$)/ && !/perl|systemd-shared|^libpq5$/')
-  unpack_postgres 19 "$next_root" "${packages[@]}" postgresql-19 postgresql-client-19 libpq5/experimental
+  unpack_programs usr/lib/postgresql/19/bin "$next_root" "${packages[@]}" postgresql-19 postgresql-client-19 libpq5/experimental
 }
-# unpack_postgres MAJOR DIRECTORY PACKAGE…: the programs use the C library and the other libraries of their own release, because those of this
+# unpack_programs BIN DIRECTORY PACKAGE…: the programs in BIN use the C library and the other libraries of their own release, because those of this
 # machine's release may be too old.
-unpack_postgres() {
+unpack_programs() {
   local file loader libraries
   "${apt[@]}" download "${@:3}" || return 1
   for file in *.deb; do dpkg -x "$file" root || return 1; done
-  loader=$(patchelf --print-interpreter "root/usr/lib/postgresql/$1/bin/postgres") && libraries=$(find root/usr/lib -name libc.so.6) || return 1
-  for file in "root/usr/lib/postgresql/$1"/bin/*; do
+  for file in "root/$1"/*; do
+    loader=$(patchelf --print-interpreter "$file") && libraries=$(find root/usr/lib -name libc.so.6) || return 1
     patchelf --set-interpreter "$2/usr$loader" --force-rpath --set-rpath "$2${libraries:4:-10}" "$file" || return 1
   done
+}
+unpack_pgbouncer() {
+  local packages
+  mapfile -t packages < <("${apt[@]}" -s --no-install-recommends install pgbouncer |
+    awk '$1 == "Inst" && $2 ~ /^(lib|zlib1g$)/ && $2 !~ /perl|-bin$|systemd-shared/ { print $2 }')
+  unpack_programs usr/sbin "$pgbouncer_root" "${packages[@]}" pgbouncer
 }
 # moto runs with the Python of this machine's release, so the packages that moto imports come from the same release.
 unpack_s3() {
@@ -212,6 +221,15 @@ unpack_s3() {
   "${apt[@]}" download python3-moto && apt-get -q -o APT::Sandbox::User= download "${packages[@]}" || return 1
   for file in *.deb; do dpkg -x "$file" root || return 1; done
   PYTHONPATH=$PWD/root/usr/lib/python3/dist-packages /usr/bin/python3 -c 'import moto.server'
+}
+
+# The driver `pg` is only unpacked, because its package conflicts with a Node.js that is not Debian's.
+node_pg_root=$consul_cache/node-pg
+install_node_pg() { unpack_from bookworm "$node_pg_root" unpack_node_pg "the driver pg for Node.js"; }
+unpack_node_pg() {
+  local file
+  "${apt[@]}" download node-pg node-split2 node-xtend || return 1
+  for file in *.deb; do dpkg -x "$file" root || return 1; done
 }
 
 # install_postgres_major MAJOR: installs this version of PostgreSQL, unless it is there already. Says why if it fails. Version 19 comes from Debian's

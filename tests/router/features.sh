@@ -1,0 +1,111 @@
+# Sourced by story.sh: access, certificates, the ports for reads and sessions, and the life of the process.
+
+admits() { is 1 "$PG_BIN/psql" -XAtw "host=127.0.0.$1 port=6432 $2" -c 'SELECT 1'; }
+refuses() { says FATAL admits "$@"; }
+step_access() {
+  local odd="user='o\"dd one' password=x"
+  need sql "$LEADER" "CREATE ROLE barred LOGIN PASSWORD 'x'; CREATE ROLE \"o\"\"dd one\" LOGIN PASSWORD 'x'"
+  soon both admits "$odd"
+  for login in password=wrong sslmode=disable dbname={template1,pgbouncer,spilo_router} 'user=barred password=x' \
+    "user=postgres password=$SUPERUSER_PASSWORD" "user=replicator password=$REPLICATION_PASSWORD" 'user=spilo_router password=seKret-of-router'; do
+    need both refuses "$login"
+  done
+
+  need sql "$LEADER" 'ALTER ROLE "o""dd one" PASSWORD $$y$$'
+  soon both admits "$odd password=y"
+  need sql "$LEADER" 'ALTER ROLE "o""dd one" NOLOGIN'
+  soon both refuses "$odd password=y"
+  need not grep -E 'seKret|SCRAM-SHA-256\$' "$WORK"/router?.log
+  ! says 'PgBouncer 1.18' pgbouncer -V || need logged 2 'named prepared statements'
+
+  # PgBouncer does not know the setting, but the new rule applies nevertheless.
+  sed -i 's/hostssl postgres all/hostssl postgres,template1 all/; $a\  pgbouncer: {no_such_setting: 1}' "$WORK/n1.yml"
+  kill -HUP "${ROUTER[1]}"
+  soon logged 1 'PgBouncer has refused a setting'
+  soon admits 1 dbname=template1
+  sed -i '$d' "$WORK/n1.yml"
+  kill -HUP "${ROUTER[1]}"
+  need says 'another router' as_user env "SPILO_ROUTER_RUN_DIR=$WORK/router1" "$BIN/spilo-router" "$WORK/n1.yml"
+}
+
+shows_certificate() { says "$2" openssl s_client -starttls postgres -connect "127.0.0.$1:6432" </dev/null; }
+renew_certificate() {
+  signed_certificate next renewed
+  mv "$WORK/next.key" "$WORK/router.key"
+  soon both logged 'the key does not belong'
+  need both admits ''
+  mv "$WORK/next.crt" "$WORK/router.crt"
+  soon both shows_certificate renewed
+}
+step_certificates() {
+  under_load 0.2 renew_certificate
+
+  echo "  cafile: $WORK/ca.crt" >>"$WORK/n1.yml"
+  kill -HUP "${ROUTER[1]}"
+  soon not admits 1 ''
+  install -m 600 "$WORK/server.key" "$WORK/client.key"
+  need admits 1 "sslcert=$WORK/server.crt sslkey=$WORK/client.key"
+  sed -i '$d' "$WORK/n1.yml"
+  kill -HUP "${ROUTER[1]}"
+  soon admits 1 ''
+}
+
+reads_from() { is "$(node_host "$2")" app "$1" 6433 'SELECT inet_server_addr()'; }
+avoids() { has_metric "$1" read_target && ! has_metric "$1" "read_target{server=\"$(node_host "$2"):"; }
+move_reads() {
+  local first second
+  read -r first second <<<"${NODES[*]/$LEADER/}"
+  for node in "$first" "$second"; do soon not avoids 2 "$node"; done
+
+  sed -i '1i tags: {noloadbalance: true}' "$WORK/$first.yml"
+  node_kill "$first" HUP
+  soon both avoids "$first"
+  soon both reads_from "$second"
+
+  need is '' sql "$second" 'SELECT pg_wal_replay_pause()'
+  need sql "$LEADER" 'CREATE TABLE filler AS SELECT generate_series(1, 50000); DROP TABLE filler'
+  soon both reads_from "$LEADER"
+  need is '' sql "$second" 'SELECT pg_wal_replay_resume()'
+  soon both reads_from "$second"
+
+  sed -i 1d "$WORK/$first.yml"
+  node_kill "$first" HUP
+}
+step_reads() { under_load 0.2 move_reads; }
+
+step_sessions() {
+  start_session listener 'host=127.0.0.2 port=6434' -c 'LISTEN news' -c 'NOTIFY news'
+  local listener=$HELPER
+  short_hold
+  need has_session listener
+  operate switchover --force
+  soon gone "$listener"
+  need grep -q 'notification "news"' "$WORK/listener.log"
+  need both app 6434 'INSERT INTO ledger VALUES (0)'
+}
+
+step_shutdown() {
+  start_session last_client 'host=127.0.0.1 port=6434'
+  kill "${ROUTER[@]}"
+  soon in_phase 1 stopping
+  need test "$HTTP_STATUS" = 503
+  end_session last_client
+  for name in 1 2; do soon is '' router_pids $name; done
+  need not grep -rlE 'SCRAM|PRIVATE KEY' "$WORK"/router[12]
+  both router_start
+  soon both admits ''
+}
+
+step_systemd() {
+  helper systemd python3 -uc 'import socket
+s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+s.bind("\0router-test")
+while True: print(s.recv(100).decode())'
+  kill -9 "${ROUTER[1]}"
+  soon gone "${ROUTER[1]}"
+  NOTIFY_SOCKET=@router-test router_start 1
+  for message in READY=1 WATCHDOG=1; do soon grep -x $message "$WORK/systemd.log"; done
+
+  sed "s|@bindir@|$BIN|" "$here/../../examples/router/spilo-router@.service" >"$WORK/spilo-router@demo.service"
+  ! command -v systemd-analyze >/dev/null || need systemd-analyze verify "$WORK/spilo-router@demo.service"
+}

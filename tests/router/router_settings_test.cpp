@@ -1,0 +1,81 @@
+#include <doctest/doctest.h>
+
+#include "access.hpp"
+#include "settings.hpp"
+
+namespace router {
+namespace {
+
+Settings router_settings(const std::string& document, const Values& variables = {}) {
+  return parse_settings({"postgresql: {authentication: {router: {password: secret}}}\n"
+                         "router: {access: ['host all all all md5']}",
+                         document},
+                        variables);
+}
+
+TEST_CASE("router: variables override the file") {
+  const auto settings = router_settings(
+      "x-base: &base {pool_size: 7, max_lag: 1}\r\n"
+      "router: {<<: *base, max_lag: 2kB, write_port: 1, listen: ['::1', 10.0.0.1]}\r\n",
+      {{"SPILO_ROUTER_WRITE_PORT", "5432"},
+       {"SPILO_ROUTER_READ_PORT", "0"},
+       {"SPILO_ROUTER_STATUS_LISTEN", "[::]:80"},
+       {"SPILO_ROUTER_SSLROOTCERT", "/ca"},
+       {"SPILO_ROUTER_PGBOUNCER", "verbose = 1; server_lifetime=5"}});
+
+  CHECK(settings.pool_size == 7);
+  CHECK(settings.policy.max_lag == 2048);
+  CHECK(settings.place.listen == std::vector<std::string>{"::1", "10.0.0.1"});
+  CHECK(settings.place.ports ==
+        std::map<Service, int>{{Service::write, 5432}, {Service::session, 6434}});
+  CHECK(settings.place.status == Endpoint{"::", 80});
+  CHECK(settings.account.sslmode == "verify-full");
+  CHECK(settings.pgbouncer == Values{{"verbose", "1"}, {"server_lifetime", "5"}});
+}
+
+TEST_CASE("router: a wrong setting is refused with its cure") {
+  const Values cases = {
+      {"acces: []", "--help"},
+      {"access: []", "has no rule"},
+      {"access: ['host all +staff all reject']", "list the names"},
+      {"access: ['host samerole all all reject']", "list the names"},
+      {"access: ['host all all office.example reject']", "not a network"},
+      {"access: ['host all all 10.0.0.0/33 reject']", "not a network"},
+      {"access: ['host all all 10.0.0.0/ md5']", "not a network"},
+      {"access: ['host all all all trust']", "the method must be"},
+      {"access: ['host all all all md5 clientcert=1']", "five fields"},
+      {"access: ['hostssl all all all md5']", "certfile"},
+      {"write_port: 0", "from 1 to 65535"},
+      {"read_port: 6432", "other ports"},
+      {"pool_size: 99999999999999999999", "whole number"},
+      {"max_lag: 5s", "bytes"},
+      {"status_listen: 8009", "ADDRESS:PORT"},
+      {"keyfile: k", "certfile"},
+      {"pgbouncer: {auth_type: any}", "router itself sets"},
+      {"pgbouncer: ['%include x=y']", "NAME=VALUE"},
+  };
+  for (const auto& one : cases) {
+    CAPTURE(one.first);
+    CHECK_THROWS_WITH(router_settings("router: {" + one.first + "}"),
+                      doctest::Contains(one.second.c_str()));
+  }
+}
+
+TEST_CASE("router: access rules mean what they mean in PostgreSQL") {
+  const auto file = access_file(
+      {"host all \"a, b\",\"all\" 10.1.2.3/12 reject # why", "host sameuser all all md5"}, false);
+  CHECK(file.substr(file.find("host all")) ==
+        "host all \"a, b\",\"all\" 10.0.0.0/12 reject\n"
+        "host sameuser all 0.0.0.0/0 md5\nhost sameuser all ::/0 md5\n");
+}
+
+TEST_CASE("router: no role can damage the list of logins") {
+  const Logins odd = {{"a\" \"b\n\"c", "x"}, {" ", "y"}};
+  CHECK(parse_logins(logins_file(odd)) == odd);
+  CHECK(with_revoked({{"kept", "new"}, {"long", std::string(5000, 'x')}},
+                     {{"kept", "old"}, {"gone", "old"}},
+                     "?") == Logins{{"kept", "new"}, {"gone", "?"}, {"pgbouncer", "?"}});
+}
+
+}  // namespace
+}  // namespace router

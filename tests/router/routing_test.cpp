@@ -1,0 +1,132 @@
+#include "routing.hpp"
+
+#include <doctest/doctest.h>
+
+namespace router {
+namespace {
+
+using namespace std::chrono_literals;
+using Part = Member::Part;
+using Status = Observation::Status;
+
+// A healthy cluster whose leader is a.
+struct RoutedCluster {
+  RoutedCluster() { decide(); }
+
+  Routes decide(Duration later = 0s) { return routing.decide({a, b, c}, policy, now += later); }
+  // For example "a holding, bc": the write route, and the read route.
+  std::string routes(Duration later = 0s) {
+    const auto text = [](const Route& route) {
+      const char* phases[] = {"", " holding", " waiting", " failing"};
+      std::string hosts;
+      for (const auto& server : route.servers) hosts += server.host;
+      return hosts + phases[static_cast<int>(route.phase)];
+    };
+    const auto [write, read] = decide(later);
+    return text(write) + ", " + text(read);
+  }
+
+  Server a{{{"a", 5432}, Part::leader}, {Status::primary, 1000}};
+  Server b{{{"b", 5432}, Part::reader}, {Status::standby, 1000}};
+  Server c{{{"c", 5432}, Part::reader}, {Status::standby, 1000}};
+  Policy policy{.failover_timeout = 60s, .max_lag = 100};
+  Routing routing;
+  Time now{};
+};
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a switchover holds writes until the promotion") {
+  CHECK(routes() == "a, bc");
+  a.seen.status = Status::stopping;
+  CHECK(routes() == "a holding, bc");
+
+  a.seen.status = Status::unreachable;
+  a.member.part = c.member.part = Part::none;
+  b.member.part = Part::leader;
+  CHECK(routes() == "b holding, bc");
+
+  b.seen.status = Status::primary;
+  CHECK(routes() == "b, b");
+  c.member.part = Part::reader;
+  CHECK(routes() == "b, c");
+  CHECK((routing.deadline() == Time::max()));
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a hold ends at its announced limit") {
+  a.seen.status = Status::stopping;
+  CHECK(decide().write.limit.count() == 30'000);
+  a.seen.hold_limit = 600s;
+  CHECK(routes(1s) == "a holding, bc");
+  a.seen = {Status::unreachable};
+  CHECK(routes(598s) == "a holding, bc");
+  CHECK(routes(1s) == "a failing, bc");
+
+  a.seen = {Status::stopping, 0, 3600s};
+  CHECK(routes() == "a failing, bc");
+  a.seen = {Status::primary};
+  CHECK(routes() == "a, bc");
+  a.seen = {Status::stopping};
+  CHECK(routes() == "a holding, bc");
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a new leader does not extend the wait") {
+  a.seen.status = Status::unreachable;
+  CHECK(routes() == "a waiting, bc");
+  std::swap(a.member.part, b.member.part);
+  CHECK(routes(59s) == "b waiting, bc");
+  CHECK(routes(1s) == "b failing, bc");
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a primary that has lost the lock gets no client") {
+  std::swap(a.member.part, b.member.part);
+  CHECK(routes() == "b waiting, bc");
+  b.seen.status = Status::primary;
+  CHECK(routes() == "b, c");
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a standby leader is served without a promotion") {
+  a.member.part = Part::standby_leader;
+  a.seen.status = Status::standby;
+  CHECK(routes() == "a, bc");
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a lagging replica returns at half the limit") {
+  for (const auto& [lag, expected] :
+       {std::pair(100, "a, bc"), {101, "a, c"}, {51, "a, c"}, {50, "a, bc"}}) {
+    b.seen.position = 1000 - lag;
+    CHECK(routes() == expected);
+  }
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: reads fall back to the primary and share its hold") {
+  b.seen.status = Status::stopping;
+  c.seen.position = 0;
+  CHECK(routes() == "a, a");
+  a.seen.status = Status::stopping;
+  CHECK(routes() == "a holding, a holding");
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: reads stay on one replica if PgBouncer can't use both") {
+  SUBCASE("different ports") {
+    c.member.endpoint.port = 5433;
+  }
+  SUBCASE("verified names") {
+    policy.several_readers = false;
+  }
+  CHECK(routes() == "a, b");
+  b.seen.status = Status::unreachable;
+  CHECK(routes() == "a, c");
+  b.seen.status = Status::standby;
+  CHECK(routes() == "a, c");
+}
+
+TEST_CASE("router: the last leader stays until the store names another") {
+  using List = std::vector<Member>;
+  const Member leader{{"a", 1}, Part::leader}, lockless{{"a", 1}}, next{{"b", 1}, Part::leader};
+  CHECK(keep_leader({leader}, {}) == List{leader});
+  CHECK(keep_leader({leader}, {lockless}) == List{leader});
+  CHECK(keep_leader({leader}, {lockless, next}) == List{lockless, next});
+  CHECK(Routing().decide({}, {.failover_timeout = 1s}, {}).write.paused());
+}
+
+}  // namespace
+}  // namespace router

@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# story.sh BIN STORE STEP[=COUNT]…: starts three nodes on hosts of their own and two routers, with TLS and SCRAM on both sides. Then it runs the
+# functions step_STEP of the files beside it. Needs root or sudo.
+#
+# Router 1 has PgBouncer 1.24, and reads a node's file. Router 2 has the PgBouncer of this release, 1.18 in Debian 12, and reads only variables.
+# After the step `strict`, the targets for waits, throughput and memory count, too. They need a quiet machine and an optimised build.
+set -uo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+BIN=$(realpath "$1") STORE=$2 NETWORK=1 TTL=${TTL:-12} RETRY_TIMEOUT=4 WAL_SEGMENT_MB=1 PATH=$PATH:/usr/sbin
+shift 2
+source "$here/../support/install.sh"
+skip() { echo "skipped: $*"; exit 77; }
+[ -x "$pgbouncer_root/usr/sbin/pgbouncer" ] || skip "PgBouncer 1.24 is missing; tests/run.sh --full unpacks it"
+if [[ " $* " = *" upgrade "* ]]; then
+  { install_postgres_major 15 && install_postgres_major 18; } || skip "PostgreSQL 15 or 18 is missing"
+  PG_BIN=$majors_root/15/bin
+fi
+source "$here/../../examples/cluster.sh"
+source "$here/../integration/network.sh"
+source "$here/setup.sh"
+source "$here/events.sh"
+source "$here/features.sh"
+source "$here/recipes.sh"
+
+trap finish EXIT
+trap 'exit 130' INT TERM
+for step in "$@"; do declare -F "step_${step%=*}" >/dev/null || die "there is no step ${step%=*}"; done
+set_up
+for step in "$@"; do
+  COUNT=1
+  [[ $step != *=* ]] || COUNT=${step#*=}
+  say "== $step"
+  "step_${step%=*}"
+  soon is_healthy
+done
