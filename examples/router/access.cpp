@@ -112,7 +112,8 @@ std::string access_file(const std::vector<std::string>& rules, bool has_certific
 Logins with_revoked(Logins now, const Logins& before, const std::string& unguessable) {
   // PgBouncer stops reading at a secret that is too long for it, and a role can choose its secret.
   constexpr std::size_t longest_secret = 512;
-  std::erase_if(now, [](const auto& login) { return login.second.size() > longest_secret; });
+  std::erase_if(
+      now, [](const Logins::value_type& login) { return login.second.size() > longest_secret; });
 
   for (const auto& [role, secret] : before) now.emplace(role, unguessable);
   now.emplace("pgbouncer", unguessable);  // PgBouncer always has this role

@@ -14,7 +14,7 @@ using Values = std::map<std::string, std::string>;
 
 // One port for clients. Each has a PgBouncer of its own, so that each can pause by itself.
 enum class Service { write, read, session };
-constexpr std::array services = {Service::write, Service::read, Service::session};
+inline constexpr std::array services = {Service::write, Service::read, Service::session};
 const char* name_of(Service service);
 
 // How the router logs in to PostgreSQL. PgBouncer uses the same TLS settings.
