@@ -21,7 +21,7 @@ function(spilo_component name)
 endfunction()
 
 spilo_component(core FOLDERS core model ha PUBLIC Boost::headers fmt::fmt PRIVATE Boost::json)
-spilo_component(runtime FOLDERS ports runtime PUBLIC spilo_core Threads::Threads)
+spilo_component(runtime FOLDERS os ports runtime PUBLIC spilo_core Threads::Threads)
 spilo_component(net FOLDERS net PUBLIC spilo_runtime PRIVATE OpenSSL::SSL OpenSSL::Crypto Boost::url)
 spilo_component(guard FOLDERS guard PUBLIC spilo_runtime)
 spilo_component(pg FOLDERS pg PUBLIC spilo_runtime spilo_net spilo_guard PRIVATE PostgreSQL::PostgreSQL OpenSSL::Crypto)

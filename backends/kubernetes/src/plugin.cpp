@@ -3,8 +3,8 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <signal.h>
-#include <spawn.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 #include <array>
 #include <boost/asio/as_tuple.hpp>
@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "../../../libspilo/src/core/file_descriptor.hpp"
+#include "../../../libspilo/src/os/spawn.hpp"
 #include "../../../libspilo/src/runtime/forks.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
@@ -23,41 +24,16 @@ namespace {
 
 constexpr std::size_t plugin_output_max = 1 << 20;
 
-std::vector<char*> pointers_to(std::vector<std::string>& texts) {
-  std::vector<char*> out;
-  for (auto& text : texts) out.push_back(text.data());
-  out.push_back(nullptr);
-  return out;
-}
-
 Result<pid_t> start_plugin(const CredentialPlugin& plugin, int output) {
-  auto words = plugin.command;
   std::vector<std::string> variables;
   for (const auto& [name, value] : plugin.environment) variables.push_back(name + "=" + value);
   for (char** one = environ; *one != nullptr; ++one)
     if (!plugin.environment.contains(std::string(*one, std::strcspn(*one, "="))))
       variables.emplace_back(*one);
-  posix_spawn_file_actions_t files;
-  ::posix_spawn_file_actions_init(&files);
-  ::posix_spawn_file_actions_adddup2(&files, output, STDOUT_FILENO);
-  ::posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-  ::posix_spawn_file_actions_addclosefrom_np(&files, STDERR_FILENO + 1);
-  // The threads of the front door block all signals, and the program would inherit that.
-  posix_spawnattr_t attributes;
-  sigset_t none;
-  ::sigemptyset(&none);
-  ::posix_spawnattr_init(&attributes);
-  ::posix_spawnattr_setsigmask(&attributes, &none);
-  ::posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK);
-  pid_t pid = 0;
-  const int failure = ::posix_spawnp(&pid,
-                                     words.front().c_str(),
-                                     &files,
-                                     &attributes,
-                                     pointers_to(words).data(),
-                                     pointers_to(variables).data());
-  ::posix_spawn_file_actions_destroy(&files);
-  ::posix_spawnattr_destroy(&attributes);
+
+  const auto [pid, failure] = spawn({.argv = plugin.command,
+                                     .environment = std::move(variables),
+                                     .descriptors = {output, STDERR_FILENO}});
   if (failure == 0) return pid;
   return Error(errc::denied,
                fmt::format("can't be started: {}{}{}",

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <poll.h>
-#include <spawn.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -22,6 +21,7 @@
 #include <set>
 
 #include "../../core/file_descriptor.hpp"
+#include "../../os/spawn.hpp"
 #include "../../runtime/forks.hpp"
 #include "../../runtime/host_programs.hpp"
 #include "base/files.hpp"
@@ -108,14 +108,6 @@ std::vector<std::string> environment_of(const Command& command) {
   for (char** entry = environ; entry != nullptr && *entry != nullptr; ++entry) inherit(*entry);
   for (const auto& variable : hidden_variables()) inherit(variable);
   for (const auto& [name, value] : command.environment) out.push_back(name + "=" + value);
-  return out;
-}
-
-std::vector<char*> pointers(std::vector<std::string>& texts) {
-  std::vector<char*> out;
-  out.reserve(texts.size() + 1);
-  for (auto& text : texts) out.push_back(text.data());
-  out.push_back(nullptr);
   return out;
 }
 
@@ -225,35 +217,15 @@ Result<pid_t> start_program(const Command& command, int output) {
 }
 
 Result<pid_t> start_program(const Command& command, int output, int lock) {
-  auto argv_texts = command.argv;
-  auto env_texts = environment_of(command);
-  auto argv = pointers(argv_texts);
-  auto env = pointers(env_texts);
-  posix_spawnattr_t attributes;
-  posix_spawn_file_actions_t actions;
-  ::posix_spawnattr_init(&attributes);
-  ::posix_spawn_file_actions_init(&actions);
-  sigset_t every;
-  sigset_t none;
-  sigfillset(&every);
-  sigemptyset(&none);
-  ::posix_spawnattr_setsigdefault(&attributes, &every);
-  ::posix_spawnattr_setsigmask(&attributes, &none);
-  ::posix_spawnattr_setflags(
-      &attributes,
-      static_cast<short>(POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK));
-  ::posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDONLY, 0);
-  ::posix_spawn_file_actions_adddup2(&actions, output, 1);
-  ::posix_spawn_file_actions_adddup2(&actions, output, 2);
-  if (lock >= 0) ::posix_spawn_file_actions_adddup2(&actions, lock, 3);
-  ::posix_spawn_file_actions_addclosefrom_np(&actions, lock >= 0 ? 4 : 3);
-  if (!command.working_directory.empty())
-    ::posix_spawn_file_actions_addchdir_np(&actions, command.working_directory.c_str());
-  pid_t pid = 0;
-  const int problem = ::posix_spawnp(&pid, argv[0], &actions, &attributes, argv.data(), env.data());
-  ::posix_spawn_file_actions_destroy(&actions);
-  ::posix_spawnattr_destroy(&attributes);
+  Spawn order{.argv = command.argv,
+              .environment = environment_of(command),
+              .descriptors = {output, output},
+              .working_directory = command.working_directory,
+              .own_session = true};
+  if (lock >= 0) order.descriptors.push_back(lock);
+  const auto [pid, problem] = spawn(std::move(order));
   if (problem == 0) return pid;
+
   const auto hint = script_hint(command);
   return Error(errc::command_failed,
                fmt::format("start {}: {}",

@@ -1,0 +1,55 @@
+#include "spawn.hpp"
+
+#include <fcntl.h>
+#include <spawn.h>
+#include <unistd.h>
+
+#include <csignal>
+
+namespace spilo {
+namespace {
+
+std::vector<char*> null_terminated(std::vector<std::string>& texts) {
+  std::vector<char*> out;
+  out.reserve(texts.size() + 1);
+  for (auto& text : texts) out.push_back(text.data());
+  out.push_back(nullptr);
+  return out;
+}
+
+}  // namespace
+
+Spawned spawn(Spawn order) {
+  posix_spawnattr_t attributes;
+  sigset_t every;
+  sigset_t none;
+  ::posix_spawnattr_init(&attributes);
+  ::sigfillset(&every);
+  ::sigemptyset(&none);
+  ::posix_spawnattr_setsigdefault(&attributes, &every);
+  ::posix_spawnattr_setsigmask(&attributes, &none);
+  const int session = order.own_session ? POSIX_SPAWN_SETSID : 0;
+  ::posix_spawnattr_setflags(
+      &attributes, static_cast<short>(session | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK));
+
+  posix_spawn_file_actions_t actions;
+  ::posix_spawn_file_actions_init(&actions);
+  int next = STDOUT_FILENO;
+  for (const int descriptor : order.descriptors)
+    ::posix_spawn_file_actions_adddup2(&actions, descriptor, next++);
+  ::posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+  ::posix_spawn_file_actions_addclosefrom_np(&actions, next);
+  if (!order.working_directory.empty())
+    ::posix_spawn_file_actions_addchdir_np(&actions, order.working_directory.c_str());
+
+  const auto argv = null_terminated(order.argv);
+  const auto environment = null_terminated(order.environment);
+  Spawned out;
+  out.failure =
+      ::posix_spawnp(&out.pid, argv[0], &actions, &attributes, argv.data(), environment.data());
+  ::posix_spawn_file_actions_destroy(&actions);
+  ::posix_spawnattr_destroy(&attributes);
+  return out;
+}
+
+}  // namespace spilo

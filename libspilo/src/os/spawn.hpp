@@ -1,0 +1,29 @@
+// Starts another program in a known state, whatever the state of this process is.
+#pragma once
+
+#include <sys/types.h>
+
+#include <string>
+#include <vector>
+
+namespace spilo {
+
+struct Spawn {
+  std::vector<std::string> argv;         // the first word is looked up in PATH
+  std::vector<std::string> environment;  // all variables, as "NAME=value"
+  // The descriptors that become the program's 1, 2, 3 and so on. It inherits no others, and its
+  // standard input is /dev/null.
+  std::vector<int> descriptors;
+  std::string working_directory;  // empty: that of this process
+  bool own_session = false;
+};
+
+struct Spawned {
+  pid_t pid = 0;
+  int failure = 0;  // a value of errno; 0: the program runs
+};
+
+// The program blocks and ignores no signal, although the threads of the front door block all.
+Spawned spawn(Spawn order);
+
+}  // namespace spilo
