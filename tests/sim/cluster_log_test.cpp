@@ -1,4 +1,6 @@
 // Tests the levels in the agents' logs.
+#include <fmt/ranges.h>
+
 #include "cluster_bench.hpp"
 
 namespace spilo::test {
@@ -27,6 +29,38 @@ class AlarmingLines {
  private:
   SimWorld& world_;
 };
+
+// Collects the agents' lines at level INFO, without the heartbeats that repeat a line.
+class InfoLines {
+ public:
+  explicit InfoLines(SimCluster& cluster) : world_(cluster.world()) {
+    world_.trace_to([this](std::string_view line) {
+      const auto at = line.find("INFO ");
+      if (at == line.npos) return;
+      const std::string message(line.substr(at + 5));
+      if (!message.starts_with("no action. ") || idle_.insert(message).second)
+        lines.push_back(message);
+    });
+  }
+  ~InfoLines() { world_.trace_to({}); }
+
+  std::ptrdiff_t count(const std::string& begin, const std::string& part) const {
+    return std::ranges::count_if(lines, [&](const std::string& line) {
+      return line.starts_with(begin) && line.find(part) != line.npos;
+    });
+  }
+
+  std::vector<std::string> lines;
+
+ private:
+  SimWorld& world_;
+  std::set<std::string> idle_;
+};
+
+std::string change_between(SimCluster& cluster, std::size_t from, std::size_t to) {
+  return fmt::format(
+      "the leader has changed from {} to {}, ", cluster.name(from), cluster.name(to));
+}
 
 void run_routine_operations(SimCluster& cluster) {
   const auto settle = [&] {
@@ -79,6 +113,46 @@ TEST_CASE("routine operations log no warning, no error and no destructive advice
       CHECK(alarming.text == "");
       check_clean(cluster);
     }
+}
+
+TEST_CASE("a switchover writes at most 12 lines on three nodes, and one of them sums it up") {
+  for (const std::string mode : {"", "quorum"}) {
+    CAPTURE(mode);
+    auto chosen = options(1);
+    chosen.synchronous_mode = mode;
+    HealthyCluster cluster(chosen);
+    InfoLines info(cluster);
+    cluster.world().run_for(30s);
+    info.lines.clear();
+
+    const auto old = *cluster.leader();
+    cluster.request_switchover(cluster.name(old), "");
+    REQUIRE(new_leader(cluster, old, 60s));
+    cluster.world().run_for(30s);
+
+    INFO(fmt::format("{}", fmt::join(info.lines, "\n")));
+    CHECK(info.lines.size() <= 12);
+    CHECK(info.count(change_between(cluster, old, *cluster.leader()),
+                     "after the request; cause: a switchover was requested") == 1);
+  }
+}
+
+TEST_CASE("the new leader's log tells why the old leader has lost the lock") {
+  HealthyCluster cluster(options(1));
+  InfoLines info(cluster);
+
+  const auto first = *cluster.leader();
+  cluster.stop_agent(first);
+  REQUIRE(new_leader(cluster, first, 60s));
+  cluster.world().run_for(30s);
+  const auto second = *cluster.leader();
+  CHECK(info.count(change_between(cluster, first, second), "released the lock") == 1);
+
+  cluster.kill_host(second);
+  REQUIRE(new_leader(cluster, second, 120s));
+  cluster.world().run_for(5s);
+  CHECK(info.count(change_between(cluster, second, *cluster.leader()), "lock expired") == 1);
+  CHECK(info.count("the leader has changed", "") == 2);
 }
 
 TEST_CASE("a node logs an error when its status asks for an operator, and does not repeat it") {

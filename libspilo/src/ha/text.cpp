@@ -152,6 +152,8 @@ std::string_view to_text(Outcome outcome) noexcept {
       return "needs_leader";
     case Outcome::needs_operator:
       return "needs_operator";
+    case Outcome::step:
+      return "step";
   }
   return {};
 }

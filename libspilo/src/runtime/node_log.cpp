@@ -6,8 +6,22 @@
 #include "public_status.hpp"
 
 namespace spilo {
+namespace {
+
+// A duty starts a reload, so the sentence of the rule is about something else.
+bool starts_rule_task(const ha::Decision& decision) {
+  return std::ranges::any_of(decision.effects, [](const ha::Effect& effect) {
+    const auto* start = std::get_if<ha::StartTask>(&effect);
+    return start != nullptr && start->task.kind != ha::TaskKind::reload;
+  });
+}
+
+}  // namespace
 
 void NodeLog::report(std::string_view event, const ha::Decision& decision) {
+  if (const auto summary = leader_change_.follow(machine.identity().node, machine.facts()))
+    logger.write(LogLevel::info, *summary);
+
   // The rule `observing` only makes a new observation, after which another rule decides. If it were
   // recorded, the log and the list of decisions would have two entries for each decision.
   if (decision.rule == "observing" || decision.interim) return;
@@ -21,23 +35,7 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
     alerted_ = decision.needs_operator;
   }
 
-  // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
-  // the log for them.
-  const auto tell = [&](LogLevel level) {
-    logger.log(level, "{}{}", paused() ? "PAUSE: " : "", decision.summary);
-    said_at_ = machine.facts().now;
-  };
-  // Repeat the message "no action" at each heartbeat, although nothing has changed. Otherwise a
-  // reader of the log might think that the agent is dead.
-  const auto heartbeat = ha::timing(machine.identity(), machine.facts()).loop_wait * 9 / 10;
-  if (decision.summary != last_summary_ || escalates) {
-    const auto level = decision.needs_operator ? LogLevel::error : LogLevel::info;
-    if (changed || decision.rule != "keep-lock") tell(changed ? level : LogLevel::debug);
-    last_summary_ = decision.summary;
-  } else if (decision.outcome == ha::Outcome::idle && machine.identity().logs_heartbeats &&
-             machine.facts().now >= said_at_ + heartbeat) {
-    tell(LogLevel::info);
-  }
+  write_line(decision, changed);
 
   if (!changed) {
     // The newest record can also be a step of the hold.
@@ -48,6 +46,46 @@ void NodeLog::report(std::string_view event, const ha::Decision& decision) {
   }
   last_rule_ = decision.rule;
   ports.board.record(make_record(machine, event, decision, ++sequence_));
+}
+
+// Level INFO has one line for each event: a new conclusion, the start of a task, or a step that lasts.
+void NodeLog::write_line(const ha::Decision& decision, bool changed) {
+  const auto now = machine.facts().now;
+  const bool reworded = std::exchange(last_summary_, decision.summary) != decision.summary;
+  const bool idle = decision.outcome == ha::Outcome::idle;
+  const bool concludes = changed && (reworded || decision.needs_operator);
+  const bool lasts = step_lasts(decision, changed);
+  const bool is_event =
+      decision.outcome == ha::Outcome::step ? lasts : concludes || starts_rule_task(decision);
+
+  // Repeat the message "no action" at each heartbeat, although nothing has changed. Otherwise a
+  // reader of the log might think that the agent is dead.
+  const auto heartbeat = ha::timing(machine.identity(), machine.facts()).loop_wait * 9 / 10;
+  const bool is_heartbeat =
+      idle && !reworded && machine.identity().logs_heartbeats && now >= said_at_ + heartbeat;
+
+  auto level = LogLevel::debug;
+  if (is_event || is_heartbeat)
+    level = decision.needs_operator ? LogLevel::error : LogLevel::info;
+  else if (!reworded || decision.rule == "keep-lock")
+    return;
+
+  // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
+  // the log for them.
+  logger.log(level, "{}{}", paused() ? "PAUSE: " : "", decision.summary);
+  said_at_ = now;
+}
+
+// True once for each step, at the first decision after the step has become noticeable.
+bool NodeLog::step_lasts(const ha::Decision& decision, bool changed) {
+  const auto now = machine.facts().now;
+  if (changed || decision.outcome != ha::Outcome::step) step_since_.reset();
+  if (decision.outcome != ha::Outcome::step) return false;
+
+  if (!step_since_) step_since_ = now;
+  if (*step_since_ > now - noticeable) return false;
+  step_since_ = TimePoint::max();
+  return true;
 }
 
 void NodeLog::tell_shared_addresses() {

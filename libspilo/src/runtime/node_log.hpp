@@ -3,9 +3,11 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 
+#include "leader_change_log.hpp"
 #include "supervisor_context.hpp"
 
 namespace spilo {
@@ -21,6 +23,11 @@ class NodeLog : SupervisorContext {
   void tell_shared_addresses();
 
  private:
+  void write_line(const ha::Decision& decision, bool changed);
+  bool step_lasts(const ha::Decision& decision, bool changed);
+
+  LeaderChangeLog leader_change_;
+  std::optional<TimePoint> step_since_;  // TimePoint::max(): the log has shown the present step
   std::string last_rule_;
   std::string last_summary_;
   std::string last_conclusion_;  // the last Decision::conclusion of `last_rule_`

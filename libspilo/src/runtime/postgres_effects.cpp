@@ -123,9 +123,12 @@ void PostgresEffects::perform(const ha::StartTask& e) {
   const bool demotes = e.task.kind == ha::TaskKind::stop && !facts.stop_requested && facts.node &&
                        facts.node->accepts_writes();
   if (demotes) logger.info("Demoting self ({})", e.task.checkpoint_first ? "graceful" : "offline");
-  logger.info("{}{}",
-              ha::to_text(ha::Effect(e)),
-              e.task.reason.empty() ? "" : ", because " + e.task.reason);
+
+  // The sentence of a rule announces each task, except a reload, which a duty starts.
+  const auto cause = e.task.reason.empty() ? "" : ", because " + e.task.reason;
+  if (e.task.kind == ha::TaskKind::reload)
+    logger.info("Reloading PostgreSQL configuration{}", cause);
+  logger.debug("{}{}", ha::to_text(ha::Effect(e)), cause);
   task_call_ = start(run_task(e.id, e.task));
 }
 awaitable<void> PostgresEffects::run_task(ha::TaskId id, ha::Task task) {
@@ -142,7 +145,8 @@ awaitable<void> PostgresEffects::run_task(ha::TaskId id, ha::Task task) {
   } else if (failure) {
     logger.error("{} failed after {:.3f}s: {}", ha::to_text(kind), took, failure->text());
   } else {
-    logger.info("{} done in {:.3f}s", ha::to_text(kind), took);
+    const auto level = ports.clock.now() - began >= noticeable ? LogLevel::info : LogLevel::debug;
+    logger.log(level, "{} done in {:.3f}s", ha::to_text(kind), took);
     if (kind == ha::TaskKind::promote)
       logger.info("promoted self to leader by acquiring session lock");
   }

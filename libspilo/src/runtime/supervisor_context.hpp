@@ -12,6 +12,9 @@
 
 namespace spilo {
 
+// A step or a task that takes this long is an event for the reader of the log.
+inline constexpr Duration noticeable = std::chrono::seconds(3);
+
 struct SupervisorContext {
   Ports ports;
   const ha::Machine& machine;

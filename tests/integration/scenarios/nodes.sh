@@ -260,7 +260,7 @@ SCRIPT
   sql origin "create table precious as select 1"
   check "the new site follows" soon sql copy "table precious"
   check "with a standby leader" soon role_is copy standby-leader
-  check "that was never promoted" eval '! logged_since copy 0 "start-task promote"'
+  check "that was never promoted" eval '! logged_since copy 0 "promoted self to leader"'
 }
 
 # Needs etcd.

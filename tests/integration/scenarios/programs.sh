@@ -73,7 +73,7 @@ scenario_programs() {
   check "and the new one" wait_for 10 called second "on_role_change primary restored"
   node_start third
   need "the third is back" wait_for 60 streams third
-  check "without a new copy" test "$(grep -c 'start-task clone' "$WORK/third.log")" = 1
+  check "without a new copy" test "$(grep -c 'trying to bootstrap from' "$WORK/third.log")" = 1
 
   check "query reaches a replica" eval "PGPASSWORD=$SUPERUSER_PASSWORD ctl_says 0 query -U postgres -r replica -c 'select pg_is_in_recovery()'"
   check "and prints what it says" test "$CTL" = $'pg_is_in_recovery\nTrue'

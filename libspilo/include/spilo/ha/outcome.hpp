@@ -16,6 +16,7 @@ enum class Outcome {
   needs_leader,
   // Only an operator can solve the problem. The log shows an error, and spilo_needs_operator is 1.
   needs_operator,
+  step,  // like `routine`, but usually brief; the log shows it at level INFO only if it lasts
 };
 
 // The name of the value, as `spilo.outcome` in GET /patroni shows it.

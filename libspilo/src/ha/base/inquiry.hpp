@@ -73,6 +73,10 @@ class Inquiry : public Situation, public Finding {
     return say_as(Outcome::routine, text, std::forward<Args>(args)...);
   }
   template <class... Args>
+  bool mention(fmt::format_string<Args...> text, Args&&... args) {
+    return say_as(Outcome::step, text, std::forward<Args>(args)...);
+  }
+  template <class... Args>
   bool decline(fmt::format_string<Args...> text, Args&&... args) {
     return say_as(Outcome::declines_lock, text, std::forward<Args>(args)...);
   }
@@ -84,10 +88,10 @@ class Inquiry : public Situation, public Finding {
   bool alert(fmt::format_string<Args...> text, Args&&... args) {
     return say_as(Outcome::needs_operator, text, std::forward<Args>(args)...);
   }
-  // Like say(), for a question that a rule repeats in each round of an election.
+  // Like mention(), for a question that a rule repeats in each round of an election.
   template <class... Args>
   bool ask(fmt::format_string<Args...> text, Args&&... args) {
-    say(text, std::forward<Args>(args)...);
+    mention(text, std::forward<Args>(args)...);
     conclusion = {};
     return true;
   }

@@ -36,7 +36,7 @@ bool down_while_paused(Plan& plan) {
 // Waits while the lock is being released, or might have been released.
 bool releasing(Plan& plan) {
   if (!plan.node->down()) return false;
-  if (plan.busy(InFlight::release)) return plan.say("giving the lock away");
+  if (plan.busy(InFlight::release)) return plan.mention("giving the lock away");
   const bool in_doubt = plan.f.lock_in_doubt && !plan.lock_view_current();
   if (!plan.lock_mine || !in_doubt || !plan.f.store_answers) return false;
   return plan.say("reading the store, to see whether the lock is still ours");
@@ -123,7 +123,7 @@ bool wait_for_candidate(Plan& plan) {
   // After lock_of_before() there is no candidate, and this server may have the newest data.
   if (!plan.mem.last_term.has_grant() || plan.mem.was_cut_off) return false;
   if (!plan.waits_until(plan.mem.released_at + times::successor(plan.t.loop_wait))) return false;
-  return plan.say("the lock was given away, waiting for a new leader");
+  return plan.mention("the lock was given away, waiting for a new leader");
 }
 
 // The recovery of a backup begins a new timeline. The cluster would take it for newer than the
@@ -178,7 +178,7 @@ bool waits_for_leader_role(Plan& plan, const Upstream& upstream) {
   const bool leads =
       leader->role == "primary" || leader->role == "promoted" || leader->role == "standby_leader";
   if (leads || server::answers_as_primary(plan, *leader)) return false;
-  return plan.say("waiting for {}, the leader, to run as a primary", leader->name.str());
+  return plan.mention("waiting for {}, the leader, to run as a primary", leader->name.str());
 }
 
 // A replica can't register the cluster in the store, so a former primary must not start as one yet.

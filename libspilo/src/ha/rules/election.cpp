@@ -311,7 +311,7 @@ bool acquire_lock(Plan& plan) {
   const auto count_from = writers::quiet_since(plan, plan.memory);
   if (plan.node->observed_at < count_from) {
     plan.observe();
-    return plan.say("no node leads; checking PostgreSQL before the election");
+    return plan.mention("no node leads; checking PostgreSQL before the election");
   }
   election_began(plan);  // starts the time limits of the waits below
   const auto since = std::max(round_began(plan), count_from);

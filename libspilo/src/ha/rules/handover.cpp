@@ -16,9 +16,9 @@ bool note_candidate(Plan& plan, const PeerStatus& candidate, Lsn required, TimeP
   // Wait only briefly for the answers of the other members: a suspended machine never answers, and
   // clients can't write until there is a new primary.
   if (plan.waits_until(since + times::better_candidate) && !probes.waiting_for.empty())
-    return plan.say("{} has everything; asking {} whether it has everything, too",
-                    candidate.node.str(),
-                    probes.waiting_for.str());
+    return plan.mention("{} has everything; asking {} whether it has everything, too",
+                        candidate.node.str(),
+                        probes.waiting_for.str());
   SyncState next;
   next.leader = plan.id.node;
   const auto note = [&](const NodeName& node, const std::string& home) {
@@ -33,7 +33,7 @@ bool note_candidate(Plan& plan, const PeerStatus& candidate, Lsn required, TimeP
     note(peer->node, peer->home);
   }
   write(plan, InFlight::sync, keys::sync, codec::dump_sync(next), sync.version);
-  return plan.say("handing the lock over: noting that {} has everything", candidate.node.str());
+  return plan.mention("handing the lock over: noting that {} has everything", candidate.node.str());
 }
 
 // Gives up the handover. The operator's request counts as served, so it is deleted, not repeated.
@@ -75,7 +75,7 @@ bool release_after_crash(Plan& plan, TimePoint since) {
   const auto candidates = data::find_candidate(plan, handover.candidate, required, since);
   if (candidates.best == nullptr)
     return !candidates.waiting_for.empty() &&
-           plan.say("asking {} whether it has everything", candidates.waiting_for.str());
+           plan.mention("asking {} whether it has everything", candidates.waiting_for.str());
   release_with_status(plan);
   return plan.say("handing the lock over: PostgreSQL has crashed on its full disk, and {} can lead",
                   candidates.best->node.str());
@@ -130,15 +130,15 @@ bool handover_release(Plan& plan) {
       return true;
     }
     release_with_status(plan);
-    return plan.say("handing the lock over: {} has everything up to {}",
-                    candidates.best->node.str(),
-                    spilo::to_text(required));
+    return plan.mention("handing the lock over: {} has everything up to {}",
+                        candidates.best->node.str(),
+                        spilo::to_text(required));
   }
   if (!candidates.waiting_for.empty())
-    return plan.say("asking {} whether it has everything", candidates.waiting_for.str());
+    return plan.mention("asking {} whether it has everything", candidates.waiting_for.str());
   if (plan.waits_until(patience)) {
     ask_again(plan, handover.candidate, 50ms);
-    return plan.say("waiting for the candidate to receive everything: {}", candidates.problems);
+    return plan.mention("waiting for the candidate to receive everything: {}", candidates.problems);
   }
   // A failover request that names no leader permits a candidate that lacks some commits.
   const auto& request = plan.request;

@@ -141,9 +141,9 @@ bool task_running(Plan& plan) {
     plan.emit(CancelTask{running.id});
     return plan.say("cancelling the restart, no node leads");
   }
-  return plan.say("{} in progress{}",
-                  to_text(running.task.kind),
-                  running.task.reason.empty() ? "" : ", because " + running.task.reason);
+  return plan.mention("{} in progress{}",
+                      to_text(running.task.kind),
+                      running.task.reason.empty() ? "" : ", because " + running.task.reason);
 }
 
 Duration start_patience(const Situation& s, const OperatorRequest& request) {

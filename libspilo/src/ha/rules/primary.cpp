@@ -274,8 +274,8 @@ bool promote(Plan& plan) {
         "this server has no usable copy of logical slot {}, so the slot's reader can miss changes. "
         "Compare the reader's data with this server's, or copy them anew",
         name)});
-  return plan.say("promoted self to leader by acquiring session lock (token {})",
-                  plan.cluster->leader->version.era);
+  return plan.mention("promoted self to leader by acquiring session lock (token {})",
+                      plan.cluster->leader->version.era);
 }
 
 bool lock_without_lease(Plan& plan) {

@@ -38,7 +38,7 @@ bool race_evidence(Plan& plan) {
   // would compare an outdated WAL position with the positions of the other members.
   if (plan.node->observed_at < plan.mem.unlocked_since) {
     plan.observe();
-    return plan.say("no node leads; checking PostgreSQL before the election");
+    return plan.mention("no node leads; checking PostgreSQL before the election");
   }
   // The rule race-promised needs no store, and does not take the lock.
   if (writers::promised_leader(plan) != nullptr) return false;
@@ -221,8 +221,8 @@ bool take_free_lock(Plan& plan, const Basis& basis, std::string why) {
   if (!plan.f.lock_problem.empty())
     return plan.say("requesting the lock again, because the store has not granted it: {}",
                     plan.f.lock_problem);
-  return current ? plan.say("requesting the lock, which only one node gets: {}", why)
-                 : plan.say("reading the store again before requesting the lock");
+  return current ? plan.mention("requesting the lock, which only one node gets: {}", why)
+                 : plan.mention("reading the store again before requesting the lock");
 }
 
 }  // namespace spilo::ha

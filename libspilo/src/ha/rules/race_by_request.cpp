@@ -198,7 +198,8 @@ bool race_by_request(Plan& plan) {
     if (plan.now < patience && (candidates.best != nullptr || !candidates.waiting_for.empty() ||
                                 candidate_is_slow(plan))) {
       plan.wake_at(patience);
-      return plan.say("leaving the lock to {}, which was named to lead", request.candidate.str());
+      return plan.mention("leaving the lock to {}, which was named to lead",
+                          request.candidate.str());
     }
   }
   if (request.leader == plan.id.node) {

@@ -109,7 +109,8 @@ bool match_history(Plan& plan) {
   // Since the last observation the server may have received more WAL from the last primary.
   if (plan.node->observed_at < plan.cluster->read_started) {
     plan.observe();
-    return plan.say("checking PostgreSQL before it follows {}", plan.cluster->leader->holder.str());
+    return plan.mention("checking PostgreSQL before it follows {}",
+                        plan.cluster->leader->holder.str());
   }
   const auto* leader = plan.leader_member();
   // Wait until the leader runs as a primary. During its promotion it is still on the old timeline,

@@ -35,7 +35,8 @@ bool hand_standby_over(Plan& plan) {
   const auto begun = due_since(plan);
   if (plan.node->observed_at < begun) {
     plan.observe();
-    return plan.say("switchover: reading PostgreSQL's WAL position before giving the lock away");
+    return plan.mention(
+        "switchover: reading PostgreSQL's WAL position before giving the lock away");
   }
   const auto candidates = data::find_candidate(plan,
                                                plan.cluster->failover.candidate,
@@ -97,7 +98,7 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
   // A slow read can take retry_timeout.
   if (plan.now >= plan.cluster->read_started + plan.t.retry_timeout + 1s) {
     plan.read_store();
-    return plan.say("reading the store before handing the lock over to {}", candidate.str());
+    return plan.mention("reading the store before handing the lock over to {}", candidate.str());
   }
   // The grant of the lock counts as a write, unless the first write of the member key hangs.
   const bool hangs = plan.busy(InFlight::publish) && plan.now >= plan.f.lock_changed_at + 1s;
@@ -107,8 +108,8 @@ bool waits_for_store(Plan& plan, const NodeName& candidate) {
   if (plan.f.store_answers && (just_locked || published)) return false;
   plan.must_publish = true;
   // Each read clears `store_problem`, so the message omits it. warn_if_refused() logs the error.
-  return plan.say("waiting until the store takes a write, before handing the lock over to {}",
-                  candidate.str());
+  return plan.mention("waiting until the store takes a write, before handing the lock over to {}",
+                      candidate.str());
 }
 
 void hand_over(Plan& plan, const NodeName& named, HoldMode hold) {
@@ -156,7 +157,7 @@ bool switchover(Plan& plan) {
                               plan.mem.published_session.empty() || plan.busy(InFlight::publish);
   if (store_in_doubt && waits_for_store(plan, name)) return true;
   if (candidates.best == nullptr)
-    return plan.say("switchover: asking {} whether it can lead", name.str());
+    return plan.mention("switchover: asking {} whether it can lead", name.str());
   // The orderly stop would hang. A manual failover is left to the rule makes-room, except in pause.
   if (plan.disk_hangs() && (plan.paused || !request.leader.empty()))
     return refuse(plan,

@@ -186,7 +186,9 @@ Async<void> PgController::Impl::rejoin_stopped(ha::Task task,
       decision =
           decide_after_give_way(*facts, *way, configuration.settings().copy_on_diverged_timelines);
     }
-    log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
+    const auto level = decision.step == RejoinStep::follow ? LogLevel::debug : LogLevel::info;
+    log.log(
+        level, "rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
     // Without the external server's WAL, a rewound server would never finish its start, and could not lead.
     if (task.upstream.remote && !own_history && decision.step == RejoinStep::follow &&
         needs_wal_after_rewind(options.data_dir, facts->local))

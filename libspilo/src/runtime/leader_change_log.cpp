@@ -1,0 +1,63 @@
+#include "leader_change_log.hpp"
+
+#include <fmt/format.h>
+
+#include <utility>
+
+namespace spilo {
+namespace {
+
+bool is_request_due(const ha::Facts& facts) {
+  const auto& request = facts.cluster->failover;
+  return request.requested() && request.scheduled_at.value_or(facts.wall) <= facts.wall;
+}
+
+std::string cause_of_change(const ha::Facts& facts) {
+  const auto& view = *facts.cluster;
+  if (is_request_due(facts))
+    return view.failover.leader.empty() ? "a failover was requested" : "a switchover was requested";
+  return view.term.released ? "the old leader released the lock"
+                            : "the old leader's lock expired or was revoked";
+}
+
+// A standby leader serves as soon as it has the lock.
+bool serves_as_leader(const ha::Facts& facts) {
+  return facts.cluster->term.follows_outside || (facts.node && facts.node->accepts_writes());
+}
+
+}  // namespace
+
+std::optional<std::string> LeaderChangeLog::follow(const NodeName& self, const ha::Facts& facts) {
+  if (!facts.cluster) return std::nullopt;
+  const auto& view = *facts.cluster;
+
+  if (!view.leader) {
+    if (!view.term.holder.empty() && view.term.holder != self) from_ = view.term.holder;
+    if (!change_) change_ = Change{{}, "the lock was free", facts.now};
+    change_->cause = cause_of_change(facts);
+    return std::nullopt;
+  }
+
+  if (view.leader->holder != self) {
+    if (from_ != view.leader->holder || !is_request_due(facts)) change_.reset();
+    from_ = view.leader->holder;
+    if (!change_ && is_request_due(facts))
+      change_ = Change{cause_of_change(facts), "the request", facts.now};
+    return std::nullopt;
+  }
+
+  if (!serves_as_leader(facts)) return std::nullopt;
+  const auto from = std::exchange(from_, NodeName());
+  const auto change = std::exchange(change_, std::nullopt);
+  if (from.empty() || !change) return std::nullopt;
+  return fmt::format(
+      "the leader has changed from {} to {}, {:.3f} s after {}; cause: {} (token {})",
+      from.str(),
+      self.str(),
+      in_seconds(facts.now - change->began),
+      change->beginning,
+      change->cause,
+      view.leader->version.era);
+}
+
+}  // namespace spilo
