@@ -9,7 +9,7 @@
 namespace spilo::testing {
 namespace {
 
-using ha::Mistake;
+using Mistake = ha::Identity::Plant;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
@@ -53,30 +53,30 @@ constexpr FenceFault fence_faults[] = {
 
 // A mistake does harm only with certain faults, so each schedule with this mistake has these.
 struct FencePlant {
-  Mistake mistake;
+  bool Mistake::*mistake;
   std::string_view name;
   std::initializer_list<std::string_view> faults;
 };
 const FencePlant fence_plants[] = {
-    {Mistake::vote_while_receiving,
+    {&Mistake::vote_while_receiving,
      "vote-while-receiving",
      {"firewall", "keepstreams", "cutstore", "orphan", "pausereplay"}},
-    {Mistake::fence_not_durable,
+    {&Mistake::fence_not_durable,
      "fence-not-durable",
      {"firewall", "orphan", "restartafter", "voterloses", "reconnect"}},
-    {Mistake::one_vote_too_few, "one-vote-too-few", {"silence", "lag", "slowstore"}},
-    {Mistake::follow_without_key,
+    {&Mistake::one_vote_too_few, "one-vote-too-few", {"silence", "lag", "slowstore"}},
+    {&Mistake::follow_without_key,
      "follow-without-key",
      {"firewall", "cutstore", "voterloses", "reconnect"}},
-    {Mistake::relax_before_write, "relax-before-write", {"firewall", "cutstore"}},
-    {Mistake::vote_of_earlier_term,
+    {&Mistake::relax_before_write, "relax-before-write", {"firewall", "cutstore"}},
+    {&Mistake::vote_of_earlier_term,
      "vote-of-earlier-term",
      {"firewall", "stall", "slowstore", "flap", "reconnect"}},
-    {Mistake::ignore_timelines,
+    {&Mistake::no_timeline_check,
      "ignore-timelines",
      {"firewall", "cutstore", "second", "oldreturns"}},
-    {Mistake::last_leader_no_voter, "last-leader-no-voter", {"kill", "lag", "second"}},
-    {Mistake::complete_too_early, "complete-too-early", {"kill", "lag", "second"}},
+    {&Mistake::last_leader_no_voter, "last-leader-no-voter", {"kill", "lag", "second"}},
+    {&Mistake::complete_too_early, "complete-too-early", {"kill", "lag", "second"}},
 };
 
 }  // namespace
@@ -110,12 +110,10 @@ FencePlan draw_fence_plan(std::uint64_t seed,
 
   const auto* planted = std::ranges::find(fence_plants, plant, &FencePlant::name);
   if (planted != std::end(fence_plants)) {
-    plan.mistake = planted->mistake;
     plan.faults = planted->faults;
-    cluster.plant.mistake = static_cast<int>(plan.mistake);
-    cluster.plant.no_timeline_check = plan.mistake == Mistake::ignore_timelines;
-    cluster.failsafe = plan.mistake == Mistake::follow_without_key;
-    if (plan.mistake == Mistake::vote_of_earlier_term) cluster.synchronous_mode_strict = true;
+    cluster.plant.*planted->mistake = true;
+    cluster.failsafe = cluster.plant.follow_without_key;
+    if (cluster.plant.vote_of_earlier_term) cluster.synchronous_mode_strict = true;
     cluster.no_guard = true;
     cluster.synchronous_node_count = 1;
     cluster.nodes = 3;

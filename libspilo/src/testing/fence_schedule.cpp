@@ -130,8 +130,8 @@ class FenceSchedule {
     for (std::size_t host = 0; host < cluster_.size(); ++host) {
       auto& server = cluster_.server(host);
       auto& faults = server.faults;
-      faults.fence_ends_early = plan_.mistake == ha::Mistake::vote_while_receiving;
-      faults.forgets_fence = plan_.mistake == ha::Mistake::fence_not_durable;
+      faults.fence_ends_early = plan_.cluster.plant.vote_while_receiving;
+      faults.forgets_fence = plan_.cluster.plant.fence_not_durable;
       faults.fence_max = rng_.chance(200) ? 300ms : 20ms;
       faults.recovery_max = faults.copy_max = 300ms;
       faults.promote_max = 200ms;

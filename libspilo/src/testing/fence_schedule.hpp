@@ -6,7 +6,6 @@
 #include <map>
 #include <set>
 
-#include "../ha/base/mistakes.hpp"
 #include "spilo/testing/sim_swarm.hpp"
 
 namespace spilo::testing {
@@ -14,8 +13,7 @@ namespace spilo::testing {
 struct FencePlan {
   SimCluster::Options cluster;        // with `no_guard`, the clocks also run at any rate
   std::set<std::string_view> faults;  // by their names in fence_plan.cpp
-  ha::Mistake mistake = ha::Mistake::none;
-  std::string text() const;  // one line for display
+  std::string text() const;           // one line for display
 };
 
 std::vector<std::string_view> fence_plant_names();

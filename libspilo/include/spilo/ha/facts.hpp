@@ -87,7 +87,16 @@ struct Identity {
     bool no_failsafe_positions = false;  // Deprecated: unused.
     bool no_list_check = false;          // Deprecated: unused.
     bool no_voter_positions = false;     // writes no positions into `sync`
-    int mistake = 0;  // the number of a mistake in the model of the fence; 0: none
+    int mistake = 0;                     // Deprecated: unused.
+    // The mistakes that tests/model plants in the fence. The simulated server makes the first two.
+    bool vote_while_receiving = false;
+    bool fence_not_durable = false;
+    bool one_vote_too_few = false;
+    bool follow_without_key = false;
+    bool relax_before_write = false;
+    bool vote_of_earlier_term = false;
+    bool last_leader_no_voter = false;
+    bool complete_too_early = false;
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the

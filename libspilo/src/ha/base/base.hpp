@@ -2,7 +2,6 @@
 #pragma once
 
 #include "base/inquiry.hpp"
-#include "base/mistakes.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/sync_names.hpp"
 

@@ -119,7 +119,7 @@ bool lacks_votes(Inquiry& s, const Probes& probes, const Probes& of_keyless) {
   const bool knows_all =
       (sync.leader == s.id.node && has_own) || (has_whole_log(s) && !on_old_timeline(s));
   const int needed = sync.quorum + (sync.names(s.id.node) && has_own ? 0 : 1);
-  if (knows_all || behind_us + makes(s.id, Mistake::one_vote_too_few) >= needed) return false;
+  if (knows_all || behind_us + s.id.plant.one_vote_too_few >= needed) return false;
   if (const auto* peer = await_fences(s, probes))
     return s.ask("no node leads; waiting until {} has stopped receiving WAL", peer->node.str());
   return s.advise(

@@ -45,14 +45,14 @@ bool owes_fence(const Situation& s) {
 }
 
 bool lacks_fence(const Situation& s, const PeerStatus& peer) {
-  if (makes(s.id, Mistake::vote_of_earlier_term) && peer.ballot.fenced_in != 0) return false;
+  if (s.id.plant.vote_of_earlier_term && peer.ballot.fenced_in != 0) return false;
   // The vote of an older agent counts without a fence. Only the lease protects commits then.
   return elects_with_fence(s) && s.cluster->sync.names(peer.node) && can_fence(s, peer.node) &&
          peer.ballot.fenced_in != s.cluster->term.number;
 }
 
 bool has_left_grant(const Situation& s, std::uint64_t number) {
-  return number != 0 && number <= s.node->fenced_in && !makes(s.id, Mistake::follow_without_key);
+  return number != 0 && number <= s.node->fenced_in && !s.id.plant.follow_without_key;
 }
 
 }  // namespace spilo::ha::data

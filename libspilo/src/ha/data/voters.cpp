@@ -135,7 +135,7 @@ SyncState sync_after_us(const Situation& s) {
   if (own && !own->promoted_by_hand()) return led_by_us(s, {});
   const auto& before = s.cluster->sync;
   auto voters = voters_of(before);
-  if (makes(s.id, Mistake::last_leader_no_voter)) voters.quorum = 0;
+  if (s.id.plant.last_leader_no_voter) voters.quorum = 0;
   // The last leader becomes a voter, and this node is no voter any more. So of any `quorum` + 1
   // voters, at least one still has every acknowledged commit.
   if (voters.quorum > 0) voters.names.insert(before.leader);

@@ -180,8 +180,7 @@ void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const No
         std::ranges::count_if(voters, [&](const auto& name) { return !complete.contains(name); }));
   };
   if (!asked.same(next) || plan.mem.sync_names_unsure) {
-    if (data::may_lack(now.names, next) <= now.quorum ||
-        makes(plan.id, Mistake::relax_before_write))
+    if (data::may_lack(now.names, next) <= now.quorum || plan.id.plant.relax_before_write)
       return set_names(plan, next);
     NodeSet all = now.names;
     all.insert(next.names.begin(), next.names.end());
@@ -228,7 +227,7 @@ Voters reliable_voters(const Situation& s, Voters voters) {
 // Whether this standby has reached `sync_floor`, and so has every acknowledged commit.
 bool has_reached_sync_floor(Plan& plan, const Standby& one) {
   if (plan.mem.sync_floor_due || one.sender == nullptr) return false;
-  if (makes(plan.id, Mistake::complete_too_early)) return true;
+  if (plan.id.plant.complete_too_early) return true;
   return one.sender->flush_lsn >= plan.mem.sync_floor && confirms_itself(plan, *one.member) &&
          streams_its_data(plan, *one.member);
 }
