@@ -413,6 +413,15 @@ TEST_CASE("each violation names the value, the rule and the cure") {
   }
 }
 
+TEST_CASE("dynamic configuration: the newer name of a setting overrides the older one") {
+  const auto timeout = [](const char* text) {
+    return parse_dynamic_config(parsed(text))->primary_start_timeout;
+  };
+  CHECK(timeout(R"({"primary_start_timeout":7,"master_start_timeout":9})") == 7s);
+  CHECK(timeout(R"({"primary_start_timeout":null,"master_start_timeout":9})") == 9s);
+  CHECK(timeout(R"({"primary_start_timeout":"soon","master_start_timeout":9})") == 300s);
+}
+
 TEST_CASE("all violations are reported at once") {
   const auto violations = validate_dynamic_config(
       parsed(R"({"ttl":"x","loop_wait":[],"pasue":true,"postgresql":{"parameters":[1]}})"));

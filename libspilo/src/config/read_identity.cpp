@@ -1,9 +1,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <set>
 
+#include "../model/known_tags.hpp"
 #include "address.hpp"
 #include "readers.hpp"
 #include "spilo/model/codec.hpp"
@@ -67,7 +67,8 @@ void check_pair(const json::Value& tags,
 // the corrections below.
 void check_tags(json::Value& tags, const std::string& node, Reporter& report) {
   if (!tags.is_object()) return;
-  for (const char* name : {"nofailover", "nosync", "clonefrom", "noloadbalance", "nostream"}) {
+  for (const auto& tag : flag_tags) {
+    const auto name = tag.name;
     auto* value = tags.find(name);
     if (value == nullptr || value->is_null()) continue;
     const auto meant = parse_switch(*value);
@@ -79,28 +80,22 @@ void check_tags(json::Value& tags, const std::string& node, Reporter& report) {
           fmt::format(
               "must be true or false, but {}; {} is used", described(*value), is_set(*value)));
   }
-  for (const char* name : {"failover_priority", "sync_priority"}) {
+  for (const auto& tag : flag_tags) {
+    if (tag.priority == nullptr) continue;
+    const auto name = tag.priority_name;
     const auto* value = tags.find(name);
     if (value != nullptr && !value->is_null() && !parse_integer(*value))
       report.warning(
           fmt::format("tags.{}", name),
           fmt::format("must be a whole number, but {}; it is not used", described(*value)));
+    check_pair(tags, tag.name, tag.priority_name, report);
   }
-  check_pair(tags, "nofailover", "failover_priority", report);
-  check_pair(tags, "nosync", "sync_priority", report);
-  const auto* source = tags.find("replicatefrom");
+  const auto* source = tags.find(upstream_tag);
   if (source != nullptr && !node.empty() && source->scalar_text() == node) {
     report.warning("tags.replicatefrom", "is this node itself: it follows the leader");
-    tags.erase("replicatefrom");
+    tags.erase(upstream_tag);
   }
-  constexpr std::array<std::string_view, 8> known = {"nofailover",
-                                                     "failover_priority",
-                                                     "nosync",
-                                                     "sync_priority",
-                                                     "clonefrom",
-                                                     "noloadbalance",
-                                                     "nostream",
-                                                     "replicatefrom"};
+  const auto known = known_tag_names();
   // Users may add tags of their own, so an unknown tag is no error. But a misspelt tag has no
   // effect. So warn if the name resembles a known tag.
   for (const auto& [name, value] : *tags.as_object())

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "../model/cluster_settings.hpp"
 #include "spilo/core/assert.hpp"
 #include "store_settings.hpp"
 
@@ -337,28 +338,7 @@ constexpr Key other_keys[] = {{"restapi", Kind::object, "", "", Use::unlisted, r
                               {"raft", Kind::object, "", "", Use::unlisted},
                               {"citus", Kind::object, "", "", Use::ignored},  // see check_citus()
                               {"thread_pool_size", Kind::integer, "", "", Use::ignored},
-                              {"thread_stack_size", Kind::any, "", "", Use::ignored},
-                              {"ttl", Kind::any, "", "", Use::cluster_wide},
-                              {"loop_wait", Kind::any, "", "", Use::cluster_wide},
-                              {"retry_timeout", Kind::any, "", "", Use::cluster_wide},
-                              {"maximum_lag_on_failover", Kind::any, "", "", Use::cluster_wide},
-                              {"maximum_lag_on_syncnode", Kind::any, "", "", Use::cluster_wide},
-                              {"max_timelines_history", Kind::any, "", "", Use::cluster_wide},
-                              {"primary_start_timeout", Kind::any, "", "", Use::cluster_wide},
-                              {"primary_stop_timeout", Kind::any, "", "", Use::cluster_wide},
-                              {"master_start_timeout", Kind::any, "", "", Use::cluster_wide},
-                              {"master_stop_timeout", Kind::any, "", "", Use::cluster_wide},
-                              {"synchronous_mode", Kind::any, "", "", Use::cluster_wide},
-                              {"synchronous_mode_strict", Kind::any, "", "", Use::cluster_wide},
-                              {"synchronous_node_count", Kind::any, "", "", Use::cluster_wide},
-                              {"fast_failover", Kind::any, "", "", Use::cluster_wide},
-                              {"failsafe_mode", Kind::any, "", "", Use::cluster_wide},
-                              {"check_timeline", Kind::any, "", "", Use::cluster_wide},
-                              {"member_slots_ttl", Kind::any, "", "", Use::cluster_wide},
-                              {"slots", Kind::any, "", "", Use::cluster_wide},
-                              {"permanent_slots", Kind::any, "", "", Use::cluster_wide},
-                              {"ignore_slots", Kind::any, "", "", Use::cluster_wide},
-                              {"standby_cluster", Kind::any, "", "", Use::cluster_wide}};
+                              {"thread_stack_size", Kind::any, "", "", Use::ignored}};
 
 std::vector<Key> top_level() {
   std::vector<Key> out(std::begin(node_keys), std::end(node_keys));
@@ -370,6 +350,10 @@ std::vector<Key> top_level() {
       initial = about = {};
     }
   out.insert(out.end(), std::begin(other_keys), std::end(other_keys));
+
+  for (const auto& setting : cluster_settings)
+    if (std::ranges::count(out, setting.name, &Key::name) == 0)
+      out.push_back({setting.name, Kind::any, "", "", Use::cluster_wide});
   return out;
 }
 

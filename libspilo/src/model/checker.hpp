@@ -60,10 +60,10 @@ class Checker {
 
   // Checks a whole number without a unit. `counts`: the value that the nodes use instead of an
   // invalid one.
-  void whole(std::string_view key, std::int64_t counts) {
+  void whole(const ClusterSetting& setting, std::int64_t counts) {
+    const auto key = setting.name;
     const auto* value = filled(key);
     if (value == nullptr) return;
-    const auto& setting = *std::ranges::find(cluster_settings, key, &ClusterSetting::name);
     const auto what = setting.unit;
     const auto least = setting.least;
     const auto number = parse_integer(*value);

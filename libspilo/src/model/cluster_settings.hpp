@@ -1,23 +1,35 @@
-// All settings of the cluster's configuration. New values are checked against this table, and a
-// test compares the page libspilo/manual/reference/settings.md with it. The settings of a node's own file are in
-// config/settings_table.hpp.
+// All settings of the cluster's configuration. This table drives the reading and the checks of the
+// scalar settings, the warning about a setting in a node's file, and the sample configuration. A
+// test compares the page libspilo/manual/reference/settings.md with it. The settings of a node's own
+// file are in config/settings_table.hpp.
 #pragma once
 
 #include <cstdint>
 #include <string_view>
+#include <variant>
+
+#include "spilo/model/dynamic_config.hpp"
 
 namespace spilo {
 
 struct ClusterSetting {
+  template <class Type>
+  using Field = Type DynamicConfig::*;
+
   std::string_view name;
   std::string_view initial = {};  // the default, as the page shows it
   // The description on the page settings.md. Empty: the description of the setting above covers
   // this one, too.
   std::string_view about = {};
+  // Where the value goes. The type selects its reading and its check, and the field's initial value
+  // is the default. No field: the setting has its own code.
+  std::variant<std::monostate, Field<bool>, Field<int>, Field<std::int64_t>, Field<Duration>>
+      field = {};
   // Only for a setting that is a whole number: its unit and its lowest value.
   std::string_view unit = {};
   std::int64_t least = 0;
   bool listed = true;  // false: an older name, or a key of Patroni's; the page leaves it out
+  std::string_view newer_name = {};  // of an older name; if both are written, the newer one applies
 };
 
 inline constexpr ClusterSetting cluster_settings[] = {
@@ -33,11 +45,13 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"maximum_lag_on_failover",
      "1048576",
      "bytes that a replica may lack to be elected without synchronous replication",
+     &DynamicConfig::maximum_lag_on_failover,
      "bytes"},
     {"check_timeline",
      "`true`",
      "a replica on an older timeline is not elected, unless it is a synchronous standby with every "
-     "acknowledged commit"},
+     "acknowledged commit",
+     &DynamicConfig::check_timeline},
     {"failsafe_mode",
      "`true`",
      "while the store is unavailable, the leader continues on the promises of all members"},
@@ -45,28 +59,47 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "`false`",
      "`true`: commits wait for chosen standbys. `quorum`: they wait for any "
      "`synchronous_node_count` of all standbys"},
-    {"synchronous_mode_strict", "`false`", "commits keep waiting while there is no standby"},
-    {"synchronous_node_count", "1", "standbys that a commit waits for", "nodes", 1},
+    {"synchronous_mode_strict",
+     "`false`",
+     "commits keep waiting while there is no standby",
+     &DynamicConfig::synchronous_mode_strict},
+    {"synchronous_node_count",
+     "1",
+     "standbys that a commit waits for",
+     &DynamicConfig::synchronous_node_count,
+     "nodes",
+     1},
     {"fast_failover",
      "`true`",
      "in a synchronous mode, a leader whose server and agent both refuse connections is replaced "
-     "at once, not after `ttl`"},
+     "at once, not after `ttl`",
+     &DynamicConfig::fast_failover},
     {"maximum_lag_on_syncnode",
      "-1",
      "commits do not wait for a standby that is more bytes than this behind the best one; -1: no "
      "limit",
+     &DynamicConfig::maximum_lag_on_syncnode,
      "bytes",
      -1},
     {"primary_start_timeout",
      "300",
      "seconds for a crashed primary to start again before another node takes over; 0: take over at "
-     "once"},
+     "once",
+     &DynamicConfig::primary_start_timeout},
     {"primary_stop_timeout",
      "0",
-     "seconds for an orderly stop of the primary in synchronous mode; 0: no limit"},
+     "seconds for an orderly stop of the primary in synchronous mode; 0: no limit",
+     &DynamicConfig::primary_stop_timeout},
     {"primary_race_backoff", "0", "known to Patroni; libspilo needs no pause between elections"},
-    {"max_timelines_history", "0", "rows of the key `history`; 0: all", "lines"},
-    {"member_slots_ttl", "30min", "how long the slot of an absent member is kept"},
+    {"max_timelines_history",
+     "0",
+     "rows of the key `history`; 0: all",
+     &DynamicConfig::max_timelines_history,
+     "lines"},
+    {"member_slots_ttl",
+     "30min",
+     "how long the slot of an absent member is kept",
+     &DynamicConfig::member_slots_ttl},
     {"slots",
      "",
      "slots that every node keeps: `{reports: {type: logical, database: app, plugin: pgoutput}, "
@@ -82,13 +115,22 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "`archive_cleanup_command`, `recovery_min_apply_delay`, `create_replica_methods`, "
      "`application_name` (the leader's name on the external server; default SCOPE/NAME, and NAME "
      "gives the node's name, as in Patroni)"},
-    {"pause", "`false`", "no automatic failover and no fencing; set by `spiloctl pause`"},
+    {"pause",
+     "`false`",
+     "no automatic failover and no fencing; set by `spiloctl pause`",
+     &DynamicConfig::pause},
     {"postgresql",
      "",
      "the same keys as in a node's file below. A node's own value wins, except for `use_slots` and "
      "for parameters that all servers must agree on"},
-    {.name = "master_start_timeout", .listed = false},
-    {.name = "master_stop_timeout", .listed = false},
+    {.name = "master_start_timeout",
+     .field = &DynamicConfig::primary_start_timeout,
+     .listed = false,
+     .newer_name = "primary_start_timeout"},
+    {.name = "master_stop_timeout",
+     .field = &DynamicConfig::primary_stop_timeout,
+     .listed = false,
+     .newer_name = "primary_stop_timeout"},
     {.name = "tags", .listed = false},
     {.name = "citus", .listed = false},
 };

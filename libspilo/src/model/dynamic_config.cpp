@@ -1,7 +1,9 @@
 #include "spilo/model/dynamic_config.hpp"
 
 #include <algorithm>
+#include <variant>
 
+#include "cluster_settings.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/postgresql_section.hpp"
 #include "spilo/model/spelling.hpp"
@@ -15,22 +17,42 @@ const json::Value* present(const json::Value& document, std::string_view key) {
   const auto* value = document.find(key);
   return value == nullptr || value->is_null() ? nullptr : value;
 }
-const json::Value* present(const json::Value& document,
-                           std::string_view key,
-                           std::string_view old_name) {
-  const auto* value = present(document, key);
-  return value != nullptr ? value : present(document, old_name);
-}
 
 bool flag(const json::Value& document, std::string_view key, bool otherwise) {
   const auto* value = present(document, key);
   return value == nullptr ? otherwise : parse_switch(*value).value_or(otherwise);
 }
 
-Duration duration_or(const json::Value* value, Duration otherwise) {
-  if (value == nullptr) return otherwise;
-  const auto found = parse_duration(*value);
-  return found && found->count() >= 0 ? *found : otherwise;
+// Reads one scalar setting into its field. An unreadable value leaves the default there.
+struct ScalarReader {
+  void operator()(std::monostate) const {}
+  void operator()(ClusterSetting::Field<bool> field) const {
+    out.*field = parse_switch(value).value_or(out.*field);
+  }
+  void operator()(ClusterSetting::Field<std::int64_t> field) const {
+    out.*field = std::max(least, parse_integer(value).value_or(out.*field));
+  }
+  void operator()(ClusterSetting::Field<int> field) const {
+    const auto number = parse_integer(value).value_or(out.*field);
+    out.*field = static_cast<int>(std::clamp<std::int64_t>(number, least, 1'000'000'000));
+  }
+  void operator()(ClusterSetting::Field<Duration> field) const {
+    if (const auto time = parse_duration(value); time && time->count() >= 0) out.*field = *time;
+  }
+
+  const json::Value& value;
+  std::int64_t least;
+  DynamicConfig& out;
+};
+
+void read_scalars(const json::Value& document, DynamicConfig& out) {
+  for (const auto& setting : cluster_settings) {
+    const auto* value = present(document, setting.name);
+    const bool replaced =
+        !setting.newer_name.empty() && present(document, setting.newer_name) != nullptr;
+    if (value != nullptr && !replaced)
+      std::visit(ScalarReader{*value, setting.least, out}, setting.field);
+  }
 }
 
 // Reads the section `standby_cluster`. Ignores it if it has no host, port or restore_command. If it
@@ -195,37 +217,17 @@ std::optional<DynamicConfig> parse_dynamic_config(const json::Value& document) {
     return {};
   out.timing = complete_timing(ttl, loop_wait, retry_timeout);
   adjust(out.timing);
-  const auto integer = [&](std::string_view key, std::int64_t otherwise) {
-    const auto* value = present(document, key);
-    return value == nullptr ? otherwise : parse_integer(*value).value_or(otherwise);
-  };
-  const auto small = [](std::int64_t value, std::int64_t least) {
-    return static_cast<int>(std::clamp<std::int64_t>(value, least, 1'000'000'000));
-  };
-  out.maximum_lag_on_failover =
-      std::max<std::int64_t>(0, integer("maximum_lag_on_failover", out.maximum_lag_on_failover));
-  out.primary_start_timeout =
-      duration_or(present(document, "primary_start_timeout", "master_start_timeout"),
-                  out.primary_start_timeout);
-  out.primary_stop_timeout = duration_or(
-      present(document, "primary_stop_timeout", "master_stop_timeout"), out.primary_stop_timeout);
-  out.max_timelines_history = small(integer("max_timelines_history", 0), 0);
-  out.pause = flag(document, "pause", out.pause);
+
+  read_scalars(document, out);
   // All nodes must follow the same rule. For Patroni's nodes, failsafe mode is off if its value can't
   // be read.
   if (const auto* failsafe = document.find("failsafe_mode"))
     out.failsafe_mode = parse_switch(*failsafe).value_or(false);
-  out.fast_failover = flag(document, "fast_failover", out.fast_failover);
-  out.check_timeline = flag(document, "check_timeline", out.check_timeline);
   out.standby_cluster = standby_cluster_of(document);
   if (const auto* mode = present(document, "synchronous_mode")) {
     out.quorum_mode = is_quorum(*mode);
     out.synchronous_mode = out.quorum_mode || parse_switch(*mode).value_or(false);
   }
-  out.synchronous_mode_strict = flag(document, "synchronous_mode_strict", false);
-  out.synchronous_node_count = small(integer("synchronous_node_count", 1), 1);
-  out.maximum_lag_on_syncnode = integer("maximum_lag_on_syncnode", out.maximum_lag_on_syncnode);
-  out.member_slots_ttl = duration_or(present(document, "member_slots_ttl"), out.member_slots_ttl);
   if (const auto* postgresql = document.find("postgresql")) {
     out.use_slots = flag(*postgresql, "use_slots", out.use_slots);
     out.copies_without_leader =

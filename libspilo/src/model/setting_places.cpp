@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <span>
 
+#include "known_tags.hpp"
 #include "spilo/model/dynamic_config.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/shared_parameters.hpp"
@@ -12,14 +13,6 @@
 namespace spilo {
 namespace {
 
-constexpr std::string_view tag_names[] = {"nofailover",
-                                          "failover_priority",
-                                          "nosync",
-                                          "sync_priority",
-                                          "noloadbalance",
-                                          "clonefrom",
-                                          "replicatefrom",
-                                          "nostream"};
 // SPILO_SECTIONS comes from backends/CMakeLists.txt. It has SPILO_SECTION(name) for each section of
 // a node's file that configures a store.
 #define SPILO_SECTION(name) #name,
@@ -133,7 +126,7 @@ std::string belongs_to(std::string_view name, Document document) {
   const auto top_level = [&] {
     return in_cluster ? of_node("") : fmt::format("the top level of the file, as {}", name);
   };
-  if (contains(tag_names, name)) return of_node("tags.");
+  if (contains(known_tag_names(), name)) return of_node("tags.");
   if (contains(store_sections, name) || (name == "postgresql" && !in_cluster)) return top_level();
   if (const auto* found = std::ranges::find(node_settings, name, &NodeSetting::name);
       found != std::end(node_settings))

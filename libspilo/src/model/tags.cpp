@@ -1,12 +1,12 @@
 #include "spilo/model/tags.hpp"
 
 #include <algorithm>
-#include <array>
 #include <cstdint>
 #include <limits>
 #include <optional>
 #include <string_view>
 
+#include "known_tags.hpp"
 #include "spilo/model/written_values.hpp"
 
 namespace spilo {
@@ -26,63 +26,56 @@ std::optional<int> whole_number(const json::Value* value) {
                 : std::nullopt;
 }
 
-// If both a boolean tag and its priority are set, the boolean decides: `nofailover` overrides
+// If both a flag and its priority are written, the flag decides: `nofailover` overrides
 // `failover_priority`, and `nosync` overrides `sync_priority`.
-struct Eligibility {
-  bool excluded = false;
-  int priority = 1;
-};
-Eligibility eligibility(const json::Value& tags,
-                        std::string_view boolean_name,
-                        std::string_view priority_name) {
-  Eligibility out;
-  const auto* boolean = tags.find(boolean_name);
-  const auto priority = whole_number(tags.find(priority_name));
-  out.priority = priority.value_or(1);
-  if (boolean != nullptr && !boolean->is_null()) {
-    out.excluded = truthy(boolean);
-    if (out.excluded) out.priority = 0;
-  } else {
-    out.excluded = priority && *priority <= 0;
-  }
-  return out;
+void read_flag_tag(const json::Value& object, const FlagTag& tag, Tags& out) {
+  const auto* flag = object.find(tag.name);
+  if (truthy(flag)) out.*tag.field = true;
+  if (tag.priority == nullptr) return;
+
+  const int priority = whole_number(object.find(tag.priority_name)).value_or(1);
+  out.*tag.priority = truthy(flag) ? 0 : priority;
+  if ((flag == nullptr || flag->is_null()) && priority <= 0) out.*tag.field = true;
+}
+
+// A false flag is published only if it overrides a priority.
+bool is_published_tag(const json::Value& all, std::string_view name, const json::Value& value) {
+  const auto* tag = std::ranges::find(flag_tags, name, &FlagTag::name);
+  if (tag == std::end(flag_tags) || truthy(&value)) return true;
+  return tag->priority != nullptr && all.find(tag->priority_name) != nullptr;
 }
 
 }  // namespace
 
+std::vector<std::string_view> known_tag_names() {
+  std::vector<std::string_view> names;
+  for (const auto& tag : flag_tags) {
+    names.push_back(tag.name);
+    if (tag.priority != nullptr) names.push_back(tag.priority_name);
+  }
+  names.push_back(upstream_tag);
+  return names;
+}
+
 Tags parse_tags(const json::Value& object) {
   Tags out;
   if (!object.is_object()) return out;
+
   out.all = object;
-  const auto failover = eligibility(object, "nofailover", "failover_priority");
-  out.nofailover = failover.excluded;
-  out.failover_priority = failover.priority;
-  const auto sync = eligibility(object, "nosync", "sync_priority");
-  out.nosync = sync.excluded;
-  out.sync_priority = sync.priority;
-  out.clonefrom = truthy(object.find("clonefrom"));
-  out.noloadbalance = truthy(object.find("noloadbalance"));
-  out.nostream = truthy(object.find("nostream"));
-  if (const auto* from = object.find("replicatefrom")) {
+  for (const auto& tag : flag_tags) read_flag_tag(object, tag, out);
+  if (const auto* from = object.find(upstream_tag)) {
     if (from->is_string() || from->is_int()) out.replicatefrom = NodeName(from->scalar_text());
   }
   return out;
 }
 
 json::Value published_tags(const Tags& tags) {
-  static constexpr std::array<std::string_view, 5> dropped_when_unset = {
-      "clonefrom", "nofailover", "noloadbalance", "nosync", "nostream"};
   json::Value out = json::Value::object();
   const auto* all = tags.all.as_object();
   if (all == nullptr) return out;
-  for (const auto& [name, value] : *all) {
-    const bool beside_priority =
-        (name == "nofailover" && tags.all.find("failover_priority") != nullptr) ||
-        (name == "nosync" && tags.all.find("sync_priority") != nullptr);
-    const bool droppable = std::ranges::find(dropped_when_unset, name) != dropped_when_unset.end();
-    if (droppable && !beside_priority && !truthy(&value)) continue;
-    out.as_object()->emplace_back(name, value);
-  }
+
+  for (const auto& [name, value] : *all)
+    if (is_published_tag(tags.all, name, value)) out.as_object()->emplace_back(name, value);
   return out;
 }
 

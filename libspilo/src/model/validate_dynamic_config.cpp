@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 #include <iterator>
+#include <variant>
 
 #include "../core/comma_list.hpp"
 #include "checker.hpp"
@@ -82,20 +83,33 @@ void check_timing(Checker& check, const Timing& counts) {
                            std::chrono::floor<seconds>(least_ttl).count()));
 }
 
-void check_numbers(Checker& check, const DynamicConfig& counts) {
-  check.whole("maximum_lag_on_failover", counts.maximum_lag_on_failover);
-  check.whole("maximum_lag_on_syncnode", counts.maximum_lag_on_syncnode);
-  check.whole("max_timelines_history", counts.max_timelines_history);
-  check.whole("synchronous_node_count", counts.synchronous_node_count);
+// Checks one scalar setting by the type of its field. `counts`: the values that the nodes use.
+struct ScalarCheck {
+  void operator()(std::monostate) const {}
+  void operator()(ClusterSetting::Field<bool>) const {
+    if (check.filled(setting.name) != nullptr) check.boolean(setting.name);
+  }
+  void operator()(ClusterSetting::Field<int> field) const { check.whole(setting, counts.*field); }
+  void operator()(ClusterSetting::Field<std::int64_t> field) const {
+    check.whole(setting, counts.*field);
+  }
+  void operator()(ClusterSetting::Field<Duration> field) const {
+    check.time(setting.name, {}, counts.*field);
+  }
+
+  Checker& check;
+  const ClusterSetting& setting;
+  const DynamicConfig& counts;
+};
+
+void check_scalars(Checker& check, const DynamicConfig& counts) {
+  for (const auto& setting : cluster_settings)
+    std::visit(ScalarCheck{check, setting, counts}, setting.field);
+
   if (counts.synchronous_mode && counts.synchronous_node_count > 1 && !counts.use_slots)
     check.adjust("synchronous_node_count",
                  "is not reliable with use_slots: false, because PostgreSQL can count two "
                  "connections of one standby as two standbys");
-  for (const char* key : {"primary_start_timeout", "master_start_timeout"})
-    check.time(key, {}, counts.primary_start_timeout);
-  for (const char* key : {"primary_stop_timeout", "master_stop_timeout"})
-    check.time(key, {}, counts.primary_stop_timeout);
-  check.time("member_slots_ttl", {}, counts.member_slots_ttl);
   const auto* backoff = check.get("primary_race_backoff");
   if (backoff != nullptr && parse_duration(*backoff).value_or(seconds(1)) > Duration::zero())
     check.adjust("primary_race_backoff",
@@ -103,9 +117,7 @@ void check_numbers(Checker& check, const DynamicConfig& counts) {
                  "primary still accepts writes");
 }
 
-void check_flags(Checker& check) {
-  for (const char* key : {"check_timeline", "fast_failover", "pause", "synchronous_mode_strict"})
-    if (check.filled(key) != nullptr) check.boolean(key);
+void check_modes(Checker& check) {
   check.boolean("failsafe_mode");  // an empty text would switch it off
   const auto* mode = check.filled("synchronous_mode");
   if (mode == nullptr || parse_switch(*mode) || is_quorum(*mode)) return;
@@ -300,8 +312,8 @@ Checker checked(const json::Value& document) {
   const auto counts = parse_dynamic_config(document).value_or(DynamicConfig());
   check.misspelt(document, "", known_keys);
   check_timing(check, counts.timing);
-  check_numbers(check, counts);
-  check_flags(check);
+  check_scalars(check, counts);
+  check_modes(check);
   check_slots(check);
   check_standby_cluster(check);
   check_postgresql(check);
