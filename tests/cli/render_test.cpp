@@ -6,7 +6,7 @@
 
 #include "cli/cluster_table.hpp"
 #include "control/cluster.hpp"
-#include "control/cluster_document.hpp"
+#include "model/cluster_document.hpp"
 #include "spilo/model/codec.hpp"
 
 using namespace spilo;

@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <cctype>
 
-#include "control/cluster_document.hpp"
 #include "control/counted_store.hpp"
 #include "control/uncoded_answer.hpp"
+#include "model/cluster_document.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/open_store.hpp"

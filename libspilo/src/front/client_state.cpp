@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "client_impl.hpp"
-#include "control/cluster_document.hpp"
+#include "model/cluster_document.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::front {
@@ -79,7 +79,7 @@ std::optional<Client::Time> parse_client_time(std::string_view text) {
 Expected<Client::State> state_of(const ClusterView& view,
                                  const Scope& cluster,
                                  const std::string& where) {
-  const auto document = control::cluster_document(view, cluster);
+  const auto document = cluster_document(view, cluster);
   Client::State out;
   out.leader = control::holder(view);
   out.paused = document.get_bool("pause");

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "../model/upgrade.hpp"
+#include "../model/cluster_document.hpp"
 #include "../runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
@@ -112,68 +112,6 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   return out;
 }
 
-// Adds the WAL position and the lag of one member. Both are "unknown" if the member reports no
-// position.
-void set_lag(json::Value& row, const char* lsn_key, const char* lag_key, Lsn lsn, Lsn optime) {
-  if (to_int(lsn) == 0) {
-    row.set(lsn_key, "unknown");
-    row.set(lag_key, "unknown");
-    return;
-  }
-  row.set(lsn_key, to_text(lsn));
-  row.set(lag_key, bytes_behind(optime, lsn));
-}
-
-json::Value member_json(const PublicStatus& status, const Member& member) {
-  const ClusterView& view = *status.cluster;
-  const bool leads = view.leader && view.leader->holder == member.name;
-  std::string role = "replica";
-  if (leads) {
-    // If standby_cluster is configured but the leader can't be demoted, it is still a primary. Then
-    // it is shown as `leader`.
-    const bool standby = view.config && view.config->standby_cluster && member.role != "primary";
-    role = standby ? "standby_leader" : "leader";
-  } else if (const auto sync = sync_role(status, member.name); !sync.empty()) {
-    role = std::string(sync);
-  }
-  auto row = json::Value::object();
-  row.set("name", member.name.str());
-  row.set("role", role);
-  const bool show_replication = role != "leader" && !member.replication_state.empty();
-  row.set("state", show_replication ? member.replication_state : member.state);
-  row.set("api_url", member.api_url);
-  if (const auto host = codec::parse_conn_url(member.conn_url)) {
-    row.set("host", host->host);
-    row.set("port", host->port);
-  }
-  if (to_int(member.timeline) != 0) row.set("timeline", std::int64_t{to_int(member.timeline)});
-  if (member.pending_restart) row.set("pending_restart", true);
-  if (member.pending_restart_reason.is_object())
-    row.set("pending_restart_reason", member.pending_restart_reason);
-  if (member.scheduled_restart.is_object()) row.set("scheduled_restart", member.scheduled_restart);
-  if (const auto* tags = member.tags.all.as_object(); tags != nullptr && !tags->empty())
-    row.set("tags", member.tags.all);
-  if (member.left) row.set("left", true);
-  if (!member.configuration_problem.empty())
-    row.set("configuration_problem", member.configuration_problem);
-  const bool is_own = member.name == status.identity.node;
-  const auto& sync_problem = is_own ? status.sync_problem : member.sync_problem;
-  if (!sync_problem.empty()) row.set("sync_problem", sync_problem);
-  const auto& disk_problem = is_own ? status.disk_problem : member.disk_problem;
-  if (!disk_problem.empty()) row.set("disk_problem", disk_problem);
-  if (member.backup.is_object()) row.set("backup", member.backup);
-  if (!member.own_history.empty() && (!leads || role == "standby_leader"))
-    row.set("own_history", member.own_history);
-  // A primary has no lag. But the leader of a standby cluster can lag behind the external server.
-  if (!leads || (role == "standby_leader" && member.outside_end != Lsn{})) {
-    const Lsn newest = leads ? member.outside_end : view.status.optime;
-    set_lag(row, "receive_lsn", "receive_lag", member.receive_lsn, newest);
-    set_lag(row, "replay_lsn", "replay_lag", member.replay_lsn, newest);
-    set_lag(row, "lsn", "lag", member.xlog_location, newest);
-  }
-  return row;
-}
-
 }  // namespace
 
 bool holds_lock(const PublicStatus& status, Instant at) noexcept {
@@ -243,29 +181,16 @@ json::Value patroni_json(const PublicStatus& status, Instant at) {
 }
 
 json::Value cluster_json(const PublicStatus& status) {
-  const ClusterView& view = *status.cluster;
-  std::vector<const Member*> members;
-  members.reserve(view.members.size() + view.left.size());
-  for (const auto* list : {&view.members, &view.left})
-    for (const auto& member : *list) members.push_back(&member);
-  std::sort(members.begin(), members.end(), [](const Member* a, const Member* b) {
-    return a->name < b->name;
-  });
-  auto rows = json::Value::array();
-  for (const auto* member : members) rows.push(member_json(status, *member));
-  auto out = json::Value::object();
-  out.set("members", std::move(rows));
-  if (is_paused(status)) out.set("pause", true);
-  if (view.failover.scheduled_at) {
-    auto planned = json::Value::object();
-    planned.set("at", codec::dump_wall_time(*view.failover.scheduled_at));
-    if (!view.failover.leader.empty()) planned.set("from", view.failover.leader.str());
-    if (!view.failover.candidate.empty()) planned.set("to", view.failover.candidate.str());
-    out.set("scheduled_switchover", std::move(planned));
-  }
-  if (const auto record = upgrade::parse_record(view.upgrade); record.runs())
-    out.set("upgrade", upgrade::describe(record, view));
-  out.set("scope", status.identity.scope.str());
+  // This node knows its own problems before the store does.
+  ClusterView view = *status.cluster;
+  for (auto* list : {&view.members, &view.left})
+    for (auto& member : *list) {
+      if (member.name != status.identity.node) continue;
+      member.sync_problem = status.sync_problem;
+      member.disk_problem = status.disk_problem;
+    }
+
+  auto out = cluster_document(view, status.identity.scope, DocumentForm::rest);
   if (!status.store_answers && !status.store_problem.empty())
     out.set("store_problem", status.store_problem);
   return out;
