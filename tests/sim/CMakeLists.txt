@@ -15,6 +15,10 @@ spilo_test(conformance_sim SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/../conformance/co
 spilo_test(sim_upgrade SOURCES upgrade/schedules_test.cpp LIBS spilo_testing spilo_member spilo_rest LABELS sim TIMEOUT 600)
 target_include_directories(sim_upgrade PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
 
+# The forecast of the status page, compared with the election.
+spilo_test(sim_forecast SOURCES forecast/forecast_test.cpp LIBS spilo_testing spilo_member spilo_rest LABELS sim TIMEOUT 300)
+target_include_directories(sim_forecast PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
+
 # spilo-sim simulates clusters with random faults; see --help.
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)

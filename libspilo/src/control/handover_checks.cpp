@@ -8,6 +8,7 @@
 #include "control/lost_commits.hpp"
 #include "control/lost_slots.hpp"
 #include "control/member_word.hpp"
+#include "model/eligibility.hpp"
 #include "model/upgrade.hpp"
 
 namespace spilo::control {
@@ -17,7 +18,7 @@ namespace {
 std::vector<std::string> candidates_of(const ClusterView& view) {
   std::vector<std::string> names;
   for (const auto& member : view.members)
-    if (!is_leader(member, view) && !member.tags.nofailover) names.push_back(member.name.str());
+    if (!is_leader(member, view) && is_eligible(member.tags)) names.push_back(member.name.str());
   std::sort(names.begin(), names.end());
   return names;
 }

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "../model/wal_padding.hpp"
+#include "model/eligibility.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::control {
@@ -104,7 +105,7 @@ std::string lost_with_others(const ClusterView& view, const Compared& positions)
   // The leader is to be replaced, so suggest only a standby as a better candidate.
   std::vector<Position> standbys;
   std::ranges::copy_if(positions.others, std::back_inserter(standbys), [&](const Position& one) {
-    return !one.leads && !view.member(one.node)->tags.nofailover;
+    return !one.leads && is_eligible(view.member(one.node)->tags);
   });
   const auto better = std::ranges::max_element(standbys, {}, &Position::rank);
   if (better == standbys.end() || better->rank() <= mine.rank()) return text;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "model/eligibility.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/site_timelines.hpp"
 
@@ -19,7 +20,7 @@ MemberTimeline timeline_of(const Member& member) {
 
 // The advised command refuses a candidate with this tag.
 std::string tag_advice(const Member& candidate) {
-  if (!candidate.tags.nofailover) return {};
+  if (is_eligible(candidate.tags)) return {};
   return fmt::format(
       " Before that command, remove the tag nofailover from the file of {}, and run `spiloctl "
       "reload`.",

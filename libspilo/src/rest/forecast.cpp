@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "../model/eligibility.hpp"
 #include "../model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 #include "status_facts.hpp"
@@ -11,10 +12,19 @@ namespace {
 
 std::string obstacle_of_node(const json::Value& status, const PeerStatus& peer) {
   if (status.is_null()) return "no answer";
-  if (!peer.reachable) return "server not running";
-  if (!peer.in_recovery) return "not a replica";
-  if (peer.nofailover) return "tagged nofailover";
-  if (peer.watchdog_failed) return "guard or watchdog fails";
+
+  switch (obstacle_to_lead(standing_of(peer))) {
+    case Obstacle::unreachable:
+      return "server not running";
+    case Obstacle::tagged:
+      return "tagged nofailover";
+    case Obstacle::unguarded:
+      return "guard or watchdog fails";
+    case Obstacle::primary:
+      return "not a replica";
+    case Obstacle::none:
+      break;
+  }
   if (status.find_path("spilo.store_problem") != nullptr) return "no store";
   return {};
 }
@@ -43,7 +53,6 @@ std::string obstacle_of_data(const ClusterView& view,
   const bool synchronous = config.synchronous_mode && !view.sync.leader.empty() && !standby;
   const auto* member = view.member(peer.node);
   if (member == nullptr) return "not listed in the store";
-  if (member->disk_low) return "disk almost full";
   if (!member->own_history.empty() || member->branched_early)
     return "history differs from the leader's";
   if (config.failsafe_mode && !standby && view.failsafe && !view.failsafe->contains(peer.node))

@@ -12,6 +12,7 @@
 #include <exception>
 #include <iterator>
 
+#include "../model/eligibility.hpp"
 #include "../model/upgrade.hpp"
 #include "spilo/model/civil_time.hpp"
 #include "spilo/model/codec.hpp"
@@ -60,14 +61,24 @@ Outcome with_reason(int status, std::string text, std::string reason, ReplyCode 
 
 // Returns why this member can't be promoted. Empty if it can.
 std::string limitation(const PeerStatus& status) {
-  if (!status.reachable && !status.from_backup && !status.starts_if_named)
-    return fmt::format("{}: not reachable{}{}",
-                       status.node.str(),
-                       status.problem.empty() ? "" : ", ",
-                       status.problem);
-  if (status.nofailover) return status.node.str() + ": tagged nofailover";
-  if (status.watchdog_failed)
-    return status.node.str() + ": its guard or its watchdog does not work (see its log)";
+  auto standing = standing_of(status);
+  // These members start their server when an operator names them.
+  if (status.from_backup || status.starts_if_named) standing.reachable = true;
+
+  switch (obstacle_to_lead(standing)) {
+    case Obstacle::unreachable:
+      return fmt::format("{}: not reachable{}{}",
+                         status.node.str(),
+                         status.problem.empty() ? "" : ", ",
+                         status.problem);
+    case Obstacle::tagged:
+      return status.node.str() + ": tagged nofailover";
+    case Obstacle::unguarded:
+      return status.node.str() + ": its guard or its watchdog does not work (see its log)";
+    case Obstacle::primary:  // an operator may name a primary that lacks the lock
+    case Obstacle::none:
+      break;
+  }
   return {};
 }
 

@@ -4,6 +4,7 @@
 #include <array>
 #include <cstdlib>
 
+#include "model/eligibility.hpp"
 #include "model/upgrade.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -150,7 +151,10 @@ Observation observe(const ClusterView& view, const Statuses& statuses, Lsn mark)
     server.synchronous = out.synchronous_mode && view.sync.names(member->name);
     server.has_replayed = applied_position(status) >= mark;
     const bool can_confirm = !tags.nosync && server.depth == 0;
-    server.can_lead = !tags.nofailover && !tags.nostream && !status.get_bool("watchdog_failed") &&
+    auto standing = standing_of(tags);
+    standing.unguarded = status.get_bool("watchdog_failed");
+    // A member that does not stream can't receive the end of the leader's WAL in a switchover.
+    server.can_lead = obstacle_to_lead(standing) == Obstacle::none && !tags.nostream &&
                       (can_confirm || !out.synchronous_mode);
   }
   return out;

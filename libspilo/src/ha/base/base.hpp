@@ -1,6 +1,7 @@
 // Small functions that all folders of ha/ use. They change no state.
 #pragma once
 
+#include "../../model/eligibility.hpp"
 #include "base/inquiry.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/sync_names.hpp"

@@ -4,12 +4,12 @@
 namespace spilo::ha::data {
 
 std::string cannot_lead(const Situation& s, const PeerStatus& peer, Lsn required) {
-  if (!peer.reachable)
-    return fmt::format("{} is not reachable ({})", peer.node.str(), peer.problem);
-  if (peer.nofailover) return fmt::format("{} is tagged nofailover", peer.node.str());
-  if (peer.watchdog_failed)
-    return fmt::format("the guard or the watchdog of {} does not work", peer.node.str());
-  if (!peer.in_recovery) return fmt::format("{} runs as a primary", peer.node.str());
+  const auto obstacle = obstacle_to_lead(standing_of(peer));
+  const auto& name = peer.node.str();
+  if (obstacle == Obstacle::unreachable) return name + " is not reachable (" + peer.problem + ")";
+  if (obstacle == Obstacle::tagged) return name + " is tagged nofailover";
+  if (obstacle == Obstacle::primary) return name + " runs as a primary";
+  if (obstacle != Obstacle::none) return "the guard or the watchdog of " + name + " does not work";
   // The member that the operator has named has a history of its own, so its position can't be
   // compared with ours. The operator has chosen between the two histories.
   const auto* member = s.cluster->member(peer.node);
@@ -48,7 +48,7 @@ Candidates find_candidate(Inquiry& s, const NodeName& only, Lsn required, TimePo
   const bool whole_log = log_is_complete(s) && required == s.node->checkpoint_end;
   const auto may_lead = [&](const Member& member) {
     const bool by_hand = s.request.leader.empty() && s.request.candidate == member.name;
-    return !member.tags.nofailover && (by_hand || whole_log || has_all_commits(s, member.name));
+    return is_eligible(member.tags) && (by_hand || whole_log || has_all_commits(s, member.name));
   };
   for (const auto* member : other_members(s))
     if (may_lead(*member) && (only.empty() || member->name == only)) who.push_back(member);

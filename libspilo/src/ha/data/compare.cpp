@@ -60,7 +60,7 @@ std::string why_no_votes(const Situation& s, const Probes& probes, const Probes&
           " {} still replays its own WAL, and may have more commits. End the queries there that "
           "hold up the replay. If that member has recovery_min_apply_delay, remove this setting.",
           peer->node.str());
-    if (peer->reachable && (peer->nofailover || peer->watchdog_failed) && has_newer_log(s, *peer))
+    if (is_barred(*peer) && has_newer_log(s, *peer))
       silent += fmt::format(
           " {} may have commits that this node lacks, but must not lead. Repair its guard or "
           "watchdog, or remove its tag nofailover.",

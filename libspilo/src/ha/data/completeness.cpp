@@ -21,7 +21,7 @@ const Member* leads_without_us(const Situation& s) {
   const auto& sync = s.cluster->sync;
   for (const auto& member : s.cluster->members) {
     if (member.name == s.id.node || member.state != "running") continue;
-    if (member.tags.nofailover || member.unguarded) continue;
+    if (!is_eligible(member)) continue;
     const auto& reaches = member.reaches;
     if (reaches.empty() || std::ranges::count(reaches, s.id.node) > 0) continue;
     const auto votes =

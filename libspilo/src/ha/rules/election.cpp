@@ -152,10 +152,6 @@ bool has_more_of_our_log(const Situation& s, const PeerStatus& peer) {
   return !keeps_other_history(s, peer) && data::has_our_log(s, peer) && data::is_ahead(s, peer);
 }
 
-bool is_barred(const PeerStatus& peer) {
-  return peer.nofailover || peer.watchdog_failed;
-}
-
 // Waits for the data of `peer`, although that member must not lead.
 bool waits_for_barred_member(Plan& plan, const PeerStatus& peer) {
   if (!keeps_other_history(plan, peer) && data::has_our_log(plan, peer) &&
@@ -236,13 +232,13 @@ bool shows_loss(const Situation& s, const PeerStatus& peer) {
 bool names_better_candidate(Plan& plan, const PeerStatus& peer) {
   if (is_on_newer_timeline(plan, peer))
     return plan.say(
-        "following a different leader because i am not the healthiest node: {} is on timeline "
+        "not taking the lock because i am not the healthiest node: {} is on timeline "
         "{}, we on {}",
         peer.node.str(),
         to_int(peer.timeline),
         to_int(plan.node->timeline));
   return plan.say(
-      "following a different leader because i am not the healthiest node: Wal position of {} is "
+      "not taking the lock because i am not the healthiest node: Wal position of {} is "
       "ahead of my wal position",
       peer.node.str());
 }

@@ -79,8 +79,8 @@ bool primary_may_lack_agent(Plan& plan) {
 bool race_excluded(Plan& plan) {
   if (!plan.unlocked) return false;
   if (pause_forbids_election(plan)) return true;
-  if (plan.id.tags.nofailover)
-    return plan.decline("following a different leader because I am not allowed to promote");
+  if (!is_eligible(plan.id.tags))
+    return plan.decline("not taking the lock because I am not allowed to promote");
   if (stands_back(plan))
     return plan.decline(
         "standing back after our promotion failed{}",

@@ -34,7 +34,7 @@ const Member* ahead_of_standby_leader(const Situation& s) {
            (at_end && node.last_lsn() < member.replay_lsn);
   };
   for (const auto& member : s.cluster->members)
-    if (member.name != s.id.node && member.state == "running" && !member.tags.nofailover &&
+    if (member.name != s.id.node && member.state == "running" && is_eligible(member.tags) &&
         has_more(member))
       return &member;
   return nullptr;

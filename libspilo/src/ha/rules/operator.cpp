@@ -25,7 +25,7 @@ bool may_cancel_repair(const Situation& s) {
   const auto& running = *s.f.task;
   // The member that had the data when the task began may be gone by now.
   const bool other_can_lead = std::ranges::any_of(s.cluster->members, [&](const Member& member) {
-    return member.name != s.id.node && member.state == "running" && !member.tags.nofailover;
+    return member.name != s.id.node && member.state == "running" && is_eligible(member.tags);
   });
   const bool lasts = s.node->observed_at >= running.started + s.t.retry_timeout;
   const bool replaceable = !running.task.only_copy && other_can_lead;

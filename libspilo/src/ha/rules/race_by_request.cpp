@@ -124,7 +124,7 @@ bool race_as_candidate(Plan& plan) {
   const auto& request = plan.request;
   // After a failed promotion this node waits, unless the request is newer than the failure.
   const bool tried = plan.mem.promote_failed_at >= plan.mem.request_seen_at;
-  if (plan.id.tags.nofailover || (tried && stands_back(plan))) return false;
+  if (!is_eligible(plan.id.tags) || (tried && stands_back(plan))) return false;
   // The log may be too short, for example if a shutdown, not the request, has released the lock.
   if (plan.node->last_lsn() < handed_over_at(plan) || lacks_handover(plan)) return false;
   // In a restored store, handed_over_at() is as old as the backup, so it proves nothing. The later

@@ -18,7 +18,7 @@ bool may_confirm_early(const Situation& s, const Member& member) {
 }
 
 bool can_be_elected(const Standby& one) {
-  return !one.member->tags.nofailover && !one.member->unguarded;
+  return is_eligible(*one.member);
 }
 
 void prefer_candidates(std::vector<Standby>& standbys) {

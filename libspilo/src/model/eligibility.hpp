@@ -1,0 +1,65 @@
+// Answers "may this member lead?" for the election, for operators' requests and for the forecast.
+//
+// The answer covers what a member tells about itself. Whether its data are new enough is another
+// question, which ha/data answers. A low disk is no obstacle: the member may have the only copy of
+// some commits, and a member whose promotion fails stands back.
+#pragma once
+
+#include "spilo/model/cluster_view.hpp"
+#include "spilo/model/peer_status.hpp"
+#include "spilo/model/tags.hpp"
+
+namespace spilo {
+
+enum class Obstacle {
+  none,
+  unreachable,  // its server tells no WAL position
+  tagged,       // a tag excludes it: see known_tags.hpp
+  unguarded,    // its guard or its watchdog does not work
+  primary,      // its server is not in recovery
+};
+
+// What a caller knows about a member. A fact that the source lacks is no obstacle.
+struct Standing {
+  bool reachable = true;
+  bool tagged = false;
+  bool unguarded = false;
+  bool primary = false;
+};
+
+inline Standing standing_of(const Tags& tags) noexcept {
+  return {.tagged = tags.nofailover};
+}
+
+inline Standing standing_of(const Member& key) noexcept {
+  return {.tagged = key.tags.nofailover, .unguarded = key.unguarded};
+}
+
+inline Standing standing_of(const PeerStatus& answer) noexcept {
+  return {.reachable = answer.reachable,
+          .tagged = answer.nofailover,
+          .unguarded = answer.watchdog_failed,
+          .primary = !answer.in_recovery};
+}
+
+// Returns the first obstacle, in the order of the enum.
+constexpr Obstacle obstacle_to_lead(const Standing& member) noexcept {
+  if (!member.reachable) return Obstacle::unreachable;
+  if (member.tagged) return Obstacle::tagged;
+  if (member.unguarded) return Obstacle::unguarded;
+  return member.primary ? Obstacle::primary : Obstacle::none;
+}
+
+// `source`: a member's tags, its key or its answer.
+template <class Source>
+bool is_eligible(const Source& source) noexcept {
+  return obstacle_to_lead(standing_of(source)) == Obstacle::none;
+}
+
+// Whether the member answers, but must not lead until an operator changes a tag or repairs it.
+inline bool is_barred(const PeerStatus& answer) noexcept {
+  const auto obstacle = obstacle_to_lead(standing_of(answer));
+  return obstacle == Obstacle::tagged || obstacle == Obstacle::unguarded;
+}
+
+}  // namespace spilo
