@@ -22,7 +22,7 @@ need "switchover" ctl switchover --force --candidate n2
 need "synchronous mode" ctl edit-config --force -q -s synchronous_mode=on
 browser_start
 open_page n3
-expect h1 '^Writes work on n2, a failover could go to n[13], and nothing waits'
+expect h1 '^Writes work on n2\. A failover could go to n[13]\. Nothing waits'
 cascade() { say "n2 $1 n1, n1 async n4, n1 async n5, n2 $2 n3, n3 async n6, n6 async n7"; }
 draws_cascade() { draws "$(cascade sync async)" || draws "$(cascade async sync)"; }
 need "the page draws the cascade" soon draws_cascade
@@ -33,7 +33,7 @@ write_until_lag() { sql n2 'insert into filler select generate_series(1, 3000)' 
 need "a table" sql n2 'create table filler (id int)'
 need "the page shows the lag" soon write_until_lag
 need "n5 continues" sql n5 'select pg_wal_replay_resume()' >/dev/null
-expect .member 'n5 replica streaming Lag 0 B [^C]* peak [4-9]\.[0-9] MB'
+expect .member 'n5 replica streaming [0-9.:]+ Lag 0 B [^C]* peak [4-9]\.[0-9] MB'
 look cascade
 
 step "no leader"
@@ -41,7 +41,7 @@ lose n3
 lose n2
 lose n1
 open_page n4
-expect h1 '^Writes have stopped because no node leads, no member can take over by itself'
+expect h1 '^Writes have stopped because no node leads\. No member can take over by itself'
 expect '.verdict ul' '^n1, n2 and n3 do not answer.* n[4-7] .at least as new as n., n. and n..: [^:]*:[^:]*: spiloctl failover --candidate n.$'
 look no-leader
 exit "$failed"

@@ -89,13 +89,12 @@ TEST_CASE_FIXTURE(Members, "page: an upgrade replaces the advice about stopped s
     view().upgrade = json::parse(dump_record(record)).value();
   };
   enter(upgrade::Phase::check);
-  CHECK(headline().starts_with("ok: Writes work on n1,"));
+  CHECK(headline().starts_with("ok: Writes work on n1."));
   CHECK(notices() == "Now: upgrading to PostgreSQL 18: checking each member | ");
   enter(upgrade::Phase::start);
   for (const char* name : {"n1", "n2", "n3"}) tell(name, R"({"state": "upgrading", "xlog": null})");
-  CHECK(
-      headline() ==
-      "warning: Writes have stopped for the upgrade to PostgreSQL 18, and nothing waits for you.");
+  CHECK(headline() ==
+        "warning: Writes have stopped for the upgrade to PostgreSQL 18. Nothing waits for you.");
   view().leader.reset();
   view().term.number = 1;
   CHECK(headline().starts_with("critical: Writes have stopped for the upgrade"));
@@ -104,41 +103,42 @@ TEST_CASE_FIXTURE(Members, "page: an upgrade replaces the advice about stopped s
 
 TEST_CASE_FIXTURE(Members, "page: the sentence tells whether writes work") {
   CHECK(headline() ==
-        "ok: Writes work on n1, a failover could go to n2 or n3, and nothing waits for you.");
+        "ok: Writes work on n1. A failover could go to n2 or n3. Nothing waits for you.");
   SUBCASE("commits wait") {
     tell("n1", R"({"spilo": {"sync_problem": "commits wait: no standby"}})");
-    CHECK(headline().starts_with("critical: Commits may wait on n1,"));
+    CHECK(headline().starts_with("critical: Commits may wait on n1."));
     CHECK(notices() == "n1: commits wait: no standby | ");
   }
   SUBCASE("full disks") {
     view().members[0].disk_low = view().members[1].disk_low = true;
-    CHECK(headline() ==
-          "critical: Writes may fail on n1, a failover could go to n3, and 2 things wait for you:");
+    CHECK(
+        headline() ==
+        "critical: Writes may fail on n1. A failover could go to n2 or n3. 2 things wait for you:");
   }
   SUBCASE("the leader's server is down") {
     tell("n1", R"({"state": "crashed", "xlog": null, "spilo": {"summary": "starting it"}})");
-    CHECK(headline().starts_with("critical: Writes have stopped,"));
+    CHECK(headline().starts_with("critical: Writes have stopped."));
     CHECK(notices() == "n1: starting it | ");
   }
   SUBCASE("a silent leader may write until its lock has expired") {
     silence("n1");
-    CHECK(headline().starts_with("critical: Writes may have stopped (n1 does not answer),"));
+    CHECK(headline().starts_with("critical: Writes may have stopped (n1 does not answer)."));
     view().leader.reset();
-    CHECK(headline().starts_with("critical: Writes have stopped because no node leads,"));
+    CHECK(headline().starts_with("critical: Writes have stopped because no node leads."));
     tell("n2", R"({"spilo": {"rule": "race-outlived"}})");
     CHECK(headline().starts_with("critical: Writes may have stopped"));
   }
   SUBCASE("a leader that runs Patroni tells no lease") {
     tell("n1", R"({"role": "master", "spilo": null})");
-    CHECK(headline().starts_with("ok: Writes work on n1,"));
+    CHECK(headline().starts_with("ok: Writes work on n1."));
   }
   SUBCASE("the answer of the old leader is older than that of the new one") {
     tell("n2", R"({"role": "primary", "timeline": 2, "spilo": {"lease_ms": 5000}})");
-    CHECK(page().get_string("headline").starts_with("Writes work on n2,"));
+    CHECK(page().get_string("headline").starts_with("Writes work on n2."));
   }
   SUBCASE("a standby cluster") {
     tell("n1", R"({"role": "standby_leader", "replication_state": "streaming"})");
-    CHECK(headline().starts_with("ok: n1 leads this standby cluster, which accepts no writes,"));
+    CHECK(headline().starts_with("ok: n1 leads this standby cluster, which accepts no writes."));
   }
 }
 
@@ -173,13 +173,13 @@ TEST_CASE_FIXTURE(Members, "page: the forecast tells why a member would not be e
     silence("n1");
     tell("n2", R"({"spilo": {"rule": "race-excluded", "summary": "standing back"}})");
     tell("n3", R"({"spilo": {"rule": "race-recovering", "summary": "not taking the lock: …"}})");
-    CHECK(headline().find("no member can take over by itself") != std::string::npos);
+    CHECK(headline().find("No member can take over by itself") != std::string::npos);
   }
   SUBCASE("a tag and a guard") {
     tell("n2", R"({"tags": {"failover_priority": 0}})");
     tell("n3", R"({"watchdog_failed": true})");
     CHECK(headline() ==
-          "warning: Writes work on n1, a failover would fail now, and 2 things wait for you:");
+          "warning: Writes work on n1. A failover would fail now. 2 things wait for you:");
     CHECK(
         notices().ends_with("No replica can take over: n2 (tagged nofailover) and n3 (guard or "
                             "watchdog fails). Remove a cause, or add a node. | "));
@@ -196,12 +196,12 @@ TEST_CASE_FIXTURE(Members, "page: the forecast tells why a member would not be e
   SUBCASE("the store") {
     status.store_answers = false;
     tell("n3", R"({"spilo": {"store_problem": "timed out"}})");
-    CHECK(headline().find("this node can't judge a failover") != std::string::npos);
+    CHECK(headline().find("This node can't judge a failover") != std::string::npos);
     for (const char* name : {"n1", "n2"})
       tell(name, R"({"spilo": {"store_problem": "timed out"}})");
-    CHECK(headline().find("a failover would fail now, and one thing") != std::string::npos);
+    CHECK(headline().find("A failover would fail now. One thing") != std::string::npos);
     for (const char* name : {"n1", "n2"}) silence(name);
-    CHECK(headline().find("this node can't judge a failover") != std::string::npos);
+    CHECK(headline().find("This node can't judge a failover") != std::string::npos);
   }
 }
 
@@ -212,7 +212,7 @@ TEST_CASE_FIXTURE(Members, "page: without a leader only the newest member's comm
        R"({"spilo": {"needs_operator": true, "rule": "race-behind", "summary": "`name n2`"}})");
   tell("n3", R"({"spilo": {"needs_operator": true, "rule": "race-behind", "summary": "`name n3`"},
       "xlog": {"received_location": 9000001}})");
-  CHECK(headline().ends_with("no member can take over by itself, and 2 things wait for you:"));
+  CHECK(headline().ends_with("No member can take over by itself. 2 things wait for you:"));
   CHECK(notices() ==
         "n1 does not answer. Check its machine, and start its agent. | "
         "n3 (at least as new as n2): `name n3` | ");
@@ -223,9 +223,17 @@ TEST_CASE_FIXTURE(Members,
   view().leader.reset();
   reports.erase(reports.begin());
   tell("n3", R"({"spilo": {"needs_operator": true, "summary": "`name n3`"}})");
-  CHECK(headline().ends_with("a failover could go to n2, and nothing waits for you."));
+  CHECK(headline().ends_with("A failover could go to n2. Nothing waits for you."));
   view().config->pause = true;
   CHECK(column("notices", {"level"}) == "critical | warning | ");
+}
+
+TEST_CASE_FIXTURE(Members, "page: each member has its address, and the headline has statements") {
+  view().members[0].conn_url = "postgres://10.0.0.1:5432/postgres";
+  view().members[1].conn_url = "postgres://[fd00::2]:5433/postgres";
+  CHECK(column("members", {"address"}) == "10.0.0.1:5432 | [fd00::2]:5433 |  | ");
+  CHECK(json::dump(*page().find("statements")) ==
+        R"(["Writes work on n1.","A failover could go to n2 or n3.","Nothing waits for you."])");
 }
 
 TEST_CASE_FIXTURE(Members, "page: a link shows the real upstream, not the configured one") {

@@ -1,6 +1,7 @@
 #include "overview.hpp"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 
 #include <algorithm>
 #include <array>
@@ -93,6 +94,16 @@ std::string shown_state(const Report& member) {
   return paused != nullptr && paused->as_bool() == true ? state + ", replay is paused" : state;
 }
 
+// "host:port" of the member's PostgreSQL server. Empty if the store has no key of that member.
+std::string shown_address(const ClusterView& view, const Report& member) {
+  const auto* key = view.member(member.name);
+  const auto address = key != nullptr ? codec::parse_conn_url(key->conn_url) : std::nullopt;
+  if (!address) return {};
+
+  const bool ipv6 = address->host.find(':') != std::string::npos;
+  return fmt::format("{}:{}", ipv6 ? "[" + address->host + "]" : address->host, address->port);
+}
+
 // One text for each key of an object.
 json::Value lines_of(const json::Value* object, std::string (*line)(const json::Member&)) {
   auto out = json::Value::array();
@@ -125,6 +136,7 @@ json::Value member_rows(const ClusterView& view,
     const auto stream = leads ? Stream{{}, "none"} : stream_of(member, members, verdict.leader);
     auto row = json::Value::object();
     row.set("name", member.name.str()).set("api_url", member.api_url);
+    row.set("address", shown_address(view, member));
     row.set("role", shown_role(view, member, leads)).set("leads", leads);
     const bool well = member.works() && (leads || !member.runs_as_primary());
     row.set("state", shown_state(member)).set("level", name_of(well ? Level::ok : Level::warning));
@@ -205,7 +217,12 @@ json::Value overview_json(const PublicStatus& status, std::vector<Report> report
 
   std::erase_if(reports, [](const Report& report) { return !report.listed; });
   const auto verdict = judge_cluster(view, status.store_answers, reports);
-  out.set("level", name_of(verdict.level)).set("headline", verdict.headline);
+  out.set("level", name_of(verdict.level));
+  out.set("headline", fmt::format("{}", fmt::join(verdict.headline, " ")));
+  auto statements = json::Value::array();
+  for (const auto& statement : verdict.headline) statements.push(statement);
+  out.set("statements", std::move(statements));
+
   auto notices = json::Value::array();
   for (const auto& notice : verdict.notices)
     notices.push(

@@ -61,10 +61,10 @@ bool last_leader_is_fenced(const ClusterView& view, const Reports& members) {
          });
 }
 
-Notice clause_of_writes(const ClusterView& view,
-                        bool store_answers,
-                        const Reports& members,
-                        const NodeName& leader) {
+Notice statement_on_writes(const ClusterView& view,
+                           bool store_answers,
+                           const Reports& members,
+                           const NodeName& leader) {
   std::vector<control::LiveRole> live;
   for (const auto& member : members)
     live.push_back({member.name.str(), member.name == leader, member.status});
@@ -90,31 +90,31 @@ Names candidates_of(const Verdict& verdict) {
   return out;
 }
 
-Notice clause_of_failover(const ClusterView& view,
-                          bool store_answers,
-                          const Reports& members,
-                          const Verdict& verdict) {
+Notice statement_on_failover(const ClusterView& view,
+                             bool store_answers,
+                             const Reports& members,
+                             const Verdict& verdict) {
   // The members that reach the store may know another synchronous standby or leader than `view`. A
   // silent member can be one of them, because this node may be cut off.
   const auto may_have_store = [](const Report& member) { return !member.tells("store_problem"); };
   if (!store_answers && std::ranges::any_of(members, may_have_store))
-    return {Level::warning, "this node can't judge a failover without the store"};
-  if (is_in_pause(view)) return {Level::warning, "the pause prevents a failover"};
+    return {Level::warning, "This node can't judge a failover without the store"};
+  if (is_in_pause(view)) return {Level::warning, "The pause prevents a failover"};
   const auto candidates = candidates_of(verdict);
   if (candidates.empty())
     return {
         Level::warning,
-        verdict.leader.empty() ? "no member can take over by itself" : "a failover would fail now"};
+        verdict.leader.empty() ? "No member can take over by itself" : "A failover would fail now"};
   if (candidates.size() > 3)
-    return {Level::ok, fmt::format("a failover could go to any of {} members", candidates.size())};
-  return {Level::ok, "a failover could go to " + listing(candidates, "or")};
+    return {Level::ok, fmt::format("A failover could go to any of {} members", candidates.size())};
+  return {Level::ok, "A failover could go to " + listing(candidates, "or")};
 }
 
-std::string clause_of_operator(const std::vector<Notice>& notices) {
+std::string statement_on_operator(const std::vector<Notice>& notices) {
   const auto count = std::ranges::count_if(
       notices, [](const Notice& notice) { return notice.level > Level::note; });
-  if (count == 0) return "nothing waits for you.";
-  return count == 1 ? "one thing waits for you:" : fmt::format("{} things wait for you:", count);
+  if (count == 0) return "Nothing waits for you.";
+  return count == 1 ? "One thing waits for you:" : fmt::format("{} things wait for you:", count);
 }
 
 // Without a leader, this comes first: the return of a member loses no commits, unlike a named candidate.
@@ -285,15 +285,16 @@ Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports
   out.notices = std::move(by_level);
 
   if (upgrading) {
-    out.headline = fmt::format("Writes have stopped for the upgrade to PostgreSQL {}", record.to);
+    out.headline = {
+        fmt::format("Writes have stopped for the upgrade to PostgreSQL {}.", record.to)};
     out.level = Level::warning;
   } else {
-    const auto writes = clause_of_writes(view, store_answers, members, out.leader);
-    const auto failover = clause_of_failover(view, store_answers, members, out);
-    out.headline = fmt::format("{}, {}", writes.text, failover.text);
+    const auto writes = statement_on_writes(view, store_answers, members, out.leader);
+    const auto failover = statement_on_failover(view, store_answers, members, out);
+    out.headline = {writes.text + ".", failover.text + "."};
     out.level = std::max(writes.level, failover.level);
   }
-  out.headline += ", and " + clause_of_operator(out.notices);
+  out.headline.push_back(statement_on_operator(out.notices));
   if (!out.notices.empty() && out.notices.front().level > Level::note)
     out.level = std::max(out.level, out.notices.front().level);
   return out;

@@ -20,7 +20,7 @@ struct Notice {
 
 struct Verdict {
   Level level = Level::ok;
-  std::string headline;
+  std::vector<std::string> headline;  // short sentences: writes, failover, what waits
   std::vector<Notice> notices;
   NodeName leader;  // the member that answers as the leader; empty: none
   // For each other member: why it would not be elected. Empty: it could be.

@@ -70,6 +70,7 @@ function card(member) {
     `article.member.${member.level}${member.leads ? '.leads' : ''}`,
     html('header', html('h3', name), html('span.role', member.role)),
     html('p.state', icon(member.level), member.state),
+    member.address && html('p.address.quiet', member.address),
     member.detail && html('p.quiet', member.detail),
     html(
       'dl',

@@ -5,6 +5,8 @@ export type Level = 'ok' | 'note' | 'warning' | 'critical';
 export interface Member {
   name: string;
   api_url: string;
+  /** "host:port" of its PostgreSQL server. Empty: unknown. */
+  address: string;
   role: string;
   leads: boolean;
   level: Level;
@@ -38,7 +40,10 @@ export interface Overview {
   time: number;
   mode: string;
   level: Level;
+  /** The statements as one text. */
   headline: string;
+  /** Short sentences: whether writes work, whether a failover could succeed, and what waits. */
+  statements: string[];
   notices: {level: Level; text: string}[];
   members: Member[];
   change?: {from: string; to: string; time: number; whole: boolean; phases: {name: string; ms: number}[]};

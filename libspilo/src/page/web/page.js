@@ -11,9 +11,10 @@ const hiddenPauseMs = 10000;
 const patienceMs = 4000;
 
 /** @param {Overview} overview */
-function showVerdict({level, headline, notices}) {
+function showVerdict({level, statements, notices}) {
+  const headline = html('span', ...statements.map((statement) => html('span.statement', statement)));
   const items = notices.map((notice) => html('li', icon(notice.level), html('span', ...withCommands(notice.text))));
-  show('verdict', html(`div.verdict.${level}`, html('h1', icon(level), html('span', headline)), items.length > 0 && html('ul', ...items)));
+  show('verdict', html(`div.verdict.${level}`, html('h1', icon(level), headline), items.length > 0 && html('ul', ...items)));
 }
 
 /** @param {Overview} overview */
