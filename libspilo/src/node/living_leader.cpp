@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "../pg/server/probe.hpp"
+#include "../pg/base/probe.hpp"
 
 namespace spilo::node {
 

@@ -183,6 +183,7 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
                       "processes of the old server still exist: they were killed, but may wait for "
                       "a disk that does not answer");
   }
+
   const bool trusts_files =
       task.kind == ha::TaskKind::start || (task.kind == ha::TaskKind::rejoin && !task.force);
   // Undo pg_rewind before a copy, too. The kept files can't undo what a configured program has changed.
@@ -191,12 +192,14 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
     const auto undone = co_await kept_files.put_back();
     if (undone.has_error()) log.error("{}", undone.error().text());
   }
+
   // A copy replaces all files, also those of an interrupted pg_rewind.
   const bool keeps_files = trusts_files || task.kind == ha::TaskKind::restart;
   if (keeps_files && !postmaster.live() && !data.mixed_files()) {
     const auto found = co_await tablespaces.are_there(clock.now() + 10s);
     if (found.has_error()) co_return found;
   }
+
   const bool primary = (task.kind == ha::TaskKind::start && task.as_primary) ||
                        task.kind == ha::TaskKind::bootstrap ||
                        (task.kind == ha::TaskKind::restart && !postmaster.runs_as_standby());
@@ -204,15 +207,17 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   if (starts)
     configuration.use_sync_names(primary ? std::move(task.sync_names)
                                          : sync_commits.names_of_standby());
+
   // These tasks can give a running standby the other site's restore_command. For the rejoin of a standby
   // leader, see keep_site_commits(). For the time after promote-cluster, see restore_rest().
   const bool configures = task.kind == ha::TaskKind::reload || task.kind == ha::TaskKind::follow ||
                           (task.kind == ha::TaskKind::rejoin && !task.upstream.own_history);
   if (configures && !configuration.keeps_site_restore_command() && postmaster.live() &&
       postmaster.is_standby()) {
-    const auto hidden = put_own_wal_first(task);
+    const auto hidden = archive.put_own_wal_first(task);
     if (hidden.has_error()) log.warning("{}", hidden.error().text());
   }
+
   // The archive of another site can get more WAL at any time, and may be its only source.
   const bool of_other_site =
       dynamic.standby_cluster || task.upstream.remote || configuration.keeps_site_restore_command();
@@ -254,6 +259,7 @@ Async<void> PgController::Impl::perform(ha::Task task) {
     co_return Error(errc::denied,
                     "PostgreSQL refuses to run as root, so the agent must not be root either");
   if (task_running) co_return Error(errc::conflict, "another task is running");
+
   task_running = true;
   demotion_called_off = false;
   auto ready = co_await disk.answers(answer_due(5s));
@@ -268,13 +274,14 @@ Async<void> PgController::Impl::perform(ha::Task task) {
     if (made.has_error() && builds) ready = made;
     if (made.has_error() && !builds) log.warning("{}", made.error().text());
   }
+
   if (ready.has_value() && task.kind != ha::TaskKind::stop)
     ready = co_await copier.check_old_data(clock.now() + 1h);
   Result<void> done = ready;
   if (ready.has_value()) {
     copy.finish_swap();
     NodeView view;
-    look_at_directory(view);
+    directory_observer.look(view);
     // Do not change a data directory that this agent can't use, for example a broken one. Only a
     // stop is possible.
     if (view.data_dir == NodeView::DataDir::unusable && task.kind != ha::TaskKind::stop) {
@@ -283,6 +290,7 @@ Async<void> PgController::Impl::perform(ha::Task task) {
       done = co_await dispatch(task);
     }
   }
+
   task_running = false;
   progress.clear();
   if (done.has_value() || done.error().is(errc::cancelled)) co_return done;
@@ -383,7 +391,7 @@ bool PgController::forget_copied_config() {
   const auto& dir = impl_->options.data_dir;
   const bool is_copy = has_copied_memory(dir) && !exists(dir + "/recovery.signal");
   // An interrupted copy may not have the other node's notes yet.
-  if (!is_copy && !impl_->has_unfinished_first_copy()) return false;
+  if (!is_copy && !impl_->directory_observer.has_unfinished_first_copy()) return false;
   const auto last = last_config();
   if (!last || last->standby_cluster) return false;
   const auto path = impl_->configuration.dynamic_config_path();
@@ -433,7 +441,7 @@ void PgController::may_write_until(TimePoint until) {
 Async<bool> PgController::listens(std::string conn_url, TimePoint deadline) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);
-  auto where = parse_conninfo(conn_url.empty() ? self->seen_conninfo : conn_url);
+  auto where = parse_conninfo(conn_url.empty() ? self->observer.conninfo() : conn_url);
   if (!where) co_return Error(errc::unsupported, "this server follows no other server");
   co_return co_await accepts_connections(self->clock, std::move(*where), deadline);
 }
@@ -448,22 +456,22 @@ Async<bool> PgController::member_leads(NodeName member, std::string conn_url, Ti
   ha::Upstream other;
   const bool external = member.empty() && !conn_url.empty();
   other.name = std::move(member);
-  other.conn_url = conn_url.empty() ? self->seen_conninfo : std::move(conn_url);
+  other.conn_url = conn_url.empty() ? self->observer.conninfo() : std::move(conn_url);
   if (other.conn_url.empty())
     co_return Error(errc::unsupported, "this server follows no other server");
   // A server that has not run yet under this agent has not told its system identifier.
   const auto control = read_control_file(self->options.data_dir);
-  if (control.has_value()) self->seen_system_id = control->system_id;
+  if (control.has_value()) self->observer.note_system_id(control->system_id);
   // An external standby on a timeline that our history lacks shows that its site was promoted. That site has a
   // primary at another address, or is about to get one.
   // But if our demotion was just called off, that site may have been demoted at the same time.
+  const auto& last = self->observer.last();
   auto ours = TimelineId{};
   if (external && control.has_value() && !self->demotion_called_off)
-    ours = std::max({control->timeline,
-                     control->min_recovery_timeline,
-                     self->seen ? self->seen->timeline : TimelineId{}});
+    ours = std::max(
+        {control->timeline, control->min_recovery_timeline, last ? last->timeline : TimelineId{}});
   const auto answer =
-      co_await self->others.leads(std::move(other), self->seen_system_id, deadline, ours);
+      co_await self->others.leads(std::move(other), self->observer.system_id(), deadline, ours);
   if (answer.has_value()) co_return *answer;
   // A demotion is also called off if the external server fails, and may lack our last commits. Its
   // address can still accept connections, for example at a proxy. That failure must not demote this site.
@@ -477,7 +485,7 @@ void PgController::set_aside_interrupted_creation() {
   impl_->copy.finish_swap();
   impl_->set_aside_unfinished();
   NodeView view;
-  impl_->look_at_directory(view);
+  impl_->directory_observer.look(view);
   if (view.data_dir != NodeView::DataDir::unusable) impl_->recover_interrupted_bootstrap();
 }
 void PgController::end_moved_server() {

@@ -18,6 +18,7 @@
 #include "base/conninfo.hpp"
 #include "base/disk_writer.hpp"
 #include "base/files.hpp"
+#include "base/probe.hpp"
 #include "base/programs.hpp"
 #include "copy/copier.hpp"
 #include "copy/new_copy.hpp"
@@ -28,17 +29,19 @@
 #include "datadir/saved_pause.hpp"
 #include "datadir/tablespaces.hpp"
 #include "datadir/writers.hpp"
+#include "observe/directory_observer.hpp"
+#include "observe/observer.hpp"
 #include "observe/replay_watch.hpp"
 #include "rejoin/kept_files.hpp"
 #include "rejoin/rewinder.hpp"
 #include "rejoin/standby_report.hpp"
 #include "routers/hold.hpp"
 #include "routers/router_access.hpp"
+#include "server/blocked_replay.hpp"
 #include "server/checkpoints.hpp"
 #include "server/local_session.hpp"
 #include "server/login_check.hpp"
 #include "server/postmaster.hpp"
-#include "server/probe.hpp"
 #include "server/server_log.hpp"
 #include "server/silent_readers.hpp"
 #include "server/sync_commits.hpp"
@@ -46,10 +49,8 @@
 #include "settings/pending_restart.hpp"
 #include "settings/settings.hpp"
 #include "site/giving_way.hpp"
-#include "slots/lost_slots.hpp"
 #include "slots/slot_files.hpp"
 #include "slots/slots.hpp"
-#include "slots/subscriptions.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -58,7 +59,7 @@
 #include "spilo/pg/rejoin.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
-#include "wal/archive_health.hpp"
+#include "wal/archive.hpp"
 #include "wal/archive_misses.hpp"
 #include "wal/own_log.hpp"
 #include "wal/recent_padding.hpp"
@@ -69,8 +70,6 @@
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
-
-std::string home_of(const std::string& data_dir);  // NodeView::home
 
 // How the postmaster is started.
 struct Launch {
@@ -106,56 +105,15 @@ struct PgController::Impl {
   // ---- observe/observe.cpp ----
   Async<NodeView> observe(TimePoint deadline);
   Async<NodeView> observe_now(TimePoint deadline);
-  void look_for_server(NodeView& view);
-  void report_down(NodeView& view);
-  void look_without_postmaster(NodeView& view);
-  void without_answer(NodeView& view, const PostmasterFile& file, const Error& error);
-  boost::asio::awaitable<void> look_at_silent_server(NodeView* view,
-                                                     PostmasterFile file,
-                                                     Error error,
-                                                     TimePoint deadline);
-  void look_at_answering_server(NodeView& view, const PostmasterFile& file);
-  void look_at_wal_timeline(NodeView& view, pid_t server, bool answered);
-  void look_at_address(NodeView& view, const PostmasterFile& file) const;
-
-  // ---- observe/directory_state.cpp ----
   bool look_at_data(NodeView& view, const Result<void>& ready);
-  void look_at_directory(NodeView& view);
-  bool has_no_data();  // the data directory is missing, or has only files of the agent
-  bool has_unfinished_first_copy() const;  // see NodeView::unfinished_first_copy
-  void look_at_control_file(NodeView& view);
-  void look_at_notes(NodeView& view);
 
   // ---- observe/upkeep.cpp ----
   Async<void> finish_interrupted_work(TimePoint deadline);
   void repeat_end_of_pause();
-  void look_after_paused_replay(const NodeView& view);
   void remove_replaced_data(const NodeView& view, bool stream_accepted);
-  void warn_of_unchecked_restore(const NodeView& view);
+  void look_after_answering_server(const NodeView& view, pid_t server);
   void look_after_running_server(const NodeView& view, pid_t server);
-  void end_own_wal_first(const NodeView& view);
   boost::asio::awaitable<void> look_after_standby_without_stream(TimePoint deadline);
-
-  // ---- observe/waiting_standby.cpp ----
-  Async<void> look_for_wait(NodeView* view, TimePoint deadline);
-  Async<void> look_for_lock(NodeView* view, PostmasterFile file, TimePoint deadline);
-
-  // ---- observe/server_answer.cpp ----
-  Async<void> ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline);
-  Async<void> ask_connection(Connection* connection, NodeView* view, TimePoint deadline);
-  // A standby pauses its replay if it was started with, for example, a lower max_connections than
-  // its primary has (PostgreSQL 14 and later). Returns the SQL condition for this.
-  Result<std::string> lacks_parameters() const;
-  // Ends such a pause. PostgreSQL then shuts down, and is started again with the new value. A pause
-  // that an operator has requested stays. While the cluster is paused, only notes the problem.
-  Async<void> resume_replay();
-  void take_answer(const Rows& rows, NodeView& view, bool with_settings);
-  void take_sync_names(const Rows& rows, NodeView& view, bool with_settings);
-  void take_slots(const Rows& rows, NodeView& view);
-  void take_replay(const Rows& rows, NodeView& view);
-  void take_stream(const Rows& rows, NodeView& view);
-  void take_settings(const Rows& rows, NodeView& view, bool with_settings);
-  void look_at_file(const std::string& file, NodeView& view);
 
   // ---- server/instance.cpp ----
   // `more`: additional arguments for this start only.
@@ -188,14 +146,14 @@ struct PgController::Impl {
   // primary.
   boost::asio::awaitable<void> leave_silent_readers(bool writes, bool starts_again);
   bool only_read_from();
+  Async<bool> has_received(Lsn position, TimePoint deadline);
+  Async<void> reach_readers(std::vector<SlotCopy> copies);
   Async<void> stop_in_order(ha::Task task);
   Async<void> restart(ha::Task task);
 
   // ---- site/demotion.cpp ----
   Async<void> stop(ha::Task task);
   Async<void> archive_shutdown_checkpoint();
-  Async<bool> has_received(Lsn position, TimePoint deadline);
-  Async<void> reach_readers(std::vector<SlotCopy> copies);
 
   // ---- site/rest_of_site.cpp ----
   Async<bool> receive_rest(ha::Task task);
@@ -227,21 +185,11 @@ struct PgController::Impl {
   Async<void> wait_promoted(std::unique_ptr<Connection> connection,
                             pid_t startup,
                             TimePoint deadline);
-  void wake_startup_process(pid_t startup);
-
-  // ---- server/blocked_replay.cpp ----
-  // Return true if something held up the replay.
-  Async<bool> end_blocking_sessions(Connection* connection, TimePoint deadline);
-  Async<bool> free_replay(Duration patience = {});
-  void end_sessions_unasked(pid_t server);
-  std::set<std::string> ended_sessions;  // process ids that were logged
-  bool leave_archive(pid_t startup, Duration limit);
 
   // ---- upstream/upstream.cpp ----
   Async<Following> following(ha::Upstream upstream, bool answers = true);
   boost::asio::awaitable<void> ensure_slot(ha::Upstream upstream, std::string slot);
   Async<void> follow(ha::Task task);
-  NewFile upstream_history_file(const std::vector<TimelineEnd>& history) const;
   Async<void> exclude_left_segments(ha::Upstream upstream);
   std::optional<Following> followed_now() const;  // also for a server that was adopted
   std::optional<Following> followed_with_present_account() const;
@@ -260,28 +208,6 @@ struct PgController::Impl {
   // ---- tasks/start_task.cpp ----
   Async<void> start(ha::Task task);
   Async<void> recover_for_standby();
-  static constexpr Duration archive_limit = std::chrono::seconds(10);  // for one question
-  Async<std::unique_ptr<std::istream>> archived_file(std::string file, Duration limit);
-  Async<std::string> archived_history(TimelineId timeline, Duration limit);
-  Async<std::string> newest_archived_history(TimelineId first);
-  boost::asio::awaitable<bool> unhide_timelines(TimelineId hidden, TimelineId own);
-  boost::asio::awaitable<bool> is_archived(TimelineId timeline, Duration limit = archive_limit);
-  boost::asio::awaitable<bool> archive_answers(TimelineId timeline);
-  boost::asio::awaitable<TimelineId> foreign_timeline(ha::Task task);
-  boost::asio::awaitable<void> hide_new_timelines(ha::Task task);
-  boost::asio::awaitable<TimelineId> free_timeline(TimelineId first);
-  // The archive did not answer the last question of the agent. Later steps then ask it less, or not at all.
-  bool archive_hangs = false;
-  // At the last start of this standby, PostgreSQL refused to start with restore_command.
-  bool archive_refused = false;
-  bool told_unchecked_restore = false;  // warned of a restore_command from another file
-  // Marks a former primary's segments before `end` for the archive, if their status files are lost.
-  boost::asio::awaitable<void> mark_for_archive(LogPosition end, std::uint64_t segment_size);
-  Result<void> put_own_wal_first(const ha::Task& task);
-  std::string own_wal_first_path() const;
-  void show_archived_timelines();
-  boost::asio::awaitable<std::optional<Lsn>> archived_end_of(TimelineId own);
-  boost::asio::awaitable<void> keep_site_commits(ha::Task task, NodeView view);
   Async<void> start_standby(ha::Task task,
                             std::optional<Following> wanted,
                             bool only_replay = false);
@@ -310,29 +236,31 @@ struct PgController::Impl {
   Async<StandbyReport> examine_standby(ha::Task* task);
   Async<void> fall_back_on_archive(ha::Task task, Error silence);
   boost::asio::awaitable<bool> needs_restart_for_archive(ha::Task task);
-  // Whether a running standby must be stopped for the rejoin.
-  Async<bool> must_stop(ha::Task task, const NodeView* live, StreamProblem problem);
-  Async<bool> must_stop_to_give_way(ha::Task task,
-                                    const NodeView* live,
-                                    const RejoinFacts* facts,
-                                    StreamProblem problem);
-  Async<bool> must_stop_for_repair(ha::Task task, const NodeView* live, RejoinDecision decision);
-  bool must_stop_to_compare(const RejoinFacts& facts);
+  // Rejoins without a stop if that is possible.
+  Async<StandbyFate> rejoin_while_running(ha::Task task,
+                                          const NodeView* live,
+                                          StreamProblem problem);
+  Async<StandbyFate> give_way_while_running(ha::Task task,
+                                            const NodeView* live,
+                                            const RejoinFacts* facts,
+                                            StreamProblem problem);
+  Async<StandbyFate> prepare_repair(ha::Task task, const NodeView* live, RejoinDecision decision);
+  bool claim_stop_to_compare(const RejoinFacts& facts);
   boost::asio::awaitable<bool> must_stop_for_missing_wal(ha::Task task,
                                                          const NodeView* live,
                                                          const RejoinFacts* facts,
                                                          StreamProblem problem);
-  Async<bool> must_stop_to_stream(ha::Task task,
-                                  const NodeView* live,
-                                  const RejoinFacts* facts,
-                                  StreamProblem problem);
-  // Lets the running standby follow another server. True: the standby must be stopped for this.
-  Async<bool> must_stop_to_follow(ha::Task task);
-  boost::asio::awaitable<bool> connection_changed(ha::Upstream upstream);
-  Async<bool> repair_stream(ha::Task task,
-                            const NodeView* live,
-                            const RejoinFacts* facts,
-                            StreamProblem problem);
+  Async<StandbyFate> resume_stream(ha::Task task,
+                                   const NodeView* live,
+                                   const RejoinFacts* facts,
+                                   StreamProblem problem);
+  // Lets the running standby follow another server.
+  Async<StandbyFate> change_upstream(ha::Task task);
+  boost::asio::awaitable<bool> prepare_connection(ha::Upstream upstream);
+  Async<StandbyFate> repair_stream(ha::Task task,
+                                   const NodeView* live,
+                                   const RejoinFacts* facts,
+                                   StreamProblem problem);
 
   // ---- rejoin/rejoin_facts.cpp ----
   // `live`: the last answer of the server. The server may have been stopped since.
@@ -355,7 +283,6 @@ struct PgController::Impl {
   boost::asio::awaitable<StreamProblem> find_stream_problem(ha::Upstream upstream,
                                                             const NodeView* live);
   boost::asio::awaitable<bool> lacks_wal_to_start(ha::Upstream upstream, Lsn end);
-  Lsn outside_end{};  // end of the external server's log when it was asked last
 
   // ---- server/crash_recovery.cpp ----
   Async<void> recover_single_user(bool archive_mode = true);
@@ -392,7 +319,7 @@ struct PgController::Impl {
   Async<void> finish_restore(ha::Task task);
   Async<void> wait_until_recovered();
 
-  // ---- base/scripts.cpp ----
+  // ---- tasks/scripts.cpp ----
   // Runs a configured script, and waits at most `limit` for its end. `within_lease`: the script
   // must end early enough that the server can still be stopped before the lease expires. If there
   // is too little time for that, the script is not started.
@@ -414,6 +341,7 @@ struct PgController::Impl {
   };
   std::optional<FittingPrograms> fitting_programs;
 
+  bool task_running = false;
   std::string progress;
   std::function<void(std::string)> tell = [this](std::string text) { say(std::move(text)); };
 
@@ -465,12 +393,44 @@ struct PgController::Impl {
                     tell};
   UnarchivedWal unarchived_wal{places, programs, configuration, clock, background, log, tell};
   NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
-  Subscriptions subscriptions{session, clock, background, log};
   RecentPadding recent_padding{places, clock, background};
-  ArchiveHealth archive_health{session, clock, background, log};
   RouterAccess router_access{options, postmaster, session, clock, background, log};
   ReplayWatch replay;
   PendingRestart pending;
+  BlockedReplay blocked_replay{options, postmaster, session, clock, log};
+  Archive archive{options,
+                  dynamic,
+                  configuration,
+                  others,
+                  marks,
+                  unarchived_wal,
+                  checkpoints,
+                  writer,
+                  clock,
+                  log};
+  DirectoryObserver directory_observer{
+      options, places, data, copy, programs, postmaster, configuration, timelines, log};
+  Observer observer{options,
+                    local,
+                    dynamic,
+                    task_running,
+                    places,
+                    programs,
+                    directory_observer,
+                    postmaster,
+                    session,
+                    configuration,
+                    sync_commits,
+                    timelines,
+                    own_log,
+                    silent_readers,
+                    blocked_replay,
+                    router_access,
+                    replay,
+                    pending,
+                    clock,
+                    background,
+                    log};
 
   std::string created;       // identifies the files of the running creation; empty until they exist
   std::string kept_failure;  // the directory of the last creation that failed
@@ -478,43 +438,19 @@ struct PgController::Impl {
   std::function<Async<void>(std::string reason)> before_planned_stop;  // may be empty
   Hold::Server for_holds{options, dynamic, may_write_until, session, clock, log, {}};
 
-  bool refused_start = false;      // the last postmaster ended before it accepted its configuration
-  bool started_as_before = false;  // see NodeView::started_as_before
-
-  std::optional<NodeView> seen;  // the last observation that was completed
-  Lsn end_when_silent{};  // the end of the log of a standby that did not answer the last question
-  RepeatedCalls archive_calls;  // of a standby that accepts no connections
-  // The timeline on which a standby that accepts no connections has replayed all its WAL.
-  TimelineId replayed_timeline{};
-  Lsn replayed_end{};      // the end of that standby's last record
-  Lsn replayed_log_end{};  // log_end() when the replay ended
-  TimePoint
-      next_blind_stop{};  // the earliest time to stop such a standby again, only to compare its WAL
+  bool refused_start = false;   // the last postmaster ended before it accepted its configuration
+  TimePoint next_blind_stop{};  // the earliest time for claim_stop_to_compare()
 
   // The slot on the external server can't be used now, because the previous leader might still read
   // from it.
   bool without_remote_slot = false;
   bool slot_was_missing = false;  // the last call of ensure_slot() had to create the slot
-  LostSlots lost_slots{log};
-  TimePoint replay_looked_at{};
-  TimelineId restarted_for{};  // the upstream's timeline when must_stop() last asked for a restart
-  pid_t restart_of = 0;        // the postmaster that was to end then
-  pid_t streaming_receiver = 0;  // the WAL receiver that has streamed since `streams_since`
-  TimePoint streams_since{};
-  pid_t connected_receiver = 0;  // the WAL receiver that was connected at the last observation
-  // True if this standby has stopped its replay, because the primary has higher parameters. Only
-  // noted while the cluster is paused: otherwise the server is restarted.
-  bool replay_lacks_parameters = false;
-  bool reload_changed = true;  // the last reload changed files of the server
-  bool task_running = false;
+  TimelineId restarted_for{};     // the upstream's timeline at the last restart by resume_stream()
+  pid_t restart_of = 0;           // the postmaster that was to end then
+  bool reload_changed = true;     // the last reload changed files of the server
   bool demotion_called_off = false;  // the last task was a demotion that was called off
   bool bootstrapping = false;
   bool remembering = false;
-  std::string seen_conninfo;
-  SystemId seen_system_id;
-  std::string seen_slot;
-  std::string synchronous_commit;  // as PostgreSQL's configuration files set it; empty: default
-  std::string other_file;          // the configuration file of the server, if it is not the agent's
 
   Callbacks callbacks{background.executor(), log};
   std::optional<NewFile> memory_file;  // not written yet

@@ -26,7 +26,7 @@
 #include "../../runtime/host_programs.hpp"
 #include "base/files.hpp"
 #include "base/script_hint.hpp"
-#include "datadir/server_lock.hpp"
+#include "base/start_program.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

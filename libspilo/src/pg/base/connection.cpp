@@ -21,7 +21,7 @@
 #include <set>
 
 #include "../../runtime/forks.hpp"
-#include "server/probe.hpp"
+#include "base/probe.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {

@@ -1,10 +1,11 @@
-// Reads connection strings that other programs have written, and adds the agent's accounts to the
-// parameters of a connection.
+// Reads and writes connection strings, and adds the agent's accounts to the parameters of a
+// connection.
 #pragma once
 
 #include <array>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -12,6 +13,14 @@
 #include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
+
+using Assignment = std::pair<std::string, std::string>;  // parameter, value as text
+
+// Makes a connection string for libpq. The values are quoted and escaped.
+std::string conninfo_text(const std::vector<Assignment>& pairs);
+// Splits a connection string, even if another program wrote it. Returns nothing if it has no
+// "key=value" pairs.
+std::vector<Assignment> conninfo_pairs(std::string_view text);
 
 std::optional<ConnectParams> parse_conninfo(const std::string& text);
 // Returns `params` once for each host of its list.

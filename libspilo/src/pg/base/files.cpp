@@ -1,3 +1,5 @@
+#include "base/files.hpp"
+
 #include <dirent.h>
 #include <fcntl.h>
 #include <fmt/format.h>
@@ -9,7 +11,6 @@
 #include <filesystem>
 #include <set>
 
-#include "impl.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::pg {

@@ -113,6 +113,7 @@ Async<void> PgController::Impl::clone(ha::Task task) {
                         ? "standby_cluster has no host to copy from, and none of its "
                           "create_replica_methods has no_leader"
                         : "a copy needs a member to copy from");
+
   // Check whether the data directory can be replaced before hours are spent on the copy.
   const auto possible = data.may_replace();
   if (possible.has_error()) co_return possible.error();
@@ -120,10 +121,12 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     auto stopped = co_await stop_server(ha::StopMode::immediate, false, task.timeout);
     if (stopped.has_error()) co_return stopped.error();
   }
+
   auto free = check_port();
   if (free.has_error()) co_return free.error();
   task.upstream = co_await others.choose_host(task.upstream);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
+
   // following() creates our replication slot on the upstream server before the copy begins. So the
   // upstream server keeps the WAL that this server needs after the copy.
   Following wanted;
@@ -132,37 +135,45 @@ Async<void> PgController::Impl::clone(ha::Task task) {
     if (made.has_error()) co_return made.error();
     wanted = *made;
   }
+
   // After a major upgrade, bin_dir may still name a pg_basebackup that refuses the upstream.
-  if (has_no_data() && !task.upstream.conn_url.empty()) {
+  if (directory_observer.has_no_data() && !task.upstream.conn_url.empty()) {
     const auto version = co_await others.setting_of(task.upstream, "server_version_num");
     if (version.has_value()) (void)co_await use_programs_of(std::atoi(version->c_str()) / 10000);
   }
+
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   auto methods = co_await choose_copy_methods(task);
   if (methods.has_error()) co_return methods.error();
-  const bool was_empty = has_no_data();
+
+  const bool was_empty = directory_observer.has_no_data();
   if (task.expects_empty && !was_empty)
     co_return Error(errc::conflict, "data_dir is no longer empty, so no copy is made");
+
   const auto old = co_await observe_now(answer_due(5s));
   if (old.has_error()) co_return old.error();
   before_copy = *old;
+
   auto copied = co_await copier.copy(task.upstream, std::move(*methods));
   copy_filled_disk =
       copied.has_error() && copied.error().text().find(std::strerror(ENOSPC)) != std::string::npos;
+
   const auto source = task.upstream.name.empty() ? "a backup" : task.upstream.name.str();
   if (copied.has_error()) co_return copied.error().in("copy from " + source);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "copy");
   if (!*copied) {
     // No rule has compared data that came into the directory during the copy. They can lack
     // PG_VERSION: `mv` puts them below a directory that exists, and `cp` may not have finished.
-    if (was_empty && !has_no_data())
+    if (was_empty && !directory_observer.has_no_data())
       co_return Error(errc::conflict, "data_dir got data during the copy: the copy is not used");
     const auto installed = co_await install_copy();
     if (installed.has_error()) co_return installed.error();
   }
+
   data.note_new_files();
   const auto fitting = co_await use_programs_of(major_of_data(options.data_dir));
   if (fitting.has_error()) co_return fitting.error();
+
   std::optional<Following> after = wanted;
   Result<void> started;
   if (task.follow)

@@ -103,24 +103,27 @@ void PgController::Impl::recover_interrupted_bootstrap() {
 
 Async<void> PgController::Impl::bootstrap(ha::Task task) {
   NodeView view;
-  look_at_directory(view);
+  directory_observer.look(view);
   if (view.data_dir != NodeView::DataDir::empty)
     co_return Error(
         errc::invalid_argument,
         fmt::format("a new cluster needs an empty data_dir: {}",
                     view.problem.empty() ? options.data_dir + " has one already" : view.problem));
+
   // Check first whether the data directory can be replaced. If the creation fails, its files must
   // be moved out of the way.
   const auto possible = data.may_replace();
   if (possible.has_error()) co_return possible.error();
   bootstrapping = true;
   created.clear();
+
   const auto began = clock.wall_now();
   // A reload can change the options while the program runs.
   const auto method = options.bootstrap_method;
   auto done = co_await bootstrap_steps(task, method);
   bootstrapping = false;
   if (done.has_value()) co_return done;
+
   // The files of the new cluster have only partly been moved into the data directory. The next task
   // completes this. It needs the marker file, which says that the cluster is incomplete.
   if (data.exchanging()) co_return done;
@@ -141,6 +144,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
     if (killed.has_error()) log.error("{}", killed.error().text());
     postmaster.ended(postmaster.pid());
   }
+
   if (is_ours) {
     end_writers_of(options.data_dir);
     const bool has_more = copy.finds_cluster_to_keep(began, !created.empty());
@@ -156,6 +160,7 @@ Async<void> PgController::Impl::bootstrap(ha::Task task) {
       warn_of(log, removed);
     }
   }
+
   ::unlink(places.creating_marker().c_str());
   co_return done;
 }
@@ -193,6 +198,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   const bool restored = !method.command.empty();
   auto marked = write_file(places.creating_marker(), restored ? restoring_mark : begun_mark, 0600);
   if (marked.has_error()) co_return marked.error();
+
   const bool in_place = restored && method.no_params;
   auto work = restored ? make_restored(method) : new_cluster.run_initdb();
   auto made = co_await std::move(work);
@@ -200,17 +206,21 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
   if (marked.has_error()) log.error("{}", marked.error().text());
   if (made.has_error()) co_return made.error();
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
+
   const auto directory = in_place ? options.data_dir : places.new_dir();
   const auto control = read_control_file(directory);
   if (control.has_error())
     co_return control.error().in(
         fmt::format("what {} made is not usable", restored ? method.name : "initdb"));
+
   // A volume that was mounted meanwhile hides the marker.
   const Error came_back(errc::conflict, "data_dir got data meanwhile: the new cluster is not used");
-  if (in_place ? !exists(places.creating_marker()) : !has_no_data()) co_return came_back;
+  if (in_place ? !exists(places.creating_marker()) : !directory_observer.has_no_data())
+    co_return came_back;
   marked = add_creation_tag(directory);
   created = tagged_identity(directory);
   if (marked.has_error()) co_return marked.error();
+
   marked = write_file(places.creating_marker(), creating_mark(control->system_id) + created, 0600);
   if (marked.has_error()) co_return marked.error();
   const auto let_in = configuration.add_bootstrap_hba(directory);
@@ -219,6 +229,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     auto swapped = copy.swap_in();
     if (swapped.has_error()) co_return swapped.error();
   }
+
   data.note_new_files();
   const auto fitting = co_await use_programs_of(major_of_data(options.data_dir));
   if (fitting.has_error()) co_return fitting.error();
@@ -226,6 +237,7 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     auto recovered = co_await recover_restored(std::move(method), true);
     if (recovered.has_error()) co_return recovered.error();
   }
+
   std::optional<Following> none;
   auto started = co_await start_server(true, none, task.timeout);
   if (started.has_error()) co_return started.error();
@@ -233,10 +245,12 @@ Async<void> PgController::Impl::bootstrap_steps(ha::Task task, DirectoryMethod m
     auto users = co_await new_cluster.create_users();
     if (users.has_error()) co_return users.error();
   }
+
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "bootstrap");
   auto posted = co_await new_cluster.run_post_bootstrap();
   if (posted.has_error()) co_return posted.error();
   if (tagged_identity(options.data_dir) != created) co_return came_back;
+
   // If this agent was frozen, another node may have created the cluster meanwhile.
   const auto allowed = may_write("complete the new cluster");
   if (allowed.has_error()) co_return allowed.error();

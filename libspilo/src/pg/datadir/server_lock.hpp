@@ -4,8 +4,6 @@
 
 #include <string>
 
-#include "spilo/pg/command.hpp"
-
 namespace spilo::pg {
 
 // Opens the directory and takes a read lock on one byte. The offset of that byte is the number of
@@ -28,8 +26,5 @@ bool has_invisible_server(const std::string& data_dir);
 
 // The text of the error for a directory that is in use in another PID namespace.
 std::string foreign_server_advice(const std::string& data_dir);
-
-// Like the public start_program(), but the program also inherits `lock`, unless that is -1.
-Result<pid_t> start_program(const Command& command, int output, int lock);
 
 }  // namespace spilo::pg

@@ -6,9 +6,13 @@
 #include <charconv>
 #include <filesystem>
 
-#include "impl.hpp"
+#include "base/answer_due.hpp"
+#include "base/conninfo.hpp"
+#include "base/files.hpp"
+#include "observe/observer.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/spelling.hpp"
+#include "spilo/pg/control_file.hpp"
 #include "wal/log_end.hpp"
 
 namespace spilo::pg {
@@ -196,37 +200,35 @@ std::vector<WalSender> wal_senders(std::string_view text) {
 
 }  // namespace
 
-Async<void> PgController::Impl::ask_server(NodeView* view,
-                                           const PostmasterFile& file,
-                                           TimePoint deadline) {
+Async<void> Observer::ask_server(NodeView* view, const PostmasterFile& file, TimePoint deadline) {
   if (file.single_user || file.status == "starting")
     co_return Error(errc::unavailable, "PostgreSQL is starting");
   // If a kept connection fails, try a new one. An administrator might have closed the old one,
   // which says nothing about the server.
   for (int attempt = 0; attempt < 2; ++attempt) {
-    const bool kept = session.has_kept_one();
-    auto taken = co_await session.take(deadline);
+    const bool kept = session_.has_kept_one();
+    auto taken = co_await session_.take(deadline);
     if (taken.has_error()) co_return taken.error();
     auto connection = std::move(*taken);
     auto answer = co_await ask_connection(connection.get(), view, deadline);
     const bool lost = !connection->usable();
-    if (!lost) session.give_back(std::move(connection));
-    if (answer.has_value() || !lost || !kept || clock.now() >= deadline) co_return answer;
+    if (!lost) session_.give_back(std::move(connection));
+    if (answer.has_value() || !lost || !kept || clock_.now() >= deadline) co_return answer;
   }
   co_return Error(errc::timed_out, "PostgreSQL closes our connections");
 }
 
-Async<void> PgController::Impl::ask_connection(Connection* connection,
-                                               NodeView* view,
-                                               TimePoint deadline) {
-  const bool with_settings = pending.is_due(clock.now());
+Async<void> Observer::ask_connection(Connection* connection, NodeView* view, TimePoint deadline) {
+  const bool with_settings = pending_.is_due(clock_.now());
   std::string names = "{";
-  for (const auto& [name, value] : configuration.settings().fixed)
+  for (const auto& [name, value] : configuration_.settings().fixed)
     names += (names.size() > 1 ? "," : "") + name;
   names += "}";
+
   std::vector<std::string> params;
   params.emplace_back(with_settings ? "t" : "f");
   params.push_back(names);
+
   Result<Rows> rows = Error(errc::unavailable);
   for (int attempt = 0; attempt < 2; ++attempt) {
     rows = co_await connection->query_prepared("observe", observation, params, deadline);
@@ -239,12 +241,13 @@ Async<void> PgController::Impl::ask_connection(Connection* connection,
     if (connection->sqlstate() == "57014") co_return Error(errc::timed_out, error.detail());
     co_return error;
   }
+
   // Another PostgreSQL server might use our port. Do not take its answer for our server's.
   if (!view->system_id.empty() && rows->text(0, Column::system_id) != view->system_id.str())
     co_return Error(errc::command_failed,
                     fmt::format("the server that answers on port {} has system identifier {}, not "
                                 "{}: another PostgreSQL uses our port",
-                                options.port,
+                                options_.port,
                                 rows->text(0, Column::system_id),
                                 view->system_id.str()));
   take_answer(*rows, *view, with_settings);
@@ -254,18 +257,18 @@ Async<void> PgController::Impl::ask_connection(Connection* connection,
     // find() asks the server with IDENTIFY_SYSTEM.
     const bool told = to_number(rows->text(0, Column::received_timeline)) > 0;
     if (told) {
-      timelines.note(*view);
+      timelines_.note(*view);
     } else {
-      const auto found = co_await timelines.find(view, deadline);
-      if (found.has_error()) log.debug("{}", found.error().text());
-      view->history = timelines.history(view->timeline);  // the timeline may be a later one now
+      const auto found = co_await timelines_.find(view, deadline);
+      if (found.has_error()) log_.debug("{}", found.error().text());
+      view->history = timelines_.history(view->timeline);  // the timeline may be a later one now
     }
   }
   co_return Result<void>{};
 }
 
-Result<std::string> PgController::Impl::lacks_parameters() const {
-  const auto control = read_control_file(options.data_dir);
+Result<std::string> Observer::lacks_parameters() const {
+  const auto control = read_control_file(options_.data_dir);
   if (control.has_error()) return control.error();
   return fmt::format(
       "pg_is_wal_replay_paused() AND "
@@ -281,23 +284,37 @@ Result<std::string> PgController::Impl::lacks_parameters() const {
       control->max_wal_senders);
 }
 
-Async<void> PgController::Impl::resume_replay() {
+void Observer::look_after_paused_replay(const NodeView& view) {
+  // resume_replay() can end PostgreSQL. Another member might then be promoted without the rest of the
+  // other site's archive. So leave the restart to the promotion: see correct_parameters().
+  const bool awaits_promotion = configuration_.keeps_site_restore_command() && !dynamic_.pause;
+  if (view.replay_paused && !awaits_promotion && clock_.now() >= replay_looked_at_ + 30s) {
+    replay_looked_at_ = clock_.now();
+    background_.spawn(resume_replay(), "resume the replay");
+  }
+}
+
+// Ends the pause that lacks_parameters() describes. PostgreSQL then shuts down, and is started again
+// with the new value. A pause that an operator has requested stays. While the cluster is paused, only
+// notes the problem.
+Async<void> Observer::resume_replay() {
   const auto lacks = lacks_parameters();
   if (lacks.has_error()) co_return lacks.error();
   // PostgreSQL ends when this replay is resumed. In pause the agent would not start it again.
-  const bool keep = dynamic.pause;
+  const bool keep = dynamic_.pause;
   std::string question = keep ? "SELECT 1 WHERE " : "SELECT pg_wal_replay_resume() WHERE ";
   question += *lacks;
-  const auto found = co_await session.ask(std::move(question), answer_due(5s));
+
+  const auto found = co_await session_.ask(std::move(question), answer_due(clock_, options_, 5s));
   if (found.has_error()) co_return found.error();
-  replay_lacks_parameters = keep && !found->empty();
+  replay_lacks_parameters_ = keep && !found->empty();
   if (!keep && !found->empty())
-    log.info(
+    log_.info(
         "the primary has other parameters than this standby was started with: it is restarted");
   co_return Result<void>{};
 }
 
-void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with_settings) {
+void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings) {
   const bool replica = rows.is_true(0, Column::in_recovery);
   view.role = replica ? NodeView::Role::replica : NodeView::Role::primary;
   view.server_version = to_number(rows.text(0, Column::server_version));
@@ -306,7 +323,7 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   view.wal_senders = wal_senders(rows.text(0, Column::senders));
   take_sync_names(rows, view, with_settings);
   take_slots(rows, view);
-  silent_readers.free_checkpoint(rows.text(0, Column::awaited));
+  silent_readers_.free_checkpoint(rows.text(0, Column::awaited));
   view.flushed = replica ? Lsn{} : to_lsn(rows.text(0, Column::flushed));
   view.waits_for_disk = rows.is_true(0, Column::waits_for_disk);
   view.just_opened = rows.is_true(0, Column::just_opened);
@@ -315,43 +332,46 @@ void PgController::Impl::take_answer(const Rows& rows, NodeView& view, bool with
   if (replica) {
     take_replay(rows, view);
     take_stream(rows, view);
-    if (!task_running) postmaster.watch_status();
+    if (!task_running_) postmaster_.watch_status();
   } else {
     view.timeline =
         TimelineId{static_cast<std::uint32_t>(to_number(rows.text(0, Column::timeline)))};
-    postmaster.forget_receiver();
-    postmaster.forget_status();
+    postmaster_.forget_receiver();
+    postmaster_.forget_status();
   }
-  view.history = timelines.history(view.timeline);
+
+  view.history = timelines_.history(view.timeline);
   take_settings(rows, view, with_settings);
   // A primary that has just opened needs the kept connection to set its synchronous standbys.
-  if (dynamic.synchronous_mode && !replica && !view.just_opened)
-    add_problem(view, subscriptions.warning());
-  if (!replica) add_problem(view, router_access.problem());
+  if (dynamic_.synchronous_mode && !replica && !view.just_opened)
+    add_problem(view, subscriptions_.warning());
+  if (!replica) add_problem(view, router_access_.problem());
   if (rows.is_true(0, Column::archives) && !view.just_opened)
-    view.archive_problem = archive_health.problem(view.postmaster_pid);
+    view.archive_problem = archive_health_.problem(view.postmaster_pid);
 }
 
-void PgController::Impl::take_sync_names(const Rows& rows, NodeView& view, bool with_settings) {
+void Observer::take_sync_names(const Rows& rows, NodeView& view, bool with_settings) {
   const bool replica = view.role == NodeView::Role::replica;
   view.sync_names = replica ? SyncNames{} : parse_sync_names(rows.text(0, Column::sync_names));
   if (!replica) view.sync_names_text = rows.text(0, Column::sync_names);
-  view.sync_names_emptied = replica && dynamic.synchronous_mode &&
-                            configuration.sync_names().count > 0 &&
+  view.sync_names_emptied = replica && dynamic_.synchronous_mode &&
+                            configuration_.sync_names().count > 0 &&
                             rows.text(0, Column::sync_names).empty();
-  if (view.sync_names_emptied) sync_commits.note_emptied();
-  if (with_settings) synchronous_commit = rows.text(0, Column::synchronous_commit);
-  view.synchronous_commit = synchronous_commit;
+  if (view.sync_names_emptied) sync_commits_.note_emptied();
+  if (with_settings) synchronous_commit_ = rows.text(0, Column::synchronous_commit);
+  view.synchronous_commit = synchronous_commit_;
+
   // Keep the synchronous standbys that an earlier agent has set.
-  if (!configuration.knows_sync_names() && !replica) configuration.use_sync_names(view.sync_names);
+  if (!configuration_.knows_sync_names() && !replica)
+    configuration_.use_sync_names(view.sync_names);
   // A person has set a list with `*`. Report it like the name of an unknown server, so that the agent
   // replaces it even if commits are to wait for no standby.
-  if (dynamic.synchronous_mode && !replica && view.sync_names.count == 0 &&
+  if (dynamic_.synchronous_mode && !replica && view.sync_names.count == 0 &&
       !rows.text(0, Column::sync_names).empty())
     view.sync_names = {.count = 1, .names = {NodeName("*")}};
 }
 
-void PgController::Impl::take_slots(const Rows& rows, NodeView& view) {
+void Observer::take_slots(const Rows& rows, NodeView& view) {
   const auto parsed = json::parse(rows.text(0, Column::slots));
   const auto* all = parsed.has_value() ? parsed->as_object() : nullptr;
   if (all == nullptr) return;
@@ -374,104 +394,114 @@ void PgController::Impl::take_slots(const Rows& rows, NodeView& view) {
     const auto text = [&](std::size_t at) {
       return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
     };
-    lost_slots.look(
+    lost_slots_.look(
         view.logical_slots.back(), text(4), text(5), view.role == NodeView::Role::replica);
   }
 }
 
 // How much WAL a standby has, and what its replay does.
-void PgController::Impl::take_replay(const Rows& rows, NodeView& view) {
+void Observer::take_replay(const Rows& rows, NodeView& view) {
   view.received =
       std::max(to_lsn(rows.text(0, Column::received)), to_lsn(rows.text(0, Column::written)));
   view.replay_paused = rows.is_true(0, Column::paused);
+
   const auto own_log = rows.text(0, Column::own_log);
   bool restores = own_log == "restores" && !view.restore_command.empty();
   if (restores) {
     // PostgreSQL runs restore_command for each segment before it reads the file in pg_wal.
-    const auto control = read_control_file(options.data_dir);
-    restores = control.has_value() && !log_goes_on(options.data_dir, *control, view.replayed);
+    const auto control = read_control_file(options_.data_dir);
+    restores = control.has_value() && !log_goes_on(options_.data_dir, *control, view.replayed);
   }
+
   bool busy = !own_log.empty();
   if (!busy && view.received > view.replayed) {
     // A frozen startup process keeps its last wait event. It has not tried to replay the rest.
-    const auto state = process_state(startup_process_of(postmaster.pid()).pid);
+    const auto state = process_state(startup_process_of(postmaster_.pid()).pid);
     busy = state == 'T' || state == 't' || state == 'D';
   }
-  replay.look(view, busy, restores, clock.now());
+
+  replay_.look(view, busy, restores, clock_.now());
   // After the end of its WAL receiver, the startup process can sleep for wal_retrieve_retry_interval before it reads the
   // last WAL. Wake the process, or this WAL would not count in an election.
-  if (replay.idles() && rows.text(0, Column::receiver_pid).empty())
-    wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  if (replay_.idles() && rows.text(0, Column::receiver_pid).empty())
+    postmaster_.wake_startup_process(startup_process_of(postmaster_.pid()).pid);
   view.replays_own_log = view.replays && rows.text(0, Column::received).empty();
   if (view.replays_own_log)
-    if (const auto control = read_control_file(options.data_dir); control.has_value())
-      view.own_log_end = log_end(options.data_dir, *control);
+    if (const auto control = read_control_file(options_.data_dir); control.has_value())
+      view.own_log_end = log_end(options_.data_dir, *control);
+
   // A person may have deleted WAL that is not replayed yet. A promotion would end at the first missing segment, without
   // an error. So the WAL after that segment does not count in an election.
   for (Lsn* end : {&view.received, &view.own_log_end}) {
     if (*end <= view.replayed) continue;
-    if (const auto control = read_control_file(options.data_dir); control.has_value())
-      *end = end_without_gap(options.data_dir, *control, view.replayed, *end);
+    if (const auto control = read_control_file(options_.data_dir); control.has_value())
+      *end = end_without_gap(options_.data_dir, *control, view.replayed, *end);
   }
   view.replayed_timestamp = rows.text(0, Column::replayed_at);
 }
 
 // Whether a standby streams, from which upstream, and on which timeline.
-void PgController::Impl::take_stream(const Rows& rows, NodeView& view) {
+void Observer::take_stream(const Rows& rows, NodeView& view) {
   const int receiver = to_number(rows.text(0, Column::receiver_pid));
   // A receiver that streams can lack both signs for a moment, so one observation of a sign is enough.
-  const bool known = receiver == connected_receiver;
+  const bool known = receiver == connected_receiver_;
   const bool connected = (known || rows.is_true(0, Column::stream_began)) &&
                          rows.text(0, Column::receiver_status) == "streaming";
-  connected_receiver = connected ? receiver : 0;
+  connected_receiver_ = connected ? receiver : 0;
+
   // PostgreSQL ends a receiver whose WAL it can't replay. So if the same receiver is still connected, a
   // stalled replay only waits for the rest of a large record.
-  view.streaming = connected && (known || !replay.stalled());
+  view.streaming = connected && (known || !replay_.stalled());
   view.may_have_split_record =
-      replay.stalled() || may_end_with_split_record(options.data_dir, view);
+      replay_.stalled() || may_end_with_split_record(options_.data_dir, view);
   if (const int line = to_number(rows.text(0, Column::received_timeline)); line > 0) {
     view.timeline = TimelineId{static_cast<std::uint32_t>(line)};
   } else {
-    view.timeline = timelines.of_wal(view.timeline, std::max(view.received, view.replayed));
+    view.timeline = timelines_.of_wal(view.timeline, std::max(view.received, view.replayed));
   }
-  seen_system_id = SystemId(std::string(rows.text(0, Column::system_id)));
-  seen_conninfo = rows.text(0, Column::conninfo);
-  seen_slot = rows.text(0, Column::slot);
-  view.names_no_slot = seen_slot.empty();
-  view.upstream = host_and_port(seen_conninfo);
-  view.upstream_is_standby = accepts_standby(seen_conninfo);
-  view.streams_as = application_name_in(seen_conninfo);
+
+  system_id_ = SystemId(std::string(rows.text(0, Column::system_id)));
+  conninfo_ = rows.text(0, Column::conninfo);
+  slot_ = rows.text(0, Column::slot);
+  view.names_no_slot = slot_.empty();
+  view.upstream = host_and_port(conninfo_);
+  view.upstream_is_standby = accepts_standby(conninfo_);
+  view.streams_as = application_name_in(conninfo_);
+
   const bool has_slot =
-      !configuration.settings().use_slots || seen_slot == codec::slot_name(options.name);
+      !configuration_.settings().use_slots || slot_ == codec::slot_name(options_.name);
   view.lacks_name_or_slot = view.streams_as.empty() || !has_slot;
+
   // Without a WAL receiver, this server does not know how much WAL its upstream has. Use the last
   // position that the agent got from the external server.
-  const auto& outside = dynamic.standby_cluster;
+  const auto& outside = dynamic_.standby_cluster;
   if (view.upstream_end == Lsn{} && outside && view.upstream == outside->endpoint())
-    view.upstream_end = outside_end;
+    view.upstream_end = external_end_;
+
   const int streamer = view.streaming ? receiver : 0;
-  if (std::exchange(streaming_receiver, streamer) != streamer) streams_since = clock.now();
-  if (receiver > 0 && view.streaming) postmaster.watch_receiver(receiver);
+  if (std::exchange(streaming_receiver_, streamer) != streamer) streams_since_ = clock_.now();
+  if (receiver > 0 && view.streaming) postmaster_.watch_receiver(receiver);
 }
 
 // Which settings wait for a restart, and what is wrong with the configuration.
-void PgController::Impl::take_settings(const Rows& rows, NodeView& view, bool with_settings) {
+void Observer::take_settings(const Rows& rows, NodeView& view, bool with_settings) {
   if (with_settings) {
     const auto next_value = [this](const std::string& name) {
-      return configuration.on_command_line(name);
+      return configuration_.on_command_line(name);
     };
-    pending.take(rows.text(0, Column::settings_json), next_value, clock.now());
+    pending_.take(rows.text(0, Column::settings_json), next_value, clock_.now());
   }
+
   // If the server has reloaded its configuration since the last observation, the next one also
   // queries the settings.
-  pending.note_load(rows.text(0, Column::load_time), with_settings);
-  view.pending_restart_reason = pending.reasons();
+  pending_.note_load(rows.text(0, Column::load_time), with_settings);
+  view.pending_restart_reason = pending_.reasons();
   look_at_file(std::string(rows.text(0, Column::config_file)), view);
   view.pending_restart = !view.pending_restart_reason.is_null();
-  view.configuration_problem = configuration.problems();
-  view.started_as_before = started_as_before;
-  replay_lacks_parameters = replay_lacks_parameters && view.replay_paused;
-  if (replay_lacks_parameters)
+  view.configuration_problem = configuration_.problems();
+  view.started_as_before = started_as_before_;
+  replay_lacks_parameters_ = replay_lacks_parameters_ && view.replay_paused;
+  if (replay_lacks_parameters_)
     add_problem(
         view,
         "the replay has stopped, because the primary has a higher max_connections or another "
@@ -480,28 +510,29 @@ void PgController::Impl::take_settings(const Rows& rows, NodeView& view, bool wi
 
 // Reports a server that does not use the agent's configuration file, or whose command line
 // overrides the synchronous standbys in that file. `file`: the file that the server uses.
-void PgController::Impl::look_at_file(const std::string& file, NodeView& view) {
-  const auto own = configuration.path();
+void Observer::look_at_file(const std::string& file, NodeView& view) {
+  const auto own = configuration_.path();
   std::error_code unknown;
-  const bool ours = postmaster.child() == view.postmaster_pid;
+  const bool ours = postmaster_.child() == view.postmaster_pid;
   const bool overridden =
-      !ours && dynamic.synchronous_mode && has_fixed_standbys(view.postmaster_pid);
+      !ours && dynamic_.synchronous_mode && has_fixed_standbys(view.postmaster_pid);
   const std::string used = overridden ? fmt::format("-c {}", sync_parameter) : file;
   // The paths can differ although they lead to the same file, for example through a link.
   const bool same =
       !overridden && (ours || file == own || std::filesystem::equivalent(file, own, unknown));
-  other_file = same ? "" : used;
-  configuration.refuse(
+  other_file_ = same ? "" : used;
+  configuration_.refuse(
       "the agent's configuration file",
       same ? ""
            : fmt::format("PostgreSQL was started with {}, so it ignores the cluster's settings{}. "
                          "Disable the service that starts it, and restart this member (`spiloctl "
                          "restart`)",
                          used,
-                         dynamic.synchronous_mode && view.role == NodeView::Role::primary
+                         dynamic_.synchronous_mode && view.role == NodeView::Role::primary
                              ? ", and commits may wait for no standby"
                              : ""));
   if (same) return;
+
   auto reason = json::Value::object();
   reason.set("old_value", used).set("new_value", own);
   view.pending_restart_reason.set("config_file", reason);

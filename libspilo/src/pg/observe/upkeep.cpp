@@ -1,10 +1,8 @@
 // The small changes that an observation makes on its way. A task owns the data directory and the
 // server, so most of these steps run only between tasks.
-#include <fmt/format.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <utility>
 
 #include "base/warn_of.hpp"
 #include "impl.hpp"
@@ -35,16 +33,6 @@ void PgController::Impl::repeat_end_of_pause() {
                      "save the end of the pause");
 }
 
-void PgController::Impl::look_after_paused_replay(const NodeView& view) {
-  // resume_replay() can end PostgreSQL. Another member might then be promoted without the rest of the
-  // other site's archive. So leave the restart to the promotion: see correct_parameters().
-  const bool awaits_promotion = configuration.keeps_site_restore_command() && !dynamic.pause;
-  if (view.replay_paused && !awaits_promotion && clock.now() >= replay_looked_at + 30s) {
-    replay_looked_at = clock.now();
-    background.spawn(resume_replay(), "resume the replay");
-  }
-}
-
 // Removes the data that a new copy has replaced, once that copy has proved to be good.
 // `stream_accepted`: the upstream has sent WAL for some time.
 void PgController::Impl::remove_replaced_data(const NodeView& view, bool stream_accepted) {
@@ -58,14 +46,14 @@ void PgController::Impl::remove_replaced_data(const NodeView& view, bool stream_
     copy.remove_replaced(view.system_id, leads_replica, view.upstream_end);
 }
 
-void PgController::Impl::warn_of_unchecked_restore(const NodeView& view) {
-  const bool unchecked = !view.restore_command.empty() && !configuration.restores() &&
-                         !is_checked(view.restore_command);
-  if (unchecked && !std::exchange(told_unchecked_restore, true))
-    log.warning(
-        "restore_command is set outside the agent's configuration, so the agent can't check the "
-        "files that it returns. An incomplete WAL segment can then lose commits in a failover. "
-        "Move the setting to postgresql.recovery_conf");
+// The upkeep that needs an answer of the server.
+void PgController::Impl::look_after_answering_server(const NodeView& view, pid_t server) {
+  const bool accepted = observer.stream_accepted(view);
+  if (view.streaming && !task_running) copy.note_stream(view.last_lsn());
+  for (const auto& slot : view.logical_slots) slots.note(slot);
+  if (!task_running) remove_replaced_data(view, accepted);
+  if (!task_running && accepted) archive.warn_of_unchecked_restore(view);
+  look_after_running_server(view, server);
 }
 
 // Starts the background work for a server that answers: for its archive, its log, its configuration
@@ -75,9 +63,11 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
     unarchived_wal.look_at_standby(view);
     unarchived_wal.go_on();
   }
+
   server_log.keep_small();
   if (!task_running && configuration.restores()) forget_old_archive_misses(options.data_dir);
   if (!task_running && !background.closed()) configuration.judge_once(server, pending.loaded_at());
+
   const bool primary = view.role == NodeView::Role::primary;
   // PostgreSQL streams or ends its recovery only after it has replayed the WAL that it had at its start.
   if (!task_running && (view.streaming || primary) && exists(crash_note_path()))
@@ -86,9 +76,11 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
     const Duration limit = primary ? checkpoint_limit : Duration(1s);
     background.spawn(sync_commits.look(clock.now() + limit), "whether commits wait");
   }
+
   if (!task_running && !background.closed()) {
     if (primary) {
-      marks.offer_to_archive(server, [this](TimelineId line) { return is_archived(line); });
+      marks.offer_to_archive(server,
+                             [this](TimelineId line) { return archive.has_timeline(line); });
       marks.keep_history(view.timeline);
       // A commit could prevent the demotion of this site.
       if (clock.now() < may_write_until && !dynamic.standby_cluster)
@@ -96,15 +88,6 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
     }
     if (view.role == NodeView::Role::replica) marks.clean(server);
   }
-}
-
-// Ends the effect of put_own_wal_first() if the server has left that timeline, or needs more WAL to start.
-void PgController::Impl::end_own_wal_first(const NodeView& view) {
-  if (!view.running() && !view.waits_for_primary) return;
-  const auto kept = read_file(own_wal_first_path());
-  if (kept.has_value() &&
-      (view.waits_for_primary || *kept < fmt::format("{:08X}", to_int(view.timeline))))
-    show_archived_timelines();
 }
 
 boost::asio::awaitable<void> PgController::Impl::look_after_standby_without_stream(
@@ -115,7 +98,7 @@ boost::asio::awaitable<void> PgController::Impl::look_after_standby_without_stre
   // A rejoin task ends a restore_command that hangs. But a replica with the tag nostream gets no such
   // task while it only waits.
   if (options.nostream && configuration.restores() && !dynamic.pause && postmaster.is_standby())
-    leave_archive(startup_process_of(postmaster.pid()).pid, 5min);
+    archive.end_slow_restore(startup_process_of(postmaster.pid()).pid, 5min);
 }
 
 }  // namespace spilo::pg

@@ -10,7 +10,10 @@
 #include <string_view>
 #include <utility>
 
-#include "impl.hpp"
+#include "base/conninfo.hpp"
+#include "base/files.hpp"
+#include "observe/observer.hpp"
+#include "spilo/pg/control_file.hpp"
 #include "wal/log_end.hpp"
 #include "wal/wal_files.hpp"
 
@@ -78,11 +81,11 @@ bool waits_for_archive(pid_t startup_process, TimePoint now) {
 
 }  // namespace
 
-Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline) {
+Async<void> Observer::look_for_wait(NodeView* view, TimePoint deadline) {
   // The server of recover_restored() needs no primary. It may sleep until a checkpoint is complete.
-  if (session.is_private()) co_return Result<void>{};
-  const auto before = read_postmaster_file(options.data_dir);
-  auto title = co_await sleeping_startup_process(clock, view->postmaster_pid);
+  if (session_.is_private()) co_return Result<void>{};
+  const auto before = read_postmaster_file(options_.data_dir);
+  auto title = co_await sleeping_startup_process(clock_, view->postmaster_pid);
   bool call_hangs = false;
   // At the end of a slow archive the process never sleeps between its calls of restore_command.
   if (title.empty()) {
@@ -92,49 +95,55 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
     // the leader would take this standby for a diverged one.
     if (has_streaming_receiver(view->postmaster_pid))
       view->timeline = std::max(view->timeline, timeline_in_title(startup.title));
-    call_hangs = waits_for_archive(startup.pid, clock.now());
-    if (archive_calls.asks_again(startup.pid) || call_hangs) title = startup.title;
+    call_hangs = waits_for_archive(startup.pid, clock_.now());
+    if (archive_calls_.asks_again(startup.pid) || call_hangs) title = startup.title;
   }
-  const auto after = read_postmaster_file(options.data_dir);
+
+  const auto after = read_postmaster_file(options_.data_dir);
   // The server may have begun to accept connections meanwhile.
   const bool goes_on = before && after && before->status == after->status;
   if (title.empty() || !goes_on) co_return Result<void>{};
-  auto control = read_control_file(options.data_dir);
+
+  auto control = read_control_file(options_.data_dir);
   if (control.has_error()) co_return control.error();
   // The control file may have an older timeline than the WAL.
   auto& line = control->min_recovery_timeline;
   line = std::max(line, control->timeline);
-  auto near = log_end(options.data_dir, *control);
+
+  auto near = log_end(options_.data_dir, *control);
   // If a timeline ends with its segment, the next one has only the following segment.
   const auto newest = [&] {
-    return std::max(timelines.of_wal(line, near), timelines.of_wal(line, Lsn{to_int(near) + 1}));
+    return std::max(timelines_.of_wal(line, near), timelines_.of_wal(line, Lsn{to_int(near) + 1}));
   };
   for (auto next = newest(); next != line; next = newest()) {
     line = next;
-    near = log_end(options.data_dir, *control);
+    near = log_end(options_.data_dir, *control);
   }
-  const auto end = co_await own_log.last_record_end(*control, near, deadline);
+
+  const auto end = co_await own_log_.last_record_end(*control, near, deadline);
   if (end.has_error()) co_return end.error();
   // If pg_wal has a gap, the server waits there and never reaches the last segment.
   const bool earlier = *end && is_on_earlier_segment(title, **end, control->wal_segment_size);
-  if (earlier && !gap_before_start(options.data_dir)) co_return Result<void>{};
+  if (earlier && !gap_before_start(options_.data_dir)) co_return Result<void>{};
+
   // Before its data are consistent, PostgreSQL would end instead of being promoted.
   const bool consistent = control->backup_start == Lsn{} && *end >= control->min_recovery_point;
   const bool can_lead = *end && !earlier && consistent;
   // A restored backup may need each segment from a slow archive. The rules must not restart it.
   if (call_hangs && !can_lead) co_return Result<void>{};
   view->waits_for_primary = true;
-  seen_conninfo = configuration.last_conninfo();
-  view->upstream = host_and_port(seen_conninfo);
+  conninfo_ = configuration_.last_conninfo();
+  view->upstream = host_and_port(conninfo_);
   if (!can_lead) co_return Result<void>{};
-  view->received = replayed_end = **end;
+
+  view->received = replay_end_.record_end = **end;
   // A standby that streams can confirm more WAL than `received`, such as a part of the next record.
   // The leader must not take this standby for another server.
   view->streaming = has_streaming_receiver(view->postmaster_pid);
-  replayed_log_end = near;
-  view->timeline = replayed_timeline = line;
-  view->history = timelines.history(line);
-  timelines.note(*view);
+  replay_end_.log_end = near;
+  view->timeline = replay_end_.timeline = line;
+  view->history = timelines_.history(line);
+  timelines_.note(*view);
   co_return Result<void>{};
 }
 
@@ -142,22 +151,22 @@ Async<void> PgController::Impl::look_for_wait(NodeView* view, TimePoint deadline
 // VACUUM FULL of pg_class. Then each new session waits. If the primary is lost, only a promotion ends
 // this lock. So a standby without answers can be promoted if its log has not grown since the last
 // observation.
-Async<void> PgController::Impl::look_for_lock(NodeView* view,
-                                              PostmasterFile file,
-                                              TimePoint deadline) {
+Async<void> Observer::look_for_lock(NodeView* view, PostmasterFile file, TimePoint deadline) {
   if (process_state(file.pid) != 'S') co_return Result<void>{};  // the postmaster may be frozen
-  session.wait_for_login(file);
+  session_.wait_for_login(file);
   NodeView waiting = *view;
   const auto looked = co_await look_for_wait(&waiting, deadline);
   if (looked.has_error() || waiting.received == Lsn{}) co_return looked;
-  if (std::exchange(end_when_silent, waiting.received) != waiting.received) co_return looked;
+  if (std::exchange(end_when_silent_, waiting.received) != waiting.received) co_return looked;
+
   *view = std::move(waiting);
   view->process = NodeView::Process::starting;
-  view->server_version = programs.major() * 10'000;  // the server has finished its start
+  view->server_version = programs_.major() * 10'000;  // the server has finished its start
+
   // PostgreSQL connects to its primary again only after the replay. If a query holds up the replay,
   // perhaps for hours, no commit can wait for this standby meanwhile.
-  if (!view->streaming && dynamic.synchronous_mode && !options.nosync)
-    end_sessions_unasked(file.pid);
+  if (!view->streaming && dynamic_.synchronous_mode && !options_.nosync)
+    blocked_replay_.end_sessions_unasked(file.pid);
   co_return Result<void>{};
 }
 

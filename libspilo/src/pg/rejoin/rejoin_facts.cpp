@@ -129,16 +129,19 @@ void PgController::Impl::add_state_of_files(RejoinFacts& facts,
                                             const ControlData& control,
                                             bool answered) {
   facts.unfinished_rewind = data.mixed_files();
+  const auto& seen = observer.last();
   facts.was_member = seen && !seen->remembered.origin.empty();
   facts.is_backup = exists(options.data_dir + "/backup_label");
   facts.crashed_earlier = exists(crash_note_path());
   facts.lacks_wal =
       facts.is_backup && !control.was_in_recovery() && !has_wal(options.data_dir, control.redo);
+
   // A standby that waits for a primary can't report its position. The agent stops it after the replay.
   // The standby's control file then has the end of the WAL, unless the WAL has grown since.
-  const bool replayed = replayed_timeline == reached_timeline(facts) && control.clean() &&
-                        control.min_recovery_point >= replayed_end &&
-                        log_end(options.data_dir, control) == replayed_log_end;
+  const bool replayed = observer.replay_end().timeline == reached_timeline(facts) &&
+                        control.clean() &&
+                        control.min_recovery_point >= observer.replay_end().record_end &&
+                        log_end(options.data_dir, control) == observer.replay_end().log_end;
   facts.end_unknown = !answered && is_former_standby(facts) && !replayed;
   if (facts.end_unknown && !task.upstream.remote && control.backup_start == Lsn{} &&
       (control.min_recovery_timeline > control.timeline || !control.clean() ||
@@ -193,7 +196,7 @@ Async<void> PgController::Impl::add_upstream_state(RejoinFacts* facts,
     facts->upstream_system_id = state->system_id;
     facts->upstream_timeline = state->timeline;
     facts->upstream_flush = state->flush;
-    if (task.upstream.remote) outside_end = state->flush;
+    if (task.upstream.remote) observer.note_external_end(state->flush);
     facts->upstream_in_recovery = state->in_recovery;
     facts->standby_cluster = dynamic.standby_cluster && !task.keeps_newer_timeline;
     facts->upstream_history = state->history;
@@ -246,6 +249,7 @@ Async<void> PgController::Impl::add_wal_comparison(RejoinFacts* facts,
     const bool proves_only_part = *found && !control.clean();
     if (!proves_only_part) co_return Result<void>{};
   }
+
   const auto common = common_log(*facts);
   const auto step = decide_rejoin(*facts).step;
   // A running replica connects to a new upstream immediately, without a comparison of their WAL. If
@@ -254,23 +258,26 @@ Async<void> PgController::Impl::add_wal_comparison(RejoinFacts* facts,
   const bool connects = answered && !follows(upstream) && step == RejoinStep::follow &&
                         (!facts->from_before_loss || facts->losses.empty());
   if (!common || connects) co_return Result<void>{};
+
   bool compared = false;
   const auto same = co_await upstream_log.is_same(upstream, *common, &compared);
   // If the WAL can't be compared now, the replica can still try to follow, or disconnect from an external
   // server that lacks its data. All other steps need the result of the comparison.
   const bool leaves = step == RejoinStep::keep && upstream.remote;
   if (same.has_error() && step != RejoinStep::follow && !leaves) co_return same.error();
+
   facts->begun_twice = same.has_value() && !*same;
   // If the upstream has removed this WAL, a former primary continues with the archive's segment.
   // PostgreSQL would not notice that this segment has another shutdown checkpoint at our position.
   if (!control.was_in_recovery() && !compared && !facts->begun_twice && !upstream.remote &&
       configuration.restores() && control.wal_segment_size != 0) {
     const auto file = complete_segment(*facts, common->at);
-    const auto segment = co_await archived_file(file, 30s);
+    const auto segment = co_await archive.open(file, 30s);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
     facts->begun_twice =
         segment.has_value() && upstream_log.differs_from(**segment, control, common->at);
   }
+
   // If the server can't replay the received WAL, that WAL may have overwritten its own.
   // Equal bytes then prove nothing.
   facts->same_log = same.has_value() && *same && compared && !facts->cannot_replay;
@@ -291,18 +298,21 @@ boost::asio::awaitable<StreamProblem> PgController::Impl::find_stream_problem(
     // The upstream also removes WAL that it has sent. The server may have connected since its report.
     refused = gone && !live->replays && !has_streaming_receiver(postmaster.pid());
   }
+
   problem.wal_gone = replay.lacks_wal(*live, refused, configuration.restores(), clock.now());
   if (live->streaming || live->replays || live->replay_paused) co_return problem;
   // PostgreSQL soon ends a WAL receiver whose WAL it can't replay.
   if (start_of(wal_receiver_of(postmaster.pid()).pid) < clock.now() - 5s) co_return problem;
+
   // `live` does not count the WAL of a stalled replay as received.
   const auto answer = co_await session.ask("SELECT pg_last_wal_receive_lsn()", answer_due());
   const auto control = read_control_file(options.data_dir);
   if (answer.has_error() || control.has_error()) co_return problem;
+
   const auto received = parse_lsn(answer->text(0, 0)).value_or(Lsn{});
   if (!has_next_record(options.data_dir, *control, live->replayed, received)) co_return problem;
   // The startup process may only sleep for wal_retrieve_retry_interval.
-  wake_startup_process(startup_process_of(postmaster.pid()).pid);
+  postmaster.wake_startup_process(startup_process_of(postmaster.pid()).pid);
   problem.cannot_replay = replay.refuses_log(*live, clock.now());
   co_return problem;
 }
@@ -319,17 +329,20 @@ boost::asio::awaitable<bool> PgController::Impl::lacks_wal_to_start(ha::Upstream
     const auto last = log_end(options.data_dir, *control);
     // The rule started-alone stops a standby that waits on an older timeline than the leader's. If its
     // WAL has not grown since, the standby would wait at the same position again.
-    if (!postmaster.live() && replayed_timeline != TimelineId{} && last == replayed_log_end)
-      gap = replayed_end;
+    if (!postmaster.live() && observer.replay_end().timeline != TimelineId{} &&
+        last == observer.replay_end().log_end)
+      gap = observer.replay_end().record_end;
     // Only the WAL tells where a backup ends. If the server has not found that end, it needs the WAL
     // after its own.
     if (control->backup_start != Lsn{}) gap = last;
   }
+
   if (end != Lsn{}) gap = end;
   if (!gap || *gap == Lsn{}) co_return false;
   const auto removed = co_await upstream_log.has_removed(upstream, *gap);
   // The server may have received this WAL meanwhile.
   if (postmaster.live() && has_streaming_receiver(postmaster.pid())) co_return false;
+
   NodeView position;
   position.replayed = *gap;
   const bool refused = removed.has_value() && *removed;

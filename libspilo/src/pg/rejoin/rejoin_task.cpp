@@ -41,7 +41,7 @@ bool may_follow_external(const RejoinFacts& facts, GiveWay way) {
   // Until the external server is promoted, this server only serves reads and does not follow it.
   if (way == GiveWay::stands_by || way == GiveWay::lags) return false;
   // The stream would overwrite the last WAL segment of this standby. So start it without an upstream:
-  // must_stop() compares the end of its WAL after the replay. An inconsistent copy needs the stream.
+  // rejoin_while_running() compares the end of its WAL after the replay. An inconsistent copy needs the stream.
   return !facts.end_unknown || facts.local.backup_start != Lsn{};
 }
 
@@ -88,7 +88,9 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     co_return co_await clone(std::move(task));
   if (task.upstream.conn_url.empty())
     co_return Error(errc::invalid_argument, "rejoin needs an upstream");
-  rejoin_lacked_wal = archive_hangs = false;
+
+  rejoin_lacked_wal = false;
+  archive.forget_hang();
   // The first question of a running standby chooses the host. So a lost site delays this task only once.
   const bool runs_as_standby = postmaster.live() && postmaster.is_standby();
   if (!runs_as_standby || task.force || task.unchanged)
@@ -99,6 +101,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     const auto allowed = co_await may_copy_outside(task);
     if (allowed.has_error()) co_return allowed.error();
   }
+
   StandbyReport standby;
   if (postmaster.live()) {
     if (postmaster.is_standby()) {
@@ -110,6 +113,7 @@ Async<void> PgController::Impl::rejoin(ha::Task task) {
     const auto stopped = co_await stop_for_rejoin(task.timeout);
     if (stopped.has_error()) co_return stopped.error();
   }
+
   postmaster.ended(postmaster.pid());
   if (data.mixed_files()) end_writers_of(options.data_dir);
   // Make a full copy only if the control file does not exist. If the file just can't be read now, a
@@ -227,11 +231,12 @@ Async<void> PgController::Impl::prepare_wal(ha::Task task,
     if (trimmed.has_error()) co_return trimmed.error().in("rejoin");
     decision->step = RejoinStep::follow;
   }
+
   // Write the compared history now, because the upstream may not answer in hide_new_timelines().
   if (decision->step == RejoinStep::follow && facts->upstream_problem.empty() &&
       !task.upstream.remote && configuration.restores()) {
     std::vector<NewFile> files;
-    files.push_back(upstream_history_file(facts->upstream_history));
+    files.push_back(archive.upstream_history_file(facts->upstream_history));
     const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
     warn_of(log, written);
   }
@@ -249,6 +254,7 @@ Async<void> PgController::Impl::archive_rest(ha::Task task,
   const bool replaced = decision.parted || task.force;
   if (control->was_in_recovery() && !(replaced && unarchived_wal.has_waiting_files()))
     co_return Result<void>{};
+
   // If this server can follow immediately, archiving gets only 30 s, because commits might be
   // waiting for this server.
   Duration patience = 6h;
@@ -264,6 +270,7 @@ Async<void> PgController::Impl::archive_rest(ha::Task task,
     if (decision.step != RejoinStep::follow && !decision.parted)
       co_return Error(errc::conflict, decision.why);
   }
+
   if (!control->was_in_recovery() && !exists(options.data_dir + "/backup_label")) {
     LogPosition end{std::max(control->timeline, control->min_recovery_timeline),
                     control->checkpoint};
@@ -274,8 +281,9 @@ Async<void> PgController::Impl::archive_rest(ha::Task task,
       const auto found = co_await own_log.find_end(*control, clock.now() + 10s);
       if (found.has_value() && found->has_value()) end.lsn = **found;
     }
-    co_await mark_for_archive(end, control->wal_segment_size);
+    co_await archive.mark_segments(end, control->wal_segment_size);
   }
+
   std::string foreign;
   if (decision.parted)
     foreign = fmt::format("{:08X}{}",

@@ -72,7 +72,7 @@ bool misses_wait(const NodeView& view, const NodeView& earlier) {
 // host that has answered into `task`.
 Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
   StandbyReport report;
-  const auto earlier = seen;
+  const auto earlier = observer.last();
   const bool risks_commits =
       task->upstream.own_history && configuration.restores() && earlier && earlier->running();
   // Do not stop a standby if its upstream can't be reached: there would be no server to compare
@@ -81,15 +81,17 @@ Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
   const auto due = answer_due(task->upstream.remote ? Duration(5s) : Duration());
   const auto answers = co_await others.ask(task->upstream, due);
   if (answers.has_error()) {
-    if (risks_commits) co_await keep_site_commits(*task, *earlier);
+    if (risks_commits) co_await archive.keep_site_commits(*task, *earlier);
     const auto restarted = co_await fall_back_on_archive(*task, answers.error());
     if (restarted.has_error()) co_return restarted.error();
     co_return report;
   }
+
   task->upstream.conn_url = answers->conn_url;
   auto view = co_await observe_now(answer_due());
   if (view.has_value() && view->running()) report.answer = *view;
   if (view.has_value() && earlier && misses_wait(*view, *earlier)) *view = *earlier;
+
   const bool starting = view.has_value() && view->process == NodeView::Process::starting;
   if (starting && !task->force && !task->upstream.remote && follows(task->upstream)) {
     report.problem.wal_gone = co_await lacks_wal_to_start(task->upstream, view->received);
@@ -99,6 +101,7 @@ Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
       co_return Error(errc::unavailable, "rejoin: this server needs more WAL to start" + why);
     }
   }
+
   // Read the server's log before the server is stopped. Afterwards its last lines are about the
   // shutdown.
   if (report.answer && report.answer->problem.empty())
@@ -106,17 +109,19 @@ Async<StandbyReport> PgController::Impl::examine_standby(ha::Task* task) {
   rejoin_lacked_wal = report.problem.wal_gone;
   report.must_stop = true;
   if (task->force) co_return report;
-  const auto needed = co_await must_stop(*task, report.live(), report.problem);
-  if (needed.has_error() && risks_commits) co_await keep_site_commits(*task, *earlier);
-  if (needed.has_error()) co_return needed.error();
-  report.must_stop = *needed;
+
+  const auto fate = co_await rejoin_while_running(*task, report.live(), report.problem);
+  if (fate.has_error() && risks_commits) co_await archive.keep_site_commits(*task, *earlier);
+  if (fate.has_error()) co_return fate.error();
+  report.must_stop = *fate == StandbyFate::must_stop;
   co_return report;
 }
 
 // For a standby whose upstream does not answer. Succeeds only if it has restarted the standby, so
 // that the standby uses the archive again. `silence`: the result of the question to the upstream.
 Async<void> PgController::Impl::fall_back_on_archive(ha::Task task, Error silence) {
-  co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
+  // The standby may have to follow the newest timeline in the archive.
+  co_await archive.hide_new_timelines(task);
   const bool restarts = co_await needs_restart_for_archive(task);
   if (restarts) {
     log.info("restarting PostgreSQL, so that it restores from the archive again");
@@ -130,29 +135,32 @@ Async<void> PgController::Impl::fall_back_on_archive(ha::Task task, Error silenc
 // true if the standby was started without the archive, and the archive answers again. A server that keeps
 // its own history must not use the archive.
 boost::asio::awaitable<bool> PgController::Impl::needs_restart_for_archive(ha::Task task) {
-  if (!task.upstream.remote || task.upstream.own_history || task.force || archive_refused ||
+  const auto& seen = observer.last();
+  if (!task.upstream.remote || task.upstream.own_history || task.force || archive.refused() ||
       !follows(task.upstream) || !seen || !seen->lacks_archive || !seen->restore_command.empty() ||
       seen->streaming || seen->replay_paused)
     co_return false;
-  const bool answers = co_await archive_answers(seen->timeline);
+  const bool answers = co_await archive.answers_for(seen->timeline);
   const bool called_off = co_await is_cancelled();
   co_return answers && !called_off;
 }
 
-Async<bool> PgController::Impl::must_stop(ha::Task task,
-                                          const NodeView* live,
-                                          StreamProblem problem) {
+Async<StandbyFate> PgController::Impl::rejoin_while_running(ha::Task task,
+                                                            const NodeView* live,
+                                                            StreamProblem problem) {
   const bool unmatched = !task.upstream.remote && !follows(task.upstream);
   if (unmatched && live != nullptr && live->replays && task.synchronous) {
-    const auto freed = co_await free_replay();  // the next attempt compares the histories
+    const auto freed = co_await blocked_replay.free();  // the next attempt compares the histories
     if (freed.has_error()) co_return freed.error();
   }
+
   // A replica with the tag nostream seems to replay during each call of restore_command. It gets no upstream,
   // so it need not know the end of its WAL.
   if (unmatched && (live == nullptr || !live->problem.empty() || (live->replays && task.follow)))
     co_return Error(errc::unavailable, "rejoin: the WAL position of this server is not known yet");
   const auto facts = co_await rejoin_facts(task, live, problem);
   if (facts.has_error()) co_return facts.error().in("rejoin");
+
   const bool promotes = facts->upstream_in_recovery && !facts->standby_cluster;
   if (unmatched && (!facts->upstream_problem.empty() || promotes))
     co_return Error(errc::unavailable,
@@ -160,65 +168,76 @@ Async<bool> PgController::Impl::must_stop(ha::Task task,
                                 task.upstream.name.str(),
                                 facts->upstream_problem));
   if (task.upstream.own_history)
-    co_return co_await must_stop_to_give_way(task, live, &*facts, problem);
+    co_return co_await give_way_while_running(task, live, &*facts, problem);
+
   const auto decision = decide_rejoin(*facts);
-  if (decision.step != RejoinStep::follow)
-    co_return co_await must_stop_for_repair(task, live, decision);
+  if (decision.step != RejoinStep::follow) co_return co_await prepare_repair(task, live, decision);
   // PostgreSQL asks the new timeline for the rest of an incomplete record, even after a restart. The
   // upstream refuses that until it has as much WAL. So stop the server, and remove this record.
-  if (replay.waits_at_end_of(live, facts->upstream_history) != TimelineId{}) co_return true;
+  if (replay.waits_at_end_of(live, facts->upstream_history) != TimelineId{})
+    co_return StandbyFate::must_stop;
+
   // Once the upstream has as much WAL, this standby would skip the first segment of the new timeline,
   // and would confirm the commits in that segment. So remove the record before the first connection.
   if (unmatched && task.follow &&
       has_split_record(
           options.data_dir, facts->local, facts->upstream_history, live->timeline, live->replayed))
-    co_return true;
+    co_return StandbyFate::must_stop;
+
+  const auto& seen = observer.last();
   if (live == nullptr && task.upstream.remote && seen && !seen->running()) {
-    if (has_streaming_receiver(postmaster.pid())) co_return false;
-    if (must_stop_to_compare(*facts)) co_return true;
+    if (has_streaming_receiver(postmaster.pid())) co_return StandbyFate::runs_on;
+    if (claim_stop_to_compare(*facts)) co_return StandbyFate::must_stop;
   }
+
   if (unmatched) {
     log.info("rejoin {}: {}: {}", task.upstream.name.str(), to_text(decision.step), decision.why);
-    if (!task.follow) co_return false;  // a replica with the tag nostream gets no upstream
-    co_return co_await must_stop_to_follow(task);
+    // A replica with the tag nostream gets no upstream.
+    if (!task.follow) co_return StandbyFate::runs_on;
+    co_return co_await change_upstream(task);
   }
+
   const bool lacks_wal = co_await must_stop_for_missing_wal(task, live, &*facts, problem);
-  if (lacks_wal) co_return true;
-  co_return co_await must_stop_to_stream(task, live, &*facts, problem);
+  if (lacks_wal) co_return StandbyFate::must_stop;
+  co_return co_await resume_stream(task, live, &*facts, problem);
 }
 
 // For the leader of a demoted site, which has a history of its own.
-Async<bool> PgController::Impl::must_stop_to_give_way(ha::Task task,
-                                                      const NodeView* live,
-                                                      const RejoinFacts* facts,
-                                                      StreamProblem problem) {
+Async<StandbyFate> PgController::Impl::give_way_while_running(ha::Task task,
+                                                              const NodeView* live,
+                                                              const RejoinFacts* facts,
+                                                              StreamProblem problem) {
   if (!facts->upstream_problem.empty())
     co_return Error(errc::unavailable, "rejoin: " + facts->upstream_problem);
   GiveWayFacts histories = give_way_facts(*facts);
+
   const auto way = co_await giving_way.decide(task.upstream, histories);
   if (way.has_error()) co_return way.error();
   if (*way == GiveWay::same)
     co_return Error(errc::conflict, decide_give_way(histories, task.upstream.name.str()).why);
+
   // The rest of our WAL may have commits that the external server lacks.
   if ((*way == GiveWay::parted || *way == GiveWay::follow) && compares_too_early(task, live))
     co_return still_replays();
-  if (*way == GiveWay::parted) co_return true;
+  if (*way == GiveWay::parted) co_return StandbyFate::must_stop;
   if (*way == GiveWay::follow) {
-    if (live != nullptr && !live->streaming && other_file.empty() && follows(task.upstream)) {
-      const bool changed = co_await connection_changed(task.upstream);
+    if (live != nullptr && !live->streaming && observer.other_file().empty() &&
+        follows(task.upstream)) {
+      const bool changed = co_await prepare_connection(task.upstream);
       if (!changed) co_return co_await repair_stream(task, live, facts, problem);
     }
-    co_return co_await must_stop_to_follow(task);
+    co_return co_await change_upstream(task);
   }
+
   // Wait for the external server's promotion. Another server of its site may be promoted instead.
-  if (live != nullptr && configuration.restores()) co_await keep_site_commits(task, *live);
-  co_return false;
+  if (live != nullptr && configuration.restores()) co_await archive.keep_site_commits(task, *live);
+  co_return StandbyFate::runs_on;
 }
 
 // For a standby that can't follow with its data as they are.
-Async<bool> PgController::Impl::must_stop_for_repair(ha::Task task,
-                                                     const NodeView* live,
-                                                     RejoinDecision decision) {
+Async<StandbyFate> PgController::Impl::prepare_repair(ha::Task task,
+                                                      const NodeView* live,
+                                                      RejoinDecision decision) {
   if (decision.step == RejoinStep::refuse)
     co_return Error(errc::command_failed, "rejoin: " + decision.why);
   if (decision.step == RejoinStep::keep) {
@@ -232,16 +251,18 @@ Async<bool> PgController::Impl::must_stop_for_repair(ha::Task task,
     }
     co_return Error(errc::conflict, decision.why);
   }
+
   if (compares_too_early(task, live)) co_return still_replays();
-  co_return true;
+  co_return StandbyFate::must_stop;
 }
 
 // A standby leader that accepts no connections does not tell its position. If it stays on an older
 // timeline, stop it: its files then show whether it has WAL that the external server lacks.
-// Do this rarely, so that the later steps of must_stop() can find other causes.
-bool PgController::Impl::must_stop_to_compare(const RejoinFacts& facts) {
+// Do this rarely, so that the later steps of rejoin_while_running() can find other causes.
+bool PgController::Impl::claim_stop_to_compare(const RejoinFacts& facts) {
   const auto line = std::max(facts.local.timeline, facts.local.min_recovery_timeline);
-  if (!seen->has_started() || facts.upstream_timeline <= line || clock.now() < next_blind_stop)
+  if (!observer.last()->has_started() || facts.upstream_timeline <= line ||
+      clock.now() < next_blind_stop)
     return false;
   next_blind_stop = clock.now() + 2min;
   return true;
@@ -256,10 +277,11 @@ boost::asio::awaitable<bool> PgController::Impl::must_stop_for_missing_wal(ha::T
   if (!problem.needs_archive || live == nullptr) co_return false;
   // If the archive did not answer at the server's start, the server does not use it until it is
   // started again.
-  if (!archive_refused && live->restore_command.empty()) {
-    const bool answers = co_await archive_answers(live->timeline);
+  if (!archive.refused() && live->restore_command.empty()) {
+    const bool answers = co_await archive.answers_for(live->timeline);
     if (answers) co_return true;
   }
+
   // The same applies if its start has hidden the number of the timeline on which it is now.
   const auto hidden = first_hidden_by(live->restore_command);
   co_return hidden != TimelineId{} && live->timeline >= hidden;
@@ -267,25 +289,28 @@ boost::asio::awaitable<bool> PgController::Impl::must_stop_for_missing_wal(ha::T
 
 // For a standby that has the right upstream and a fitting history. Looks for the reason why it
 // does not stream, and removes that reason if it can.
-Async<bool> PgController::Impl::must_stop_to_stream(ha::Task task,
-                                                    const NodeView* live,
-                                                    const RejoinFacts* facts,
-                                                    StreamProblem problem) {
-  const bool changed = co_await connection_changed(task.upstream);
-  if (changed) co_return co_await must_stop_to_follow(task);
+Async<StandbyFate> PgController::Impl::resume_stream(ha::Task task,
+                                                     const NodeView* live,
+                                                     const RejoinFacts* facts,
+                                                     StreamProblem problem) {
+  const bool changed = co_await prepare_connection(task.upstream);
+  if (changed) co_return co_await change_upstream(task);
   // PostgreSQL connects again only after it has replayed the WAL that it has. If a query holds up the
   // replay, perhaps for hours, no commit can wait for this standby meanwhile.
   if (task.synchronous) {
-    const auto freed = co_await free_replay();
+    const auto freed = co_await blocked_replay.free();
     if (freed.has_error()) co_return freed.error();
-    if (*freed) co_return false;
+    if (*freed) co_return StandbyFate::runs_on;
   }
-  if (live != nullptr && live->replays_own_log) co_return false;  // it has not tried to stream yet
+
+  // It has not tried to stream yet.
+  if (live != nullptr && live->replays_own_log) co_return StandbyFate::runs_on;
   // For data from before a loss of the store, only the histories may have been in doubt. The same
   // applies to a former standby leader that had refused to follow the external server.
   const bool follows_member = dynamic.standby_cluster && !task.upstream.remote;
   if (live != nullptr && live->streaming && (task.from_before_loss || follows_member))
-    co_return false;
+    co_return StandbyFate::runs_on;
+
   // A standby can choose a timeline as its target before it has reached that timeline. If the next
   // leader has not continued that timeline, PostgreSQL refuses the leader's. A restart removes the
   // history file: see TimelineMarks::remove_unused().
@@ -300,32 +325,34 @@ Async<bool> PgController::Impl::must_stop_to_stream(ha::Task task,
     restart_of = postmaster.pid();
     log.info("restarting PostgreSQL: it follows a timeline that {} has not continued",
              task.upstream.name.str());
-    co_return true;
+    co_return StandbyFate::must_stop;
   }
   co_return co_await repair_stream(task, live, facts, problem);
 }
 
-// True if the upstream had no slot for this server until now, if the account for replication has
-// changed, or if another host of the external server is a primary now.
-boost::asio::awaitable<bool> PgController::Impl::connection_changed(ha::Upstream upstream) {
+// Creates this server's slot on the upstream if it is missing. True if the connection must change: the
+// upstream had no slot for this server until now, the account for replication has changed, or another
+// host of the external server is a primary now.
+boost::asio::awaitable<bool> PgController::Impl::prepare_connection(ha::Upstream upstream) {
   const auto now = followed_now();
   const auto wanted = co_await following(std::move(upstream));
   co_return wanted.has_value() && now &&
       (wanted->conninfo != now->conninfo || wanted->slot != now->slot);
 }
 
-// For a standby that can follow its upstream, but does not stream. True: the standby must stop.
-Async<bool> PgController::Impl::repair_stream(ha::Task task,
-                                              const NodeView* live,
-                                              const RejoinFacts* facts,
-                                              StreamProblem problem) {
+// For a standby that can follow its upstream, but does not stream.
+Async<StandbyFate> PgController::Impl::repair_stream(ha::Task task,
+                                                     const NodeView* live,
+                                                     const RejoinFacts* facts,
+                                                     StreamProblem problem) {
   const auto now = followed_now();
   // If the upstream has removed the next WAL, it refuses each connection. Then none of them hangs.
   if (live != nullptr && is_idle(*live) && !problem.needs_archive &&
       end_old_receiver(postmaster.pid(), clock.now())) {
     log.warning("the connection to {} hangs: connecting again", task.upstream.name.str());
-    co_return false;
+    co_return StandbyFate::runs_on;
   }
+
   const bool paused = live != nullptr && live->replay_paused;
   const bool unusable = task.upstream.remote && !facts->upstream_problem.empty();
   // A position on an older timeline can be higher than ours.
@@ -334,7 +361,7 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
       facts->upstream_problem.empty() &&
       (facts->upstream_flush < live->last_lsn() || facts->upstream_timeline < live->timeline);
   // The stream may have begun since the observation that has led to this rejoin.
-  if (live != nullptr && gets_new_wal(*live) && !lags && !unusable) co_return false;
+  if (live != nullptr && gets_new_wal(*live) && !lags && !unusable) co_return StandbyFate::runs_on;
 
   // An unused slot makes the external server keep all WAL. So give up only a slot that may be the cause.
   bool keeps_slot =
@@ -343,14 +370,16 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
     // The other site's agent drops a slot that its configuration does not list, and will do so again.
     if (!slot_was_missing) keeps_slot = co_await others.has_free_slot(task.upstream, now->slot);
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "rejoin");
-    if (has_streaming_receiver(postmaster.pid())) co_return false;
+    if (has_streaming_receiver(postmaster.pid())) co_return StandbyFate::runs_on;
   }
+
   if (keeps_slot) {
-    co_await hide_new_timelines(task);  // it may have to follow the newest one in the archive
+    // The standby may have to follow the newest timeline in the archive.
+    co_await archive.hide_new_timelines(task);
     // Only the archive has the WAL that this server needs, so let a slow one finish.
     Duration patience = 30s;
     if (problem.needs_archive) patience = 5min;
-    leave_archive(startup_process_of(postmaster.pid()).pid, patience);
+    archive.end_slow_restore(startup_process_of(postmaster.pid()).pid, patience);
     if (unusable) co_return Error(errc::unavailable, facts->upstream_problem);
     if (lags)
       co_return Error(errc::unavailable,
@@ -365,7 +394,7 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
                       "the replay has reached a recovery target, run `spiloctl restart` instead");
     // It may also have begun during this rejoin.
     if (live != nullptr && !live->streaming && has_streaming_receiver(postmaster.pid()))
-      co_return false;
+      co_return StandbyFate::runs_on;
 
     auto why = server_log.last_words_of_receiver();
     // On a full disk, PostgreSQL may be unable to log the cause.
@@ -379,20 +408,22 @@ Async<bool> PgController::Impl::repair_stream(ha::Task task,
                                 task.upstream.name.str(),
                                 cause_and_cure(problem, std::move(why), options)));
   }
+
   log.warning(
       "{} can be followed, but sends nothing: streaming without the slot {}, which may be invalid "
       "or used by another server",
       task.upstream.name.str(),
       now->slot);
   without_remote_slot = true;
-  co_return co_await must_stop_to_follow(task);
+  co_return co_await change_upstream(task);
 }
 
-Async<bool> PgController::Impl::must_stop_to_follow(ha::Task task) {
-  if (!other_file.empty()) co_return true;  // the server would not read its new upstream
+Async<StandbyFate> PgController::Impl::change_upstream(ha::Task task) {
+  // The server would not read its new upstream.
+  if (!observer.other_file().empty()) co_return StandbyFate::must_stop;
   const auto followed = co_await follow(std::move(task));
   if (followed.has_error()) co_return followed.error();
-  co_return false;
+  co_return StandbyFate::runs_on;
 }
 
 }  // namespace spilo::pg

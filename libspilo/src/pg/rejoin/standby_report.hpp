@@ -7,6 +7,9 @@
 
 namespace spilo::pg {
 
+// The result of a step that tries to let a standby follow its upstream without a stop.
+enum class StandbyFate { runs_on, must_stop };
+
 // Why a standby does not stream from its upstream. All false: no cause is known.
 struct StreamProblem {
   bool wal_gone = false;       // the upstream has removed WAL that this node needs

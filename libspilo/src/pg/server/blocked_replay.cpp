@@ -1,13 +1,14 @@
-// Frees the replay of a standby from queries and from a WAL archive that hold it up.
+#include "server/blocked_replay.hpp"
+
 #include <fmt/format.h>
 
 #include <csignal>
 #include <cstdlib>
 #include <string_view>
 
+#include "base/answer_due.hpp"
+#include "base/background.hpp"
 #include "base/files.hpp"
-#include "impl.hpp"
-#include "wal/restore_calls.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -41,34 +42,34 @@ SELECT 1 FROM pg_stat_activity WHERE backend_type = 'startup'
 
 // Queries on a standby can hold up its replay: for max_standby_streaming_delay, by default 30 s, or
 // without a limit. PostgreSQL waits for them even during a promotion, while no client can write.
-Async<bool> PgController::Impl::end_blocking_sessions(Connection* connection, TimePoint deadline) {
+Async<bool> BlockedReplay::end_blocking_sessions(Connection* connection, TimePoint deadline) {
   const auto ended = co_await connection->query(end_blockers, deadline);
   if (ended.has_error()) co_return ended.error();
   if (ended->empty()) co_return false;
 
-  const auto soon = std::min<TimePoint>(deadline, clock.now() + 100ms);
+  const auto soon = std::min<TimePoint>(deadline, clock_.now() + 100ms);
   for (std::size_t row = 0; row < ended->all().size(); ++row) {
     const std::string pid(ended->text(row, 0));
-    if (ended_sessions.insert(pid).second)
-      log.warning("the session of process {} held up the replay, and was ended", pid);
-    co_await wait_for_end(clock, std::atoi(pid.c_str()), soon);
+    if (ended_sessions_.insert(pid).second)
+      log_.warning("the session of process {} held up the replay, and was ended", pid);
+    co_await wait_for_end(clock_, std::atoi(pid.c_str()), soon);
   }
 
   // The startup process sleeps for up to a second between two checks of a snapshot. Until its next
   // check it reports the old wait, and a further call would end a session that blocks nothing.
-  const auto startup = startup_process_of(postmaster.pid()).pid;
-  wake_startup_process(startup);
-  const auto checked_by = std::min<TimePoint>(deadline, clock.now() + 100ms);
+  const auto startup = startup_process_of(postmaster_.pid()).pid;
+  postmaster_.wake_startup_process(startup);
+  const auto checked_by = std::min<TimePoint>(deadline, clock_.now() + 100ms);
   do {
-    if (!co_await sleep_until(clock, clock.now() + 2ms)) break;
-  } while (process_state(startup) == 'R' && clock.now() < checked_by);
+    if (!co_await sleep_until(clock_, clock_.now() + 2ms)) break;
+  } while (process_state(startup) == 'R' && clock_.now() < checked_by);
   co_return true;
 }
 
 // Ends all clients' sessions that are not idle if the replay waits for a lock. New sessions may wait
 // behind it, for example if a backup by pg_dump has read pg_class. Then the agent can't ask the server
 // which session holds the lock.
-void PgController::Impl::end_sessions_unasked(pid_t server) {
+void BlockedReplay::end_sessions_unasked(pid_t server) {
   if (!startup_process_of(server).title.ends_with(" waiting")) return;
   for (const auto pid : children_of(server)) {
     const auto file = read_file(fmt::format("/proc/{}/cmdline", pid));
@@ -78,41 +79,34 @@ void PgController::Impl::end_sessions_unasked(pid_t server) {
     const bool of_client = title.find(") ") != title.npos || title.find(" [local] ") != title.npos;
     if (!of_client || title.find(": walsender ") != title.npos || title.ends_with(" idle"))
       continue;
-    if (postmaster.signal(pid, SIGTERM) && ended_sessions.emplace(std::to_string(pid)).second)
-      log.warning("the session of process {} may hold up the replay, and was ended", pid);
+    if (postmaster_.signal(pid, SIGTERM) && ended_sessions_.emplace(std::to_string(pid)).second)
+      log_.warning("the session of process {} may hold up the replay, and was ended", pid);
   }
 }
 
 // Ends all sessions that hold up the replay, one after the other. Later WAL can conflict with further
 // sessions. So this function also watches the replay for `patience`, or until it has caught up.
-Async<bool> PgController::Impl::free_replay(Duration patience) {
-  const auto limit = answer_due(5s);
-  const auto watched_until = clock.now() + patience;
+Async<bool> BlockedReplay::free(Duration patience) {
+  const auto limit = answer_due(clock_, options_, 5s);
+  const auto watched_until = clock_.now() + patience;
   bool any = false;
-  while (clock.now() < limit) {
+  while (clock_.now() < limit) {
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "free the replay");
-    auto taken = co_await session.take(limit);
+    auto taken = co_await session_.take(limit);
     if (taken.has_error()) co_return taken.error();
     auto connection = std::move(*taken);
     const auto ended = co_await end_blocking_sessions(connection.get(), limit);
-    session.give_back(std::move(connection));
+    session_.give_back(std::move(connection));
     if (ended.has_error()) co_return ended.error();
     any = any || *ended;
     if (*ended) continue;
 
-    if (clock.now() >= watched_until) break;
-    const auto lags = co_await session.ask(has_replay_backlog, limit);
+    if (clock_.now() >= watched_until) break;
+    const auto lags = co_await session_.ask(has_replay_backlog, limit);
     if (lags.has_error() || lags->empty()) break;
-    co_await sleep_until(clock, clock.now() + 20ms);
+    co_await sleep_until(clock_, clock_.now() + 20ms);
   }
   co_return any;
-}
-
-// Ends a call of restore_command that takes longer than `limit`.
-bool PgController::Impl::leave_archive(pid_t startup, Duration limit) {
-  const bool ended = end_long_restore(startup, limit, clock.now());
-  if (ended) log.warning("the WAL archive does not answer: ending restore_command");
-  return ended;
 }
 
 }  // namespace spilo::pg

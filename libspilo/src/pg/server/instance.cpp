@@ -115,11 +115,13 @@ Async<void> PgController::Impl::start_server(bool as_primary,
                     exists(places.rewinding_marker()) ? places.rewinding_marker()
                                                       : options.data_dir + "/PG_VERSION",
                     exists(places.rewinding_marker()) ? "" : "the second line of "));
+
   const auto deadline = clock.now() + (timeout > Duration{} ? timeout : options.pg_ctl_timeout);
   const auto gone = co_await wait_for_old_server(deadline);
   if (gone.has_error()) co_return gone.error();
   say("starting PostgreSQL");
-  replayed_timeline = TimelineId{};
+  observer.forget_replay_end();
+
   const auto prepared = co_await prepare_start(as_primary, wanted, deadline);
   if (prepared.has_error()) co_return prepared.error();
   // The file of a primary has no recovery targets. If a standby had them only from its file,
@@ -135,11 +137,13 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     const auto allowed = may_write("start PostgreSQL as the primary");
     if (allowed.has_error()) co_return allowed.error();
   }
+
   const auto pid = spawn_postmaster(as_primary, more);
   if (pid.has_error()) co_return pid.error();
   sync_commits.note_start();
   pending.ask_again();
-  started_as_before = false;
+  observer.note_started_as_before(false);
+
   auto ready = co_await wait_until_ready(deadline, only_replay);
   if (ready.has_value()) configuration.refuse("its changed configuration", "");
   if (ready.has_value() || !refused_start) co_return ready;
@@ -150,6 +154,7 @@ Async<void> PgController::Impl::start_server(bool as_primary,
     postmaster.adopt(other->pid);
     co_return Result<void>{};
   }
+
   Launch again;
   again.as_primary = as_primary;
   again.following = std::move(wanted);
@@ -166,30 +171,36 @@ Async<void> PgController::Impl::start_as_before(Launch launch, Error refusal) {
   if (!before) co_return refusal;
   const auto moved = co_await configuration.set_files_aside();
   if (moved.has_error()) co_return refusal;
+
   auto possible = co_await configuration.write_beside(launch.following, launch.deadline, &*before);
   if (possible.has_value() && co_await is_cancelled())
     possible = Error(errc::cancelled, "start PostgreSQL");
   if (possible.has_value() && launch.as_primary)
     possible = may_write("start PostgreSQL as the primary");
   configuration.swap(*before);
+
   auto started = possible.has_value() ? spawn_postmaster(launch.as_primary, launch.more)
                                       : Result<pid_t>(possible.error());
   configuration.swap(*before);
+
   Result<void> ready;
   if (started.has_value())
     ready = co_await wait_until_ready(launch.deadline);
   else
     ready = started.error();
+
   const bool runs = postmaster.live().has_value();
   if (runs && ready.has_value()) {
     const auto judged = co_await configuration.judge(false);
     warn_of(log, judged);
   }
+
   configuration.put_back_files();
   const auto restored = co_await configuration.write_beside(launch.following, TimePoint::max());
   warn_of(log, restored);
   if (!runs) co_return refusal;
-  started_as_before = true;
+
+  observer.note_started_as_before(true);
   configuration.refuse("its changed configuration",
                        "PostgreSQL refused to start with its changed configuration, and now runs "
                        "with the previous one. " +
@@ -203,7 +214,9 @@ Async<void> PgController::Impl::wait_until_ready(TimePoint deadline, bool only_r
   const auto pid = postmaster.child();
   Duration pause = 1ms;
   refused_start = false;
+
   bool recovers = false;  // the server has accepted its configuration
+  const auto& seen = observer.last();
   for (;;) {
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "start PostgreSQL");
     if (postmaster.child() != 0) postmaster.ended(postmaster.child());
@@ -435,7 +448,7 @@ Async<void> PgController::Impl::reach_readers(std::vector<SlotCopy> copies) {
 
 Async<void> PgController::Impl::restart(ha::Task task) {
   NodeView view;
-  look_at_control_file(view);
+  directory_observer.look_at_control_file(view);
   const bool standby = postmaster.runs_as_standby();
   std::optional<Following> wanted;
   if (standby && !task.upstream.conn_url.empty() && task.copy_slots.empty()) {
@@ -445,11 +458,14 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   } else if (standby) {
     wanted = followed_with_present_account();
   }
+
+  const auto& seen = observer.last();
   // The store of a standby cluster records no newest timeline, and the archive may have a discarded
   // one. A server that streams gets newer timelines from its upstream.
   if (standby && dynamic.standby_cluster && task.newest_timeline == TimelineId{} && seen &&
       seen->streaming)
     task.newest_timeline = seen->timeline;
+
   std::vector<SlotCopy> slots;
   if (standby && !task.copy_slots.empty()) {
     auto states = co_await slot_files.read(task.upstream, task.copy_slots);
@@ -470,11 +486,13 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   const auto written = co_await slot_files.install(task.upstream, slots);
   warn_of(log, written);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "restart PostgreSQL");
+
   Result<void> started;
   if (standby)
     started = co_await start_standby(task, wanted);
   else
     started = co_await start_server(true, wanted, task.timeout);
+
   const bool called_off = co_await is_cancelled();
   if (started.has_error() && !slots.empty() && !postmaster.live() && !called_off) {
     log.warning("{}; starting without the logical slots that were copied", started.error().text());
@@ -483,6 +501,7 @@ Async<void> PgController::Impl::restart(ha::Task task) {
   }
   if (started.has_value() && written.has_error())
     co_return written.error().in("PostgreSQL runs again, but a logical slot was not copied");
+
   // With this error, the agent tries again after a minute if the slot's reader has reached newer WAL.
   if (started.has_value() && standby && slots.size() < task.copy_slots.size())
     co_return Error(errc::not_found,

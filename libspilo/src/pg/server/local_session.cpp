@@ -7,7 +7,7 @@
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
-#include "server/probe.hpp"
+#include "base/probe.hpp"
 #include "settings/settings.hpp"
 
 namespace spilo::pg {

@@ -19,6 +19,7 @@
 
 #include "../../core/comma_list.hpp"
 #include "base/files.hpp"
+#include "base/start_program.hpp"
 #include "datadir/server_lock.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"
@@ -459,6 +460,14 @@ void Postmaster::stop_watching() {
   watch_.stop();
   receiver_.stop();
   status_.stop();
+}
+
+// If the startup process has just lost its stream, it might overlook the request for a promotion
+// and sleep for wal_retrieve_retry_interval. SIGHUP wakes it. Its only other effect is that the
+// process reads its configuration again.
+void Postmaster::wake_startup_process(pid_t startup) {
+  // signal() checks that the process still belongs to our server.
+  if (startup > 0) signal(startup, SIGHUP);
 }
 
 }  // namespace spilo::pg

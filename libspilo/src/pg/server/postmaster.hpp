@@ -123,6 +123,7 @@ class Postmaster {
   // Sends a signal to the postmaster with this process id, never to a later process with the same
   // id. False: the postmaster has ended.
   bool signal(pid_t pid, int signal);
+  void wake_startup_process(pid_t startup);
   // Call this when the postmaster has ended. Reaps it, and kills all processes that it left behind,
   // because they might still acknowledge commits.
   void ended(pid_t pid);

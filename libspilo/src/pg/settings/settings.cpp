@@ -455,49 +455,6 @@ std::vector<std::string> postmaster_arguments(const Settings& settings,
   return out;
 }
 
-std::string conninfo_text(const std::vector<Assignment>& pairs) {
-  std::string out;
-  for (const auto& [key, value] : pairs) {
-    if (!out.empty()) out += ' ';
-    out += key + '=';
-    const bool plain = !value.empty() && value.find_first_of(" '\\\t\n") == std::string::npos;
-    if (plain) {
-      out += value;
-      continue;
-    }
-    out += '\'';
-    for (const char c : value) {
-      if (c == '\'' || c == '\\') out += '\\';
-      out += c;
-    }
-    out += '\'';
-  }
-  return out;
-}
-
-std::vector<Assignment> conninfo_pairs(std::string_view text) {
-  constexpr std::string_view blank = " \t\n\r\f\v";
-  std::vector<Assignment> out;
-  std::size_t at = 0;
-  while ((at = text.find_first_not_of(blank, at)) != text.npos) {
-    const auto equals = text.find('=', at);
-    if (equals == text.npos) return {};
-    const auto key = text.substr(at, equals - at);
-    at = text.find_first_not_of(blank, equals + 1);
-    const bool quoted = at < text.size() && text[at] == '\'';
-    if (quoted) ++at;
-    std::string value;
-    for (; at < text.size(); ++at) {
-      if (quoted ? text[at] == '\'' : blank.find(text[at]) != blank.npos) break;
-      if (text[at] == '\\' && at + 1 < text.size()) ++at;
-      value += text[at];
-    }
-    if (quoted) ++at;
-    out.emplace_back(key.substr(0, key.find_last_not_of(blank) + 1), std::move(value));
-  }
-  return out;
-}
-
 std::string primary_conninfo(const PgOptions& options,
                              const ConnectParams& upstream,
                              const std::string& passfile,

@@ -8,14 +8,13 @@
 #include <utility>
 #include <vector>
 
+#include "../base/conninfo.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/dynamic_config.hpp"
 #include "spilo/pg/connection.hpp"
 #include "spilo/pg/options.hpp"
 
 namespace spilo::pg {
-
-using Assignment = std::pair<std::string, std::string>;  // parameter, value as text
 
 struct Settings {
   std::vector<Assignment> parameters;  // for the file, sorted by name
@@ -99,11 +98,6 @@ std::vector<std::string> postmaster_arguments(const Settings& settings,
                                               const ServerPlace& place,
                                               const std::vector<Assignment>& raised);
 
-// Makes a connection string for libpq. The values are quoted and escaped.
-std::string conninfo_text(const std::vector<Assignment>& pairs);
-// Splits a connection string, even if another program wrote it. Returns nothing if it has no
-// "key=value" pairs.
-std::vector<Assignment> conninfo_pairs(std::string_view text);
 // The primary_conninfo of a replica that follows `upstream`. It names a passfile instead of a
 // password.
 std::string primary_conninfo(const PgOptions& options,

@@ -36,8 +36,8 @@ std::string has_target() {
 // With `removes_target`, the restart also removes a recovery target, at which the promotion would end.
 Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoint deadline) {
   const char* reason = "another program has started this standby with other settings";
-  if (other_file.empty() || !dynamic.synchronous_mode) {
-    const auto lacks = lacks_parameters();
+  if (observer.other_file().empty() || !dynamic.synchronous_mode) {
+    const auto lacks = observer.lacks_parameters();
     if (lacks.has_error()) co_return Result<void>{};  // the promotion itself shows whether it works
     const auto attempt = std::min(deadline, clock.now() + 2s);
     const auto query =
@@ -49,31 +49,38 @@ Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoin
                  ? "the last primary had other parameters than this standby was started with"
                  : "this standby was started with a recovery target";
   }
+
   log.info("{}: restarting PostgreSQL before its promotion", reason);
   auto wanted = followed_now();
   // At its start, PostgreSQL chooses the archive's newest timeline, which may be another cluster's. So
   // keep the server's limit on the timelines.
   std::vector<std::string> more;
+  const auto& seen = observer.last();
   if (seen && first_hidden_by(seen->restore_command) != TimelineId{})
     more.push_back("--restore_command=" + seen->restore_command);
+
   const auto own = seen ? seen->timeline : TimelineId{};
   const auto restarted = co_await restart_standby(wanted, deadline, std::move(more));
   const bool called_off = co_await is_cancelled();
   if (restarted.has_value() || called_off || postmaster.live() || !postmaster.refused() ||
       own == TimelineId{} || !configuration.keeps_site_restore_command())
     co_return restarted;
+
   // PostgreSQL refuses to start if that timeline does not continue its WAL. A standby leader still
   // needs the rest of its own timeline from the archive.
   log.warning("starting PostgreSQL without the archive's newer timelines: {}",
               restarted.error().text());
   marks.remove_above(own);
+
   std::vector<NewFile> files(1);
   files[0].path = fmt::format("{}/{}", options.data_dir, foreign_history_file);
   const auto written = co_await writer.write(std::move(files), deadline);
   if (written.has_error()) co_return written.error();
+
   std::vector<std::string> limited;
   limited.push_back("--restore_command=" + limited_restore_command(configuration.restore_command(),
                                                                    TimelineId{to_int(own) + 1}));
+
   const Duration left = deadline - clock.now();
   co_return co_await start_server(false, std::move(wanted), left, std::move(limited));
 }
@@ -82,6 +89,7 @@ Async<void> PgController::Impl::correct_parameters(bool removes_target, TimePoin
 // members with intact copies of the later commits would then be rewound. So the first attempt fails, and
 // this node takes part in the next election only with its intact WAL.
 Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
+  const auto& seen = observer.last();
   if (!seen || seen->received <= seen->replayed) co_return Result<void>{};
   const LogPosition start{seen->timeline, seen->replayed};
   const auto received = seen->received;
@@ -99,18 +107,21 @@ Async<void> PgController::Impl::check_unreplayed_wal(TimePoint deadline) {
 // then claim WAL that this server lacks, and other members would not be rewound far enough. A
 // restart removes the history file: see TimelineMarks::remove_unused().
 Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoint deadline) {
+  const auto& seen = observer.last();
   // A standby that still restores WAL from the archive may reach that timeline. A restart would also
   // remove the target of a backup's recovery.
   if (!seen || !seen->running() || seen->recovers_backup ||
       (seen->replays && configuration.restores()) || seen->last_lsn() == Lsn{} ||
       !marks.knows_unreached(first_free, seen->last_lsn()))
     co_return Result<void>{};
+
   log.info(
       "restarting PostgreSQL before its promotion: it has the history of a timeline, but none of "
       "its WAL");
   ha::Task alone;
   alone.newest_timeline = marks.newest();
-  co_await hide_new_timelines(alone);
+  co_await archive.hide_new_timelines(alone);
+
   std::optional<Following> no_upstream = Following{};  // an upstream would send the history again
   // The archive may have the history file, too. Without an upstream, the restore_command in postgresql.conf
   // does not hide that file.
@@ -118,7 +129,7 @@ Async<void> PgController::Impl::forget_unreached(TimelineId first_free, TimePoin
   if (configuration.restores()) {
     const auto command = restore_command_for_standby(configuration.restore_command());
     more.push_back("--restore_command=" + command);
-    if (seen) seen->restore_command = command;  // see free_timeline()
+    observer.note_restore_command(command);  // see Archive::free_timeline()
   }
   co_return co_await restart_standby(std::move(no_upstream), deadline, std::move(more));
 }
@@ -157,21 +168,24 @@ Async<void> PgController::Impl::fetch_last_wal(ha::Task task) {
 
 // Restarts a standby that could not be promoted as it runs. May raise `task->timeline_min`.
 Async<void> PgController::Impl::restart_before_promotion(ha::Task* task, TimePoint deadline) {
+  const auto& seen = observer.last();
   // The election has usually just observed this server. Unless the server has got more WAL since, do
   // not delay the promotion by a question.
   const bool observed = task->upstream.conn_url.empty() && seen && seen->running() &&
                         seen->problem.empty() && clock.now() < seen->observed_at + 200ms;
-  if (!observed || seen->replay_paused || seen->replays || !other_file.empty()) {
+  if (!observed || seen->replay_paused || seen->replays || !observer.other_file().empty()) {
     const auto raised = co_await correct_parameters(task->removes_target, deadline);
     if (raised.has_error()) co_return raised.error();
   }
+
   // The server may have got more of the other site's WAL since the last observation.
   bool current = !task->upstream.remote;
   if (!current) {
     const auto view = co_await observe_now(answer_due());
     current = view.has_value() && view->problem.empty();
-    if (current) seen = *view;
+    if (current) observer.note_view(*view);
   }
+
   if (current && task->timeline_min != TimelineId{}) {
     // The server may be on a newer timeline now. The other site might use the next number.
     if (task->upstream.remote)
@@ -187,6 +201,7 @@ Async<void> PgController::Impl::restart_before_promotion(ha::Task* task, TimePoi
 Async<void> PgController::Impl::set_first_sync_names(SyncNames names, TimePoint deadline) {
   auto followed = followed_now();
   auto set = co_await sync_commits.set(names, std::move(followed), deadline);
+  const auto& seen = observer.last();
   if (set.has_error()) {
     // A server that accepts no connections can't tell whether commits would wait for standbys. They
     // do so from the beginning if the server is started with these names. Do not rely on
@@ -209,10 +224,12 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     if (co_await is_cancelled()) co_return Error(errc::cancelled, "promote");
     if (ready.has_error()) co_return ready.error();
   }
+
   const auto deadline =
       clock.now() + (task.timeout > Duration{} ? task.timeout : options.pg_ctl_timeout);
   const auto restarted = co_await restart_before_promotion(&task, deadline);
   if (restarted.has_error()) co_return restarted.error().in("promote");
+
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "promote: PostgreSQL is not running");
   postmaster.adopt(file->pid);
@@ -222,14 +239,17 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     const auto set = co_await set_first_sync_names(task.sync_names, deadline);
     if (set.has_error()) co_return set.error().in("promote");
   }
+
   const auto completed = co_await marks.complete_newest(deadline);
   if (completed.has_error()) co_return completed.error().in("promote");
   const auto lowest = std::max(task.timeline_min, marks.above_standby());
-  const auto free = co_await free_timeline(lowest);
+  const auto free = co_await archive.free_timeline(lowest, observer.last());
   if (free != lowest) task.timeline_min = free;
+
   Result<void> possible;
   if (task.timeline_min != TimelineId{})
     possible = co_await marks.take_lower(task.timeline_min, deadline);
+
   const auto attempt = std::min(deadline, clock.now() + 2s);
   auto taken = co_await session.take_soon(attempt);
   if (co_await is_cancelled()) possible = Error(errc::cancelled, "promote");
@@ -240,6 +260,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     if (task.timeline_min != TimelineId{}) co_await marks.give_back(clock.now() + 5s);
     co_return possible.error();
   }
+
   const auto first_free = std::max(task.timeline_min, marks.above_standby());
   marks.note_promotion(first_free);
   auto promoted = co_await ask_for_promotion(*file, std::move(taken), deadline);
@@ -248,6 +269,7 @@ Async<void> PgController::Impl::promote(ha::Task task) {
     co_await end_failed_promotion(promoted.error());
     co_return promoted.error();
   }
+
   co_await finish_promotion(task.others_may_be_ahead);
   co_return Result<void>{};
 }
@@ -360,14 +382,6 @@ Async<void> PgController::Impl::ask_for_promotion(PostmasterFile file,
   co_return co_await wait_promoted(std::move(connection), startup, deadline);
 }
 
-// If the startup process has just lost its stream, it might overlook the request for a promotion
-// and sleep for wal_retrieve_retry_interval. SIGHUP wakes it. Its only other effect is that the
-// process reads its configuration again.
-void PgController::Impl::wake_startup_process(pid_t startup) {
-  if (startup > 0)
-    postmaster.signal(startup, SIGHUP);  // this checks that the process still belongs to our server
-}
-
 Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connection,
                                               pid_t startup,
                                               TimePoint deadline) {
@@ -378,6 +392,8 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
   Duration until_wake = 3ms;
   auto wake_at = clock.now() + until_wake;
   constexpr Duration blocked = 100ms;  // most queries that hold up the replay end sooner
+
+  const auto& seen = observer.last();
   auto unblock_at = clock.now() + (seen && seen->replays ? Duration{} : blocked);
   // Each progress of the replay extends the deadline of the promotion. Ending the server would not
   // help: after a restart it would have even more WAL to replay. The leader's lease still limits
@@ -427,13 +443,14 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
     }
     if (startup == 0) startup = startup_process_of(file->pid).pid;
     // PostgreSQL asks for a few more files. Wait less for them if the archive does not answer.
-    if (leave_archive(startup, restore_limit)) restore_limit = 2s;
+    if (archive.end_slow_restore(startup, restore_limit)) restore_limit = 2s;
     if (connection && connection->usable() && clock.now() >= unblock_at) {
-      const auto unblocked = co_await end_blocking_sessions(connection.get(), attempt);
+      const auto unblocked =
+          co_await blocked_replay.end_blocking_sessions(connection.get(), attempt);
       if (unblocked.has_error()) log.debug("promote: {}", unblocked.error().text());
       if (unblocked.has_error() || !*unblocked) unblock_at = clock.now() + blocked;
     } else if (clock.now() >= unblock_at) {
-      end_sessions_unasked(file->pid);
+      blocked_replay.end_sessions_unasked(file->pid);
       unblock_at = clock.now() + 10 * blocked;
     }
     if (clock.now() >= deadline && clock.now() < latest) {
@@ -447,7 +464,7 @@ Async<void> PgController::Impl::wait_promoted(std::unique_ptr<Connection> connec
     if (clock.now() >= deadline)
       co_return Error(errc::timed_out, "promote: PostgreSQL is still in recovery");
     if (clock.now() >= wake_at) {
-      wake_startup_process(startup);
+      postmaster.wake_startup_process(startup);
       until_wake *= 2;
       wake_at = clock.now() + until_wake;
     }

@@ -50,13 +50,16 @@ Async<void> PgController::Impl::fence(ha::Task task) {
   if (!file) co_return Error(errc::unavailable, "fence: PostgreSQL is not running");
   if (!postmaster.runs_as_standby())
     co_return Error(errc::command_failed, "fence: this server is a primary");
+
   postmaster.adopt(file->pid);
   say("ending the WAL receiver");
   const auto auto_conf = options.data_dir + "/postgresql.auto.conf";
-  if (!seen_conninfo.empty() || sets_upstream(auto_conf)) fenced_server = 0;
+  if (!observer.conninfo().empty() || sets_upstream(auto_conf)) fenced_server = 0;
+
   const auto before = followed_now();
   Following alone;
   alone.had_upstream = before && (before->had_upstream || !before->conninfo.empty());
+
   std::vector<NewFile> note;
   note.push_back(fence_note(options.data_dir, task.fences));
   auto done = co_await writer.write(std::move(note), answer_due(10s));
@@ -70,6 +73,7 @@ Async<void> PgController::Impl::fence(ha::Task task) {
                                 "remove this setting",
                                 auto_conf));
   if (fenced_server == file->pid) co_return Result<void>{};
+
   done = co_await end_receiver(file->pid, alone, task.fences);
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "fence");
   if (done.has_value()) {
@@ -79,7 +83,8 @@ Async<void> PgController::Impl::fence(ha::Task task) {
     done = co_await restart_without_upstream(std::move(task), alone);
   }
   if (done.has_error()) co_return done.error().in("fence");
-  seen_conninfo.clear();
+
+  observer.forget_upstream();
   co_return done;
 }
 
@@ -100,11 +105,14 @@ Async<void> PgController::Impl::announce_files(pid_t server) {
 // Usually the startup process has replayed all WAL, ends the receiver itself, and sleeps. If it does not,
 // the files get an application_name for a moment. No other setting shows that this process has read them.
 Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std::uint64_t grant) {
-  if (!other_file.empty()) co_return Error(errc::conflict, "it was started with " + other_file);
+  if (!observer.other_file().empty())
+    co_return Error(errc::conflict, "it was started with " + observer.other_file());
   const auto began = clock.now();
   const auto deadline = answer_due(3s);
   auto done = co_await announce_files(server);
+  const auto& seen = observer.last();
   if (seen && seen->replays) co_await interrupt_replay_wait(server, deadline);
+
   auto marked = alone;
   auto help_at = clock.now() + 50ms;
   bool has_read = false;
@@ -138,6 +146,7 @@ Async<void> PgController::Impl::end_receiver(pid_t server, Following alone, std:
                  : has_read         ? "the WAL receiver does not end"
                                     : "the server does not use the empty primary_conninfo");
   }
+
   if (marked.mark.empty()) co_return done;
   auto unmarked = co_await configuration.write_beside(alone, answer_due(10s));
   if (unmarked.has_value()) unmarked = co_await announce_files(server);
@@ -152,7 +161,7 @@ boost::asio::awaitable<void> PgController::Impl::interrupt_replay_wait(pid_t ser
   auto taken = co_await session.take(deadline);
   if (taken.has_error()) co_return;
   auto connection = std::move(*taken);
-  const auto ended = co_await end_blocking_sessions(connection.get(), deadline);
+  const auto ended = co_await blocked_replay.end_blocking_sessions(connection.get(), deadline);
   if (ended.has_error()) log.debug("fence: {}", ended.error().text());
   session.give_back(std::move(connection));
 }

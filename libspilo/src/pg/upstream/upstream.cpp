@@ -60,10 +60,11 @@ boost::asio::awaitable<void> PgController::Impl::ensure_slot(ha::Upstream upstre
 
 std::optional<Following> PgController::Impl::followed_now() const {
   if (configuration.following() || !postmaster.is_standby()) return configuration.following();
-  Following seen;
-  seen.conninfo = seen_conninfo;
-  seen.slot = seen_slot;
-  return seen;
+
+  Following reported;
+  reported.conninfo = observer.conninfo();
+  reported.slot = observer.slot();
+  return reported;
 }
 
 std::optional<Following> PgController::Impl::followed_with_present_account() const {
@@ -75,17 +76,7 @@ std::optional<Following> PgController::Impl::followed_with_present_account() con
 }
 
 bool PgController::Impl::follows(const ha::Upstream& upstream) const {
-  return host_and_port(seen_conninfo) == host_and_port(upstream.conn_url);
-}
-
-// Returns the file in which without_left_segments() finds the upstream's history.
-NewFile PgController::Impl::upstream_history_file(const std::vector<TimelineEnd>& history) const {
-  NewFile file;
-  file.path = options.data_dir + "/" + upstream_history_path;
-  for (const auto& earlier : history)
-    file.content += fmt::format("{}\t{}\n", to_int(earlier.timeline), spilo::to_text(earlier.end));
-  file.removed = history.empty();
-  return file;
+  return host_and_port(observer.conninfo()) == host_and_port(upstream.conn_url);
 }
 
 // The archive can have the whole segment in which the upstream has left our timeline. If that segment ends
@@ -95,7 +86,8 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
   const auto state = co_await others.ask(upstream, answer_due());
   if (state.has_error()) co_return state.error();
   std::vector<NewFile> files;
-  files.push_back(upstream_history_file(state->history));
+  files.push_back(archive.upstream_history_file(state->history));
+
   const auto written = co_await writer.write(std::move(files), clock.now() + 5s);
   if (written.has_error()) co_return written.error();
   const auto control = read_control_file(options.data_dir);
@@ -118,6 +110,7 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
     end_long_restore(startup, 1s, clock.now());
     co_await sleep_until(clock, clock.now() + 5ms);
   }
+
   // PostgreSQL flushes a restored segment before it renames the file. A failed call can leave any file
   // there until the next call, so wait only for a segment that the upstream has left.
   const auto restored = options.data_dir + "/pg_wal/RECOVERYXLOG";
@@ -128,6 +121,8 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
       co_return Error(errc::unavailable, "this server restores WAL that its upstream may lack");
     co_await sleep_until(clock, clock.now() + 5ms);
   }
+
+  const auto& seen = observer.last();
   if (seen &&
       has_split_record(options.data_dir, *control, state->history, seen->timeline, seen->replayed))
     co_return Error(errc::unavailable, "this server has WAL that its upstream lacks");
@@ -138,9 +133,10 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "follow: PostgreSQL is not running");
 
+  const auto& seen = observer.last();
   // PostgreSQL connects to an upstream only after it has replayed the WAL that it has.
   if (task.synchronous && seen && seen->replays) {
-    const auto freed = co_await free_replay(2s);
+    const auto freed = co_await blocked_replay.free(2s);
     if (freed.has_error()) log.debug("follow: {}", freed.error().text());
   }
   if (task.kind == ha::TaskKind::follow && task.unchanged) co_return Result<void>{};
@@ -153,22 +149,26 @@ Async<void> PgController::Impl::follow(ha::Task task) {
     const auto excluded = co_await exclude_left_segments(task.upstream);
     if (excluded.has_error()) co_return excluded.error().in("follow");
   }
+
   // A member usually has our slot, and commits may wait for this standby. So connect before the check.
   auto made = co_await following(task.upstream, task.upstream.remote);
   if (made.has_error()) co_return made.error();
   if (co_await is_cancelled()) co_return Error(errc::cancelled, "follow");
+
   const Following wanted = std::move(*made);
   if (configuration.settings().depends_on_role) apply_settings(role_of(false, wanted));
   auto valid = co_await configuration.validate(wanted);
   if (valid.has_error()) co_return valid.error();
+
   const auto loaded = co_await configuration.load_files(file->pid, TimePoint::max());
   if (loaded.has_error()) co_return loaded.error().in("follow");
   pending.ask_again();
   reload_changed = true;
   if (!task.upstream.remote && !wanted.slot.empty()) {
     co_await ensure_slot(task.upstream, wanted.slot);
-    if (slot_was_missing) wake_startup_process(startup_process_of(file->pid).pid);
+    if (slot_was_missing) postmaster.wake_startup_process(startup_process_of(file->pid).pid);
   }
+
   // The other processes of the server read the new settings a little later than the postmaster.
   // Wait until a session shows them.
   const auto deadline = clock.now() + 10s;

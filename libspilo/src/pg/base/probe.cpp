@@ -1,4 +1,4 @@
-#include "server/probe.hpp"
+#include "base/probe.hpp"
 
 #include <sys/socket.h>
 #include <sys/un.h>

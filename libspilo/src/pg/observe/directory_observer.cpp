@@ -1,17 +1,21 @@
-// Observes the data directory: whether it can be used, and what its files say about the data.
+#include "observe/directory_observer.hpp"
+
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstdlib>
 #include <cstring>
 
+#include "base/files.hpp"
 #include "datadir/cluster_memory.hpp"
 #include "datadir/reset_wal.hpp"
-#include "impl.hpp"
+#include "settings/settings.hpp"
+#include "spilo/pg/control_file.hpp"
 
 namespace spilo::pg {
 
@@ -152,8 +156,8 @@ std::string home_of(const std::string& data_dir) {
                      place.stx_dev_minor);
 }
 
-void PgController::Impl::look_at_directory(NodeView& view) {
-  const auto& path = options.data_dir;
+void DirectoryObserver::look(NodeView& view) {
+  const auto& path = options_.data_dir;
   const auto unusable = [&](std::string why) {
     view.data_dir = NodeView::DataDir::unusable;
     view.problem = std::move(why);
@@ -164,16 +168,18 @@ void PgController::Impl::look_at_directory(NodeView& view) {
     view.data_dir = NodeView::DataDir::empty;
     return;
   }
-  if (data.exchanging())
+
+  if (data_.exchanging())
     return unusable(
         fmt::format("replacing the files of data_dir {} by those in {} is not complete; the log "
                     "gives the reason",
                     path,
-                    places.new_dir()));
-  if (copy.half_written()) {
+                    places_.new_dir()));
+  if (copy_.half_written()) {
     view.data_dir = NodeView::DataDir::empty;
     return;
   }
+
   const auto version = read_file(path + "/PG_VERSION");
   if (version.has_error()) {
     // The directory is empty only if it could be read. An agent without a free file descriptor can't
@@ -193,45 +199,53 @@ void PgController::Impl::look_at_directory(NodeView& view) {
     }
     return;
   }
-  if (!programs.fit(*version) && programs.major() != 0)
+
+  if (!programs_.fit(*version) && programs_.major() != 0)
     return unusable(
         fmt::format("data_dir {} is of PostgreSQL {}, the programs in {} are of {}: "
                     "set bin_dir to the right version",
                     path,
                     std::atoi(version->c_str()),
-                    options.bin_dir.empty() ? "PATH" : options.bin_dir,
-                    programs.major()));
-  if (auto why = restrict_mode(path, *mode, log); !why.empty()) return unusable(std::move(why));
+                    options_.bin_dir.empty() ? "PATH" : options_.bin_dir,
+                    programs_.major()));
+  if (auto why = restrict_mode(path, *mode, log_); !why.empty()) return unusable(std::move(why));
   view.data_dir = NodeView::DataDir::initialized;
 }
 
-bool PgController::Impl::has_unfinished_first_copy() const {
-  return copy.program_unfinished() && read_cluster_memory(options).newest_grant == 0;
+bool DirectoryObserver::has_unfinished_first_copy() const {
+  return copy_.program_unfinished() && read_cluster_memory(options_).newest_grant == 0;
 }
 
-bool PgController::Impl::has_no_data() {
+bool DirectoryObserver::has_no_data() {
   NodeView view;
-  look_at_directory(view);
+  look(view);
   return view.data_dir == NodeView::DataDir::empty;
 }
 
-void PgController::Impl::look_at_control_file(NodeView& view) {
-  const auto control = read_control_file(options.data_dir);
+void DirectoryObserver::look_at_volume(NodeView& view) const {
+  view.home = home_of(options_.data_dir);
+  look_at_disks(options_.data_dir, view);
+}
+
+void DirectoryObserver::look_at_control_file(NodeView& view) {
+  const auto control = read_control_file(options_.data_dir);
   if (control.has_error()) {
     view.data_dir = NodeView::DataDir::unusable;
     view.problem = control.error().text();
     return;
   }
+
   view.system_id = control->system_id;
   view.control_state = control->state;
   view.checkpoint_lsn = control->checkpoint;
   view.redo = control->redo;
   view.control_timeline = control->timeline;
-  timelines.use_segment_size(control->wal_segment_size);
+  timelines_.use_segment_size(control->wal_segment_size);
   if (control->shut_down()) view.checkpoint_end = checkpoint_record_end(*control);
-  view.can_rewind = (control->checksums || control->wal_log_hints) && programs.has_pg_rewind() &&
-                    configuration.settings().use_pg_rewind;
-  const bool standby = control->was_in_recovery() || postmaster.is_standby();
+  view.can_rewind = (control->checksums || control->wal_log_hints) && programs_.has_pg_rewind() &&
+                    configuration_.settings().use_pg_rewind;
+
+  const bool standby = control->was_in_recovery() || postmaster_.is_standby();
   view.role = standby ? NodeView::Role::replica : NodeView::Role::primary;
   view.timeline = control->timeline;
   if (standby) {
@@ -246,57 +260,27 @@ void PgController::Impl::look_at_control_file(NodeView& view) {
     // first checkpoint is complete.
     view.timeline = std::max(view.timeline, control->min_recovery_timeline);
   }
+
   // No replica can have the checkpoint of pg_resetwal, so a successor must not be required to have it.
   if (wal_was_reset(*control)) view.checkpoint_lsn = view.checkpoint_end = Lsn{};
-  view.from_backup = !data.mixed_files() && exists(options.data_dir + "/recovery.signal");
-  view.recovers_backup = view.from_backup && !exists(options.data_dir + "/standby.signal");
-  if (data.mixed_files())
+  view.from_backup = !data_.mixed_files() && exists(options_.data_dir + "/recovery.signal");
+  view.recovers_backup = view.from_backup && !exists(options_.data_dir + "/standby.signal");
+  if (data_.mixed_files())
     view.problem =
         "pg_rewind or a copy was interrupted: this directory must not be started, only rejoined";
+
   // This marker file is outside of the data directory. If a person replaces the files there by a
   // backup, the marker stays, and that person must remove it.
-  if (exists(places.rewinding_marker()))
-    view.problem += "; if you have replaced its files since, remove " + places.rewinding_marker();
-}
-
-// Returns true if the directory has data that a server can use. Otherwise `view` is complete.
-// `ready`: an error if PostgreSQL's programs or the old data could not be checked.
-bool PgController::Impl::look_at_data(NodeView& view, const Result<void>& ready) {
-  look_at_directory(view);
-  if (ready.has_error() && view.data_dir != NodeView::DataDir::unusable) {
-    view.data_dir = NodeView::DataDir::unusable;
-    view.problem = ready.error().text();
-  }
-  if (view.data_dir == NodeView::DataDir::unusable) {
-    look_for_server(view);
-    return false;
-  }
-  if (!task_running && exists(places.creating_marker())) {
-    recover_interrupted_bootstrap();
-    look_at_directory(view);
-  }
-  if (view.data_dir != NodeView::DataDir::initialized) {
-    view.volume_missing = !missing_mount_of(options.data_dir).empty();
-    if (!task_running) look_for_server(view);
-    return false;
-  }
-  if (!task_running) end_abandoned_recovery();
-  view.home = home_of(options.data_dir);
-  look_at_disks(options.data_dir, view);
-  look_at_control_file(view);
-  if (view.data_dir == NodeView::DataDir::unusable) {
-    look_for_server(view);
-    return false;
-  }
-  return true;
+  if (exists(places_.rewinding_marker()))
+    view.problem += "; if you have replaced its files since, remove " + places_.rewinding_marker();
 }
 
 // Reads what the agent has saved about the cluster.
-void PgController::Impl::look_at_notes(NodeView& view) {
-  view.remembered = read_cluster_memory(options);
-  view.fenced_in = read_fence_note(options.data_dir);
+void DirectoryObserver::look_at_notes(NodeView& view) {
+  view.remembered = read_cluster_memory(options_);
+  view.fenced_in = read_fence_note(options_.data_dir);
   view.unfinished_first_copy = has_unfinished_first_copy();
-  if (auto saved = read_file(configuration.dynamic_config_path()); saved.has_value())
+  if (auto saved = read_file(configuration_.dynamic_config_path()); saved.has_value())
     view.saved_config = std::move(*saved);
 }
 

@@ -19,6 +19,7 @@ Async<void> PgController::Impl::run_script(std::string name,
   if (!words || words->empty())
     co_return Error(errc::invalid_argument,
                     fmt::format("{}: a quote is not closed: {}", name, command_line));
+
   Command command;
   command.argv = *words;
   const auto longest = clock.now() + at_most;
@@ -30,6 +31,7 @@ Async<void> PgController::Impl::run_script(std::string name,
   const auto first = limit();
   if (first <= clock.now())
     co_return Error(errc::session_lost, name + " is skipped: the lease expires too soon");
+
   const std::function<TimePoint(pid_t)> more_time = [&limit](pid_t) { return limit(); };
   say("running " + name);
   const std::function<void(std::string_view)> no_output;

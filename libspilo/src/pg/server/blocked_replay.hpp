@@ -1,0 +1,41 @@
+// Frees the replay of a standby from queries that hold it up.
+#pragma once
+
+#include <set>
+#include <string>
+#include <utility>
+
+#include "server/local_session.hpp"
+#include "server/postmaster.hpp"
+
+namespace spilo::pg {
+
+class BlockedReplay {
+ public:
+  BlockedReplay(const PgOptions& options,
+                Postmaster& postmaster,
+                LocalSession& session,
+                Clock& clock,
+                Logger log)
+      : options_(options),
+        postmaster_(postmaster),
+        session_(session),
+        clock_(clock),
+        log_(std::move(log)) {}
+
+  // These two return true if something held up the replay.
+  Async<bool> end_blocking_sessions(Connection* connection, TimePoint deadline);
+  Async<bool> free(Duration patience = {});
+  // For a server that answers no new session.
+  void end_sessions_unasked(pid_t server);
+
+ private:
+  const PgOptions& options_;
+  Postmaster& postmaster_;
+  LocalSession& session_;
+  Clock& clock_;
+  Logger log_;
+  std::set<std::string> ended_sessions_;  // process ids that were logged
+};
+
+}  // namespace spilo::pg
