@@ -78,6 +78,7 @@ rule "comments name their subject: a replica, the old primary, the operator" \
 rule "pages name their subject" '\b([Nn]obody|[Ss]omebody|[Ee]verybody|[Aa]nybody|[Ww]hoever)\b' "${pages[@]}"
 tests/tidy/links.py "${pages[@]}" || bad=1
 tests/tidy/ha_structure.py . || bad=1
+tests/tidy/pg_structure.py . || bad=1
 unmarked=$(grep -LPz '\A(/// \\file\n)?///? (Front door|Advanced API|For authors of stores and tests|Internal)[.:]' "${public[@]}" libspilo/include/spilo/*.h)
 if [ -n "$unmarked" ]; then
   printf 'an installed header begins with "// Front door.", "// Advanced API.", "// For authors of stores and tests." or "// Internal.":\n%s\n\n' "$unmarked"

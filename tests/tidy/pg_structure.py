@@ -1,0 +1,62 @@
+#!/usr/bin/python3 -B
+"""pg_structure.py SOURCE_DIR: checks the structure of libspilo/src/pg, as libspilo/README.md describes it."""
+import os
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+METHOD_LIMIT = 140  # PgController::Impl has fewer methods than this
+
+COMMENT_OR_STRING = re.compile(r'"(?:\\.|[^"\\\n])*"|//[^\n]*')
+INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
+
+
+def methods_of_impl(header: str) -> list[str]:
+    """Returns the name of each method that the struct declares, and of its constructor."""
+    body = COMMENT_OR_STRING.sub("", header).partition("struct PgController::Impl {")[2].partition("\n};")[0]
+
+    # An inline body or an initializer ends a declaration. Template arguments can have parentheses.
+    for nested, replacement in ((r"\{[^{}]*\}", ";"), (r"<[^<>;]*>", "")):
+        while re.search(nested, body):
+            body = re.sub(nested, replacement, body)
+
+    return [found[1] for declaration in body.split(";") if (found := re.match(r"[^=(]*?(\w+)\(", declaration))]
+
+
+def large_impl(top: Path) -> Iterator[str]:
+    count = len(methods_of_impl((top / "impl.hpp").read_text()))
+    if count == 0:
+        yield f"impl.hpp: PgController::Impl was not found: adapt {__file__}"
+    if count >= METHOD_LIMIT:
+        yield f"impl.hpp: PgController::Impl has {count} methods, but must have fewer than {METHOD_LIMIT}: move a job into a class with its own state"
+
+
+def included_files(file: Path, top: Path) -> Iterator[Path]:
+    """Returns the files of src/pg that `file` includes."""
+    for name in INCLUDE.findall(file.read_text()):
+        places = (Path(os.path.normpath(root / name)) for root in (file.parent, top, top.parent))
+        found = next((place for place in places if place.exists()), None)
+        if found and top in found.parents:
+            yield found.relative_to(top)
+
+
+def wrong_includes(top: Path) -> Iterator[str]:
+    for path in sorted(top.rglob("*.?pp")):
+        file = path.relative_to(top)
+        for included in included_files(path, top):
+            if file.parts[0] == "base" and included.parts[0] != "base":
+                yield f"{file}: base/ may not include {included}: move what it needs into base/"
+            elif included == Path("impl.hpp") and "PgController::Impl::" not in path.read_text():
+                yield f"{file}: only a file with methods of PgController::Impl may include impl.hpp"
+
+
+def main() -> int:
+    top = Path(sys.argv[1]).resolve() / "libspilo/src/pg"
+    problems = [*large_impl(top), *wrong_includes(top)]
+    for problem in problems:
+        print(f"src/pg: {problem}")
+    return 1 if problems else 0
+
+
+sys.exit(main())
