@@ -42,6 +42,9 @@ if(SPILO_BUILD_PROGRAMS OR SPILO_BUILD_TESTS)
   include(CPrograms)
 endif()
 
+# The root of all headers that are not installed, as in #include "os/spawn.hpp".
+set(spilo_private_headers ${CMAKE_CURRENT_SOURCE_DIR}/libspilo/src)
+
 add_subdirectory(libspilo)
 add_subdirectory(backends)
 if(SPILO_BUILD_PROGRAMS)

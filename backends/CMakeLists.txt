@@ -7,6 +7,7 @@ function(spilo_backend name folder)
   set_target_properties(spilo_${name} PROPERTIES EXPORT_NAME ${name} VERSION ${PROJECT_VERSION} SOVERSION 0 DEFINE_SYMBOL "")
   target_include_directories(spilo_${name} PUBLIC
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/${folder}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+  target_include_directories(spilo_${name} PRIVATE ${spilo_private_headers})
   spilo_link(spilo_${name} PUBLIC spilo_runtime ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})

@@ -14,7 +14,7 @@ function(spilo_component name)
   target_include_directories(spilo_${name} PUBLIC
     $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
   list(TRANSFORM ARG_FOLDERS PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/src/)
-  target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS})
+  target_include_directories(spilo_${name} PRIVATE ${ARG_FOLDERS} ${spilo_private_headers})
   spilo_link(spilo_${name} PUBLIC ${ARG_PUBLIC} PRIVATE ${ARG_PRIVATE})
   spilo_precompiled(spilo_${name} product)
   set_property(GLOBAL APPEND PROPERTY SPILO_COMPONENTS spilo_${name})
@@ -33,7 +33,6 @@ spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
 spilo_component(member FOLDERS node page FILES control/phases.cpp control/writes.cpp PUBLIC spilo_config spilo_runtime
   PRIVATE spilo_stores spilo_pg spilo_guard spilo_rest spilo_net)
 set_source_files_properties(src/control/phases.cpp src/control/writes.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
-target_include_directories(spilo_member PRIVATE src)
 include(Embed)
 file(GLOB web_files CONFIGURE_DEPENDS src/page/web/*.html src/page/web/*.css src/page/web/*.js src/page/web/*.svg)
 spilo_embed(spilo_member web_files.hpp spilo::page::web_file ${web_files})
@@ -51,7 +50,7 @@ foreach(target IN ITEMS spilo_member spilo_agent)
 endforeach()
 # spilo_control, an operator's commands. Its headers are not installed: spiloctl and spilo_client use them.
 spilo_component(control FOLDERS control PUBLIC spilo_config spilo_net PRIVATE spilo_stores)
-target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/src>)
+target_include_directories(spilo_control PUBLIC $<BUILD_INTERFACE:${spilo_private_headers}>)
 file(GLOB client_files CONFIGURE_DEPENDS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/src src/front/client*.cpp)
 spilo_component(client FILES ${client_files} front/cancel_switch.cpp front/subscription.cpp front/watch_group.cpp PRIVATE spilo_control spilo_front)
 
@@ -63,6 +62,7 @@ add_library(spilo::c ALIAS spilo_c)
 set_target_properties(spilo_c PROPERTIES EXPORT_NAME c OUTPUT_NAME spilo SOVERSION 1 VERSION 1.${PROJECT_VERSION} LINK_DEPENDS ${exports})
 target_include_directories(spilo_c PUBLIC
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include> $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
+target_include_directories(spilo_c PRIVATE ${spilo_private_headers})
 target_compile_definitions(spilo_c PRIVATE SPILO_BUILDS_LIBRARY)
 spilo_link(spilo_c PRIVATE spilo_client spilo_agent spilo_election spilo_open_store)
 # nodelete: a callback that has closed its own handle may still run when the program unloads the library.
@@ -72,7 +72,7 @@ target_link_options(spilo_c PRIVATE LINKER:--version-script=${exports} LINKER:-z
 # built with sanitizers, because their runtime allocates memory.
 add_executable(spilo_guard_program src/guard_program/guard_main.cpp src/guard/end_server.cpp)
 set_target_properties(spilo_guard_program PROPERTIES OUTPUT_NAME spilo-guard POSITION_INDEPENDENT_CODE OFF)
-target_include_directories(spilo_guard_program PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include)
+target_include_directories(spilo_guard_program PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/include ${spilo_private_headers})
 target_link_libraries(spilo_guard_program PRIVATE $<BUILD_INTERFACE:spilo_warnings>)
 target_compile_options(spilo_guard_program PRIVATE -Os -fno-exceptions -fno-rtti -fno-asynchronous-unwind-tables
   -ffunction-sections -fdata-sections)

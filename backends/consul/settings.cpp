@@ -3,7 +3,7 @@
 
 #include <algorithm>
 
-#include "../../libspilo/src/config/store_settings.hpp"
+#include "config/store_settings.hpp"
 #include "spilo/model/spelling.hpp"
 
 namespace spilo::config::consul {

@@ -3,7 +3,7 @@
 
 #include <utility>
 
-#include "../../libspilo/src/config/readers.hpp"
+#include "config/readers.hpp"
 #include "names.hpp"
 #include "spilo/kubernetes/kubernetes_store.hpp"
 #include "spilo/open_store.hpp"

@@ -7,9 +7,9 @@
 #include <set>
 #include <sstream>
 
-#include "../../libspilo/src/config/store_settings.hpp"
-#include "../../libspilo/src/core/comma_list.hpp"
-#include "../../libspilo/src/core/percent_encoding.hpp"
+#include "config/store_settings.hpp"
+#include "core/comma_list.hpp"
+#include "core/percent_encoding.hpp"
 #include "names.hpp"
 
 namespace spilo::config::kubernetes {

@@ -6,7 +6,7 @@
 #include <cstring>
 #include <filesystem>
 
-#include "../../libspilo/src/config/store_settings.hpp"
+#include "config/store_settings.hpp"
 #include "spilo/runtime/file_system.hpp"
 
 namespace spilo::config::sqlite {

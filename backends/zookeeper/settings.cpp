@@ -3,8 +3,8 @@
 
 #include <algorithm>
 
-#include "../../libspilo/src/config/address.hpp"
-#include "../../libspilo/src/config/store_settings.hpp"
+#include "config/address.hpp"
+#include "config/store_settings.hpp"
 
 namespace spilo::config::zookeeper {
 namespace {

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "common/backup/tools.hpp"
-#include "core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/core/json.hpp"
 
 namespace appliance {

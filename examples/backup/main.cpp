@@ -13,7 +13,7 @@
 #include "common/backup/restore.hpp"
 #include "common/backup/wal.hpp"
 #include "config/archiving.hpp"
-#include "runtime/host_programs.hpp"
+#include "os/host_programs.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/version.hpp"
 

@@ -15,10 +15,10 @@
 #include "common/backup/catalog.hpp"
 #include "common/backup/settings.hpp"
 #include "common/system/resources.hpp"
+#include "os/host_programs.hpp"
 #include "pg/base/files.hpp"
 #include "pg/server/local_session.hpp"
 #include "pg/server/postmaster.hpp"
-#include "runtime/host_programs.hpp"
 
 namespace appliance {
 namespace {

@@ -21,7 +21,7 @@
 #include "common/system/files.hpp"
 #include "config/archiving.hpp"
 #include "config/sources.hpp"
-#include "core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "pg/base/files.hpp"
 #include "spilo/config/yaml.hpp"
 

@@ -6,8 +6,8 @@
 #include <cstdlib>
 #include <sstream>
 
-#include "../../libspilo/src/runtime/host_programs.hpp"
 #include "bench.hpp"
+#include "os/host_programs.hpp"
 #include "support/consul_server.hpp"
 #include "support/etcd_server.hpp"
 #include "support/kube_server.hpp"

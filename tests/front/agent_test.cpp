@@ -13,7 +13,7 @@
 #include <latch>
 #include <optional>
 
-#include "../../libspilo/src/front/log_relay.hpp"
+#include "front/log_relay.hpp"
 #include "journal.hpp"
 #include "support/end_postgres.hpp"
 #include "support/postgres.hpp"

@@ -1,11 +1,11 @@
 // Tests which descriptors a child of fork() keeps.
-#include "../../libspilo/src/runtime/forks.hpp"
+#include "os/forks.hpp"
 
 #include <doctest/doctest.h>
 #include <fcntl.h>
 #include <sys/wait.h>
 
-#include "../../libspilo/src/core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 
 using namespace spilo;
 

@@ -1,5 +1,5 @@
 // Tests which of a node's statuses change the role of an Agent.
-#include "../../libspilo/src/front/standing.hpp"
+#include "front/standing.hpp"
 
 #include <doctest/doctest.h>
 

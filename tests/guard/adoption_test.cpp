@@ -7,8 +7,8 @@
 #include <cstddef>
 #include <fstream>
 
-#include "../../libspilo/src/guard/guard_page.hpp"
 #include "guard/fixture.hpp"
+#include "guard/guard_page.hpp"
 #include "spilo/guard/earlier_guard.hpp"
 
 using namespace spilo;

@@ -1,7 +1,7 @@
 // tests/integration/doctor.sh plants the mistakes on a real cluster. These are the further cases.
 #include <doctest/doctest.h>
 
-#include "../../libspilo/src/node/doctor/checks.hpp"
+#include "node/doctor/checks.hpp"
 
 namespace spilo::doctor {
 namespace {

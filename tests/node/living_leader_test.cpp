@@ -1,5 +1,5 @@
 // An agent starts on a machine that may be a clone of the leader's machine.
-#include "../../libspilo/src/node/living_leader.hpp"
+#include "node/living_leader.hpp"
 
 #include <doctest/doctest.h>
 

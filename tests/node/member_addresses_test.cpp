@@ -1,5 +1,5 @@
 // Members whose addresses must be known before the name service fails.
-#include "../../libspilo/src/node/member_addresses.hpp"
+#include "node/member_addresses.hpp"
 
 #include <doctest/doctest.h>
 

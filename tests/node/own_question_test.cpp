@@ -1,5 +1,5 @@
 // An agent asks the address of an agent with its own name.
-#include "../../libspilo/src/node/own_question.hpp"
+#include "node/own_question.hpp"
 
 #include <doctest/doctest.h>
 

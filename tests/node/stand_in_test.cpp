@@ -1,5 +1,5 @@
 // A node whose store has not answered since its agent started.
-#include "../../libspilo/src/runtime/stand_in.hpp"
+#include "runtime/stand_in.hpp"
 
 #include <doctest/doctest.h>
 

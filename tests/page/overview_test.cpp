@@ -1,11 +1,11 @@
 // Tests what the status page says about a cluster, from the answers of its members.
-#include "../../libspilo/src/page/overview.hpp"
+#include "page/overview.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
 
-#include "../../libspilo/src/model/upgrade.hpp"
-#include "../../libspilo/src/page/leader_change.hpp"
+#include "model/upgrade.hpp"
+#include "page/leader_change.hpp"
 
 namespace spilo::page {
 namespace {

@@ -1,5 +1,5 @@
 // The agent must find a setting in every file in which PostgreSQL finds it.
-#include "../../libspilo/src/pg/settings/conf_lines.hpp"
+#include "pg/settings/conf_lines.hpp"
 
 #include "pg/parts.hpp"
 

@@ -1,6 +1,6 @@
 // Tests copies of another server's data. A copy that fails must change nothing, and the next copy
 // must be complete.
-#include "../../libspilo/src/pg/copy/copier.hpp"
+#include "pg/copy/copier.hpp"
 
 #include <boost/asio/co_spawn.hpp>
 #include <fstream>

@@ -10,7 +10,7 @@
 #include <optional>
 #include <vector>
 
-#include "../../libspilo/src/pg/copy/new_copy.hpp"
+#include "pg/copy/new_copy.hpp"
 #include "pg/pair.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/runtime/system_clock.hpp"

@@ -1,6 +1,6 @@
 // Tests the check whether our cluster may become the standby of an external server. If the check
 // allows it wrongly, commits are lost.
-#include "../../libspilo/src/pg/site/giving_way.hpp"
+#include "pg/site/giving_way.hpp"
 
 #include <boost/asio/co_spawn.hpp>
 #include <boost/asio/ip/tcp.hpp>

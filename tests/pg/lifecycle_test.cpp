@@ -7,7 +7,7 @@
 #include <ctime>
 #include <thread>
 
-#include "../../libspilo/src/pg/base/files.hpp"
+#include "pg/base/files.hpp"
 #include "pg/node.hpp"
 #include "spilo/pg/command.hpp"
 #include "spilo/pg/control_file.hpp"

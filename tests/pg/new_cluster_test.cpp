@@ -1,5 +1,5 @@
 // Tests the steps that create a cluster. Each step can fail, or be repeated.
-#include "../../libspilo/src/pg/create/new_cluster.hpp"
+#include "pg/create/new_cluster.hpp"
 
 #include "pg/parts.hpp"
 

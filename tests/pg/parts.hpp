@@ -8,13 +8,13 @@
 
 #include <csignal>
 
-#include "../../libspilo/src/pg/copy/new_copy.hpp"
-#include "../../libspilo/src/pg/rejoin/kept_files.hpp"
-#include "../../libspilo/src/pg/server/checkpoints.hpp"
-#include "../../libspilo/src/pg/settings/configuration.hpp"
-#include "../../libspilo/src/pg/upstream/upstream_log.hpp"
-#include "../../libspilo/src/pg/wal/own_log.hpp"
+#include "pg/copy/new_copy.hpp"
 #include "pg/node.hpp"
+#include "pg/rejoin/kept_files.hpp"
+#include "pg/server/checkpoints.hpp"
+#include "pg/settings/configuration.hpp"
+#include "pg/upstream/upstream_log.hpp"
+#include "pg/wal/own_log.hpp"
 
 namespace spilo::test {
 

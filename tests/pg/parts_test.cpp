@@ -1,7 +1,7 @@
 // Tests the parts of the controller that talk to a server. The server is a real one, which the
 // controller of `node` has started.
 #include "pg/parts.hpp"
-#include "../../libspilo/src/pg/slots/slots.hpp"
+#include "pg/slots/slots.hpp"
 
 namespace {
 int ticket_searches = 0;

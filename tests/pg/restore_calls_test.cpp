@@ -1,5 +1,5 @@
 // Tests how the agent recognises the end of a WAL archive. This process plays the startup process.
-#include "../../libspilo/src/pg/wal/restore_calls.hpp"
+#include "pg/wal/restore_calls.hpp"
 
 #include <doctest/doctest.h>
 #include <unistd.h>
@@ -7,8 +7,8 @@
 #include <cstdio>
 #include <ctime>
 
-#include "../../libspilo/src/pg/wal/archive_misses.hpp"
-#include "../../libspilo/src/pg/wal/wal_files.hpp"
+#include "pg/wal/archive_misses.hpp"
+#include "pg/wal/wal_files.hpp"
 #include "support/child.hpp"
 
 using namespace spilo;

@@ -1,9 +1,9 @@
 // Tests pg_rewind on the data directory of a former primary. No server may start on this directory
 // until pg_rewind has finished.
-#include "../../libspilo/src/pg/rejoin/rewinder.hpp"
+#include "pg/rejoin/rewinder.hpp"
 
-#include "../../libspilo/src/pg/rejoin/rewind_source.hpp"
 #include "pg/parts.hpp"
+#include "pg/rejoin/rewind_source.hpp"
 
 namespace spilo::test {
 namespace {

@@ -1,9 +1,9 @@
 // Two servers must never use one data directory, even if they can't see each other's processes.
-#include "../../libspilo/src/pg/datadir/server_lock.hpp"
+#include "pg/datadir/server_lock.hpp"
 
 #include <fcntl.h>
 
-#include "../../libspilo/src/core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "pg/pair.hpp"
 
 using namespace spilo;

@@ -1,5 +1,5 @@
 // Tests copy methods that delete the old cluster first, and Debian's layout of the configuration.
-#include "../../libspilo/src/pg/copy/shelter.hpp"
+#include "pg/copy/shelter.hpp"
 
 #include <fmt/format.h>
 

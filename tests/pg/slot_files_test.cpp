@@ -1,6 +1,6 @@
 // Tests the copies of logical slots that a replica keeps. After a failover, a reader continues with
 // the copy on the new primary. PostgreSQL does not start if a copy is damaged.
-#include "../../libspilo/src/pg/slots/slot_files.hpp"
+#include "pg/slots/slot_files.hpp"
 
 #include <sys/inotify.h>
 

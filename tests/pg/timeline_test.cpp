@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <boost/asio/steady_timer.hpp>
 
-#include "../../libspilo/src/pg/wal/timeline_marks.hpp"
 #include "pg/parts.hpp"
+#include "pg/wal/timeline_marks.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "spilo/pg/rejoin.hpp"
 

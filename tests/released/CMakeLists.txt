@@ -4,7 +4,7 @@ add_test(NAME released_names COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/names.py ${CMAK
 add_test(NAME released_names_faults COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/names_test.sh)
 set_tests_properties(released_names released_names_faults PROPERTIES LABELS unit TIMEOUT 300 SKIP_RETURN_CODE 77)
 spilo_test(released_tests SOURCES deprecated_names_test.cpp stored_data_test.cpp LIBS spilo_testing spilo_pg spilo::sqlite LABELS unit)
-target_include_directories(released_tests PRIVATE ${PROJECT_SOURCE_DIR}/libspilo/src ${PROJECT_SOURCE_DIR}/libspilo/src/pg)
+target_include_directories(released_tests PRIVATE ${PROJECT_SOURCE_DIR}/libspilo/src/pg)
 target_compile_definitions(released_tests PRIVATE SPILO_RELEASES="${CMAKE_CURRENT_SOURCE_DIR}")
 add_test(NAME released_c COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/c_interface.sh $<TARGET_FILE:spilo_c> ${CMAKE_C_COMPILER})
 set_tests_properties(released_c PROPERTIES LABELS unit)

@@ -3,7 +3,7 @@
 
 #include <string>
 
-#include "../../libspilo/src/runtime/upgrade_keys.hpp"
+#include "runtime/upgrade_keys.hpp"
 
 namespace spilo::test {
 

@@ -13,17 +13,15 @@ spilo_test(conformance_sim SOURCES ${CMAKE_CURRENT_SOURCE_DIR}/../conformance/co
 
 # Major upgrades. A killed agent leaves its waiting coroutines behind, so LeakSanitizer can't run this.
 spilo_test(sim_upgrade SOURCES upgrade/schedules_test.cpp LIBS spilo_testing spilo_member spilo_rest LABELS sim TIMEOUT 600)
-target_include_directories(sim_upgrade PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
 
 # The forecast of the status page, compared with the election.
 spilo_test(sim_forecast SOURCES forecast/forecast_test.cpp LIBS spilo_testing spilo_member spilo_rest LABELS sim TIMEOUT 300)
-target_include_directories(sim_forecast PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
 
 # spilo-sim simulates clusters with random faults; see --help.
 find_package(CLI11 REQUIRED)
 add_executable(spilo-sim spilo_sim_main.cpp)
 target_link_libraries(spilo-sim PRIVATE spilo_testing CLI11::CLI11 spilo_warnings spilo_sanitizers)
-target_include_directories(spilo-sim PRIVATE ${CMAKE_SOURCE_DIR}/libspilo/src)
+target_include_directories(spilo-sim PRIVATE ${spilo_private_headers})
 
 # spilo_seeds(NAME FIRST ALL [OPTION…]): simulates the seeds 1 to FIRST in every run, and the others up to ALL in the test NAME_long.
 function(spilo_seeds name first all)

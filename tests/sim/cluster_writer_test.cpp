@@ -1,8 +1,8 @@
 // Simulates what Agent::may_write() and Agent::token() answer on each node while the lock moves.
 #include <array>
 
-#include "../../libspilo/src/front/standing.hpp"
 #include "cluster_bench.hpp"
+#include "front/standing.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

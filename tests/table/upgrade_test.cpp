@@ -1,5 +1,5 @@
 // Table tests of a node's decisions: the phases of a major upgrade.
-#include "../../libspilo/src/model/upgrade.hpp"
+#include "model/upgrade.hpp"
 
 #include <doctest/doctest.h>
 

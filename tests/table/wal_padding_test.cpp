@@ -1,5 +1,5 @@
 // Table tests: the unused rest of a WAL segment is no lag.
-#include "../../libspilo/src/model/wal_padding.hpp"
+#include "model/wal_padding.hpp"
 
 #include <doctest/doctest.h>
 

@@ -34,6 +34,10 @@ rule "runtime names no adapter, no hands, no REST, no network" \
   'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
 mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*' -not -path '*/page/*')
 rule "only the front door, the status page and spiloctl use control" 'include "control/' "${below_control[@]}"
+rule "the pure layers include only each other" \
+  'include "(spilo/)?(config|front|guard|net|node|os|pg|ports|rest|runtime)/' "${pure[@]}"
+rule "runtime knows the machine only through ports" 'include "os/' "${runtime[@]}"
+rule "a private header is included by its path below libspilo/src" 'include "\.\./(.*libspilo/src/)' "${all[@]}"
 rule "the library includes nothing of spiloctl" 'include "cli/' "${library[@]}"
 rule "the library includes no adapter" 'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes)/' "${core[@]}"
 rule "no product includes the test doubles" 'include "spilo/testing/' "${installed[@]}"

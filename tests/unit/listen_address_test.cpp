@@ -1,4 +1,4 @@
-#include "../../libspilo/src/pg/settings/listen_address.hpp"
+#include "pg/settings/listen_address.hpp"
 
 #include <doctest/doctest.h>
 

@@ -4,7 +4,7 @@
 
 #include <boost/asio/io_context.hpp>
 
-#include "../../libspilo/src/pg/base/probe.hpp"
+#include "pg/base/probe.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/runtime/system_clock.hpp"
 #include "support/fixed_server.hpp"

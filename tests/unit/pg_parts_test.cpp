@@ -7,16 +7,16 @@
 #include <cerrno>
 #include <cstring>
 
-#include "../../libspilo/src/pg/base/callbacks.hpp"
-#include "../../libspilo/src/pg/base/files.hpp"
-#include "../../libspilo/src/pg/datadir/cluster_memory.hpp"
-#include "../../libspilo/src/pg/observe/replay_watch.hpp"
-#include "../../libspilo/src/pg/settings/accepted_files.hpp"
-#include "../../libspilo/src/pg/settings/pending_restart.hpp"
-#include "../../libspilo/src/pg/slots/lost_slots.hpp"
-#include "../../libspilo/src/pg/wal/log_end.hpp"
-#include "../../libspilo/src/pg/wal/wal_files.hpp"
 #include "config_texts.hpp"
+#include "pg/base/callbacks.hpp"
+#include "pg/base/files.hpp"
+#include "pg/datadir/cluster_memory.hpp"
+#include "pg/observe/replay_watch.hpp"
+#include "pg/settings/accepted_files.hpp"
+#include "pg/settings/pending_restart.hpp"
+#include "pg/slots/lost_slots.hpp"
+#include "pg/wal/log_end.hpp"
+#include "pg/wal/wal_files.hpp"
 
 using namespace spilo;
 using namespace spilo::pg;

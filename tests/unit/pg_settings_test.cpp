@@ -1,4 +1,4 @@
-#include "../../libspilo/src/pg/settings/settings.hpp"
+#include "pg/settings/settings.hpp"
 
 #include <doctest/doctest.h>
 

@@ -1,5 +1,5 @@
 // The status that a node publishes, from which its REST interface answers.
-#include "../../libspilo/src/runtime/public_status.hpp"
+#include "runtime/public_status.hpp"
 
 #include <doctest/doctest.h>
 

@@ -9,10 +9,10 @@
 #include <string>
 #include <vector>
 
-#include "../../libspilo/src/config/sources.hpp"
-#include "../../libspilo/src/config/store_settings.hpp"
-#include "../../libspilo/src/model/cluster_settings.hpp"
+#include "config/sources.hpp"
+#include "config/store_settings.hpp"
 #include "config_texts.hpp"
+#include "model/cluster_settings.hpp"
 #include "spilo/config/sample.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/model/dynamic_config.hpp"

@@ -6,9 +6,9 @@
 #include <cstring>
 #include <map>
 
-#include "../../libspilo/src/pg/base/files.hpp"
-#include "../../libspilo/src/pg/upgrade/workspace.hpp"
 #include "config_texts.hpp"
+#include "pg/base/files.hpp"
+#include "pg/upgrade/workspace.hpp"
 #include "spilo/pg/control_file.hpp"
 
 namespace spilo::test {

@@ -1,6 +1,6 @@
 // Tests that the findings of an upgrade's checks reach the record.
-#include "../../libspilo/src/model/upgrade.hpp"
-#include "../../libspilo/src/pg/upgrade/messages.hpp"
+#include "model/upgrade.hpp"
+#include "pg/upgrade/messages.hpp"
 #include "upgrade_files.hpp"
 
 namespace spilo::test {

@@ -3,8 +3,8 @@
 #include <array>
 #include <random>
 
-#include "../../libspilo/src/net/seal.hpp"
-#include "../../libspilo/src/pg/upgrade/offer.hpp"
+#include "net/seal.hpp"
+#include "pg/upgrade/offer.hpp"
 #include "upgrade_files.hpp"
 
 namespace spilo::test {

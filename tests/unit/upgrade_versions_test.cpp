@@ -1,8 +1,8 @@
 // Tests where an agent looks for the programs of another major version.
 #include <cstdlib>
 
-#include "../../libspilo/src/pg/upgrade/versions.hpp"
 #include "config_texts.hpp"
+#include "pg/upgrade/versions.hpp"
 
 namespace spilo::test {
 namespace {

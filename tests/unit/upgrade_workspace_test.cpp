@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <array>
 
-#include "../../libspilo/src/core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "upgrade_files.hpp"
 
 namespace spilo::test {

@@ -5,8 +5,8 @@
 #include <limits>
 #include <map>
 
-#include "../../../libspilo/src/runtime/is_cancelled.hpp"
 #include "prefixes.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "store_impl.hpp"
 
 namespace spilo::consul {

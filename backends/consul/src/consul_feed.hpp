@@ -1,7 +1,7 @@
 // Follows many clusters with a limited number of blocking queries. Private.
 #pragma once
 
-#include "../../../libspilo/src/ports/feed.hpp"
+#include "ports/feed.hpp"
 #include "spilo/consul/consul_store.hpp"
 
 namespace spilo::consul {

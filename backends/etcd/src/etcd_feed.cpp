@@ -2,8 +2,8 @@
 
 #include <map>
 
-#include "../../../libspilo/src/runtime/is_cancelled.hpp"
 #include "etcd_members.hpp"
+#include "runtime/is_cancelled.hpp"
 
 namespace spilo::etcd {
 namespace {

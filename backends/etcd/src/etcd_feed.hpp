@@ -1,7 +1,7 @@
 // Follows many clusters through one stream, which has a watch for each of them. Private.
 #pragma once
 
-#include "../../../libspilo/src/ports/feed.hpp"
+#include "ports/feed.hpp"
 #include "spilo/etcd/etcd_store.hpp"
 
 namespace spilo::etcd {

@@ -5,7 +5,7 @@
 #include <memory>
 #include <string>
 
-#include "../../../libspilo/src/core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/kubernetes/access.hpp"
 

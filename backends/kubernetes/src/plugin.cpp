@@ -12,9 +12,9 @@
 #include <cstring>
 #include <vector>
 
-#include "../../../libspilo/src/core/file_descriptor.hpp"
-#include "../../../libspilo/src/os/spawn.hpp"
-#include "../../../libspilo/src/runtime/forks.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/forks.hpp"
+#include "os/spawn.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/with_deadline.hpp"

@@ -5,7 +5,7 @@
 #include <iterator>
 #include <utility>
 
-#include "../../../libspilo/src/config/store_settings.hpp"
+#include "config/store_settings.hpp"
 
 namespace spilo {
 

@@ -1,7 +1,7 @@
 // Follows many clusters with the watches of one session. Private.
 #pragma once
 
-#include "../../../libspilo/src/ports/feed.hpp"
+#include "ports/feed.hpp"
 #include "spilo/zookeeper/zookeeper_store.hpp"
 
 namespace spilo::zookeeper {

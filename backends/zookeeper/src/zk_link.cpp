@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>
 
-#include "../../../libspilo/src/runtime/forks.hpp"
+#include "os/forks.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::zookeeper {

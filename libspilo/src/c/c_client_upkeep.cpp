@@ -1,6 +1,6 @@
 // The C interface to the rolling restart and to the doctor.
-#include "../model/doctor.hpp"
 #include "client_handle.hpp"
+#include "model/doctor.hpp"
 
 namespace spilo::c {
 extern "C" {

@@ -5,7 +5,7 @@
 #include <charconv>
 #include <filesystem>
 
-#include "../runtime/host_programs.hpp"
+#include "model/supported_versions.hpp"
 
 namespace spilo::config {
 

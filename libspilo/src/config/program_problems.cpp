@@ -1,6 +1,6 @@
 #include "program_problems.hpp"
 
-#include "../runtime/host_programs.hpp"
+#include "os/host_programs.hpp"
 #include "reporter.hpp"
 
 namespace spilo::config {

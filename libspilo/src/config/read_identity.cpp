@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <set>
 
-#include "../model/known_tags.hpp"
 #include "address.hpp"
+#include "model/known_tags.hpp"
 #include "readers.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/dynamic_config.hpp"

@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <array>
 
-#include "../core/comma_list.hpp"
-#include "../model/hold_times.hpp"
 #include "address.hpp"
+#include "core/comma_list.hpp"
+#include "model/hold_times.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
 #include "spilo/model/spelling.hpp"

@@ -6,7 +6,7 @@
 #include <map>
 #include <random>
 
-#include "../model/cluster_settings.hpp"
+#include "model/cluster_settings.hpp"
 #include "store_settings.hpp"
 
 namespace spilo::config {

@@ -7,8 +7,8 @@
 #include <filesystem>
 #include <span>
 
-#include "../core/comma_list.hpp"
 #include "address.hpp"
+#include "core/comma_list.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
 #include "sources.hpp"

@@ -6,8 +6,8 @@
 #include <cstring>
 #include <filesystem>
 
-#include "../core/comma_list.hpp"
 #include "address.hpp"
+#include "core/comma_list.hpp"
 #include "readers.hpp"
 #include "settings_table.hpp"
 

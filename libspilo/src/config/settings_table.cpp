@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "../model/cluster_settings.hpp"
+#include "model/cluster_settings.hpp"
 #include "spilo/core/assert.hpp"
 #include "store_settings.hpp"
 

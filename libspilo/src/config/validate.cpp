@@ -22,9 +22,9 @@
 #include <memory>
 #include <optional>
 
-#include "../core/comma_list.hpp"
-#include "../runtime/host_programs.hpp"
 #include "address.hpp"
+#include "core/comma_list.hpp"
+#include "model/supported_versions.hpp"
 #include "program_problems.hpp"
 #include "reporter.hpp"
 #include "spilo/config/installed_postgres.hpp"

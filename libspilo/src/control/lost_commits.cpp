@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "../model/wal_padding.hpp"
 #include "model/eligibility.hpp"
+#include "model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::control {

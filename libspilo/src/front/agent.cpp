@@ -6,11 +6,11 @@
 #include <cstdlib>
 #include <utility>
 
-#include "../runtime/is_cancelled.hpp"
 #include "agent_source.hpp"
 #include "callbacks.hpp"
 #include "handle.hpp"
 #include "log_relay.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "shown.hpp"
 #include "spilo/node/log_sink.hpp"
 #include "spilo/node/node.hpp"

@@ -1,7 +1,7 @@
 // Makes a spilo::Client from a file or a URL.
-#include "../runtime/forks.hpp"
 #include "client_impl.hpp"
 #include "environment.hpp"
+#include "os/forks.hpp"
 
 namespace spilo {
 namespace {

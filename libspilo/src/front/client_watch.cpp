@@ -6,10 +6,10 @@
 #include <mutex>
 #include <system_error>
 
-#include "../core/file_descriptor.hpp"
 #include "callbacks.hpp"
 #include "client_impl.hpp"
 #include "failure.hpp"
+#include "os/file_descriptor.hpp"
 #include "subscription.hpp"
 
 namespace spilo {

@@ -3,8 +3,8 @@
 
 #include <memory>
 
-#include "../ports/feed.hpp"
-#include "../runtime/is_cancelled.hpp"
+#include "ports/feed.hpp"
+#include "runtime/is_cancelled.hpp"
 
 namespace spilo::front {
 

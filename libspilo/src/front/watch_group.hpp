@@ -5,7 +5,7 @@
 #include <deque>
 #include <map>
 
-#include "../ports/feed.hpp"
+#include "ports/feed.hpp"
 #include "spilo/model/cluster_view.hpp"
 #include "spilo/open_store.hpp"
 #include "spilo/runtime/call_set.hpp"

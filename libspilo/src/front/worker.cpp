@@ -8,8 +8,8 @@
 #include <boost/system/system_error.hpp>
 #include <mutex>
 
-#include "../runtime/forks.hpp"
 #include "bell.hpp"
+#include "os/forks.hpp"
 #include "quiet_thread.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/runtime/call_set.hpp"

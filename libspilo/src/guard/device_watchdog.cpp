@@ -10,7 +10,7 @@
 #include <cstring>
 #include <utility>
 
-#include "../runtime/forks.hpp"
+#include "os/forks.hpp"
 
 namespace spilo {
 namespace {

@@ -14,7 +14,7 @@
 #include <cerrno>
 #include <cstring>
 
-#include "../runtime/forks.hpp"
+#include "os/forks.hpp"
 
 namespace spilo::guard {
 namespace {

@@ -9,8 +9,8 @@
 #include <utility>
 #include <vector>
 
-#include "../core/file_descriptor.hpp"
 #include "guard_page.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/core/time.hpp"
 #include "spilo/guard/end_server.hpp"
 

@@ -29,7 +29,7 @@
 #include <cstring>
 #include <initializer_list>
 
-#include "../guard/guard_page.hpp"
+#include "guard/guard_page.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace {

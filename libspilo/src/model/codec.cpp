@@ -5,9 +5,9 @@
 
 #include <algorithm>
 
-#include "../core/comma_list.hpp"
-#include "../core/percent_encoding.hpp"
 #include "codec_fields.hpp"
+#include "core/comma_list.hpp"
+#include "core/percent_encoding.hpp"
 #include "wal_padding.hpp"
 
 namespace spilo::codec {

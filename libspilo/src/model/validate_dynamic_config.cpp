@@ -7,8 +7,8 @@
 #include <iterator>
 #include <variant>
 
-#include "../core/comma_list.hpp"
 #include "checker.hpp"
+#include "core/comma_list.hpp"
 #include "hold_times.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/dynamic_config.hpp"

@@ -18,7 +18,7 @@
 #include <system_error>
 #include <thread>
 
-#include "../runtime/forks.hpp"
+#include "os/forks.hpp"
 #include "spilo/net/certificate.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 

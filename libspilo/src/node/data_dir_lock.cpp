@@ -9,8 +9,8 @@
 #include <cerrno>
 #include <cstring>
 
-#include "../pg/datadir/server_lock.hpp"
-#include "../runtime/forks.hpp"
+#include "os/forks.hpp"
+#include "pg/datadir/server_lock.hpp"
 #include "spilo/guard/end_server.hpp"
 
 namespace spilo::node {

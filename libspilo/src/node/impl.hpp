@@ -5,10 +5,10 @@
 #include <functional>
 #include <utility>
 
-#include "../page/status_page.hpp"
-#include "../runtime/stand_in.hpp"
 #include "doctor/examination.hpp"
 #include "own_question.hpp"
+#include "page/status_page.hpp"
+#include "runtime/stand_in.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/guard/device_watchdog.hpp"
 #include "spilo/guard/earlier_guard.hpp"

@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "../pg/base/probe.hpp"
+#include "pg/base/probe.hpp"
 
 namespace spilo::node {
 

@@ -4,9 +4,9 @@
 
 #include <boost/asio/this_coro.hpp>
 
-#include "../runtime/forks.hpp"
 #include "impl.hpp"
 #include "member_addresses.hpp"
+#include "os/forks.hpp"
 #include "parts.hpp"
 
 namespace spilo {

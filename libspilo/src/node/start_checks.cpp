@@ -3,13 +3,14 @@
 
 #include <boost/asio/ip/address.hpp>
 
-#include "../config/program_problems.hpp"
-#include "../pg/base/programs.hpp"
-#include "../pg/settings/settings.hpp"
-#include "../runtime/host_programs.hpp"
+#include "config/program_problems.hpp"
 #include "impl.hpp"
 #include "living_leader.hpp"
+#include "model/supported_versions.hpp"
+#include "os/host_programs.hpp"
 #include "parts.hpp"
+#include "pg/base/programs.hpp"
+#include "pg/settings/settings.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
-#include "../runtime/is_cancelled.hpp"
 #include "impl.hpp"
+#include "runtime/is_cancelled.hpp"
 
 namespace spilo {
 

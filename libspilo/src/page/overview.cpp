@@ -6,8 +6,8 @@
 #include <algorithm>
 #include <array>
 
-#include "../rest/status_facts.hpp"
 #include "leader_change.hpp"
+#include "rest/status_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "verdict.hpp"
 

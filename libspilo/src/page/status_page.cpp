@@ -5,8 +5,8 @@
 #include <tuple>
 #include <utility>
 
-#include "../rest/body.hpp"
 #include "overview.hpp"
+#include "rest/body.hpp"
 #include "spilo/rest/target.hpp"
 #include "survey.hpp"
 #include "web_files.hpp"

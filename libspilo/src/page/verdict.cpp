@@ -5,10 +5,10 @@
 #include <algorithm>
 #include <utility>
 
-#include "../rest/forecast.hpp"
 #include "control/member_word.hpp"
 #include "control/writes.hpp"
 #include "model/upgrade.hpp"
+#include "rest/forecast.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::page {

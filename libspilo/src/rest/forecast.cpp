@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "../model/eligibility.hpp"
-#include "../model/wal_padding.hpp"
+#include "model/eligibility.hpp"
+#include "model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 #include "status_facts.hpp"
 

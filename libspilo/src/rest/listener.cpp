@@ -14,8 +14,8 @@
 #include <utility>
 #include <vector>
 
-#include "../core/file_descriptor.hpp"
-#include "../runtime/forks.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/forks.hpp"
 #include "session.hpp"
 #include "spilo/net/certificate.hpp"
 

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "../model/cluster_document.hpp"
-#include "../runtime/election_facts.hpp"
+#include "model/cluster_document.hpp"
+#include "runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
 #include "status_facts.hpp"

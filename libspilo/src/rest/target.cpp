@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "../core/percent_encoding.hpp"
+#include "core/percent_encoding.hpp"
 
 namespace spilo::rest {
 namespace {

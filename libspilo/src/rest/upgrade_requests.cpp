@@ -5,8 +5,8 @@
 #include <boost/asio/this_coro.hpp>
 #include <utility>
 
-#include "../runtime/upgrade_keys.hpp"
 #include "body.hpp"
+#include "runtime/upgrade_keys.hpp"
 
 namespace spilo::rest {
 namespace {

@@ -12,8 +12,8 @@
 #include <exception>
 #include <iterator>
 
-#include "../model/eligibility.hpp"
-#include "../model/upgrade.hpp"
+#include "model/eligibility.hpp"
+#include "model/upgrade.hpp"
 #include "spilo/model/civil_time.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"

@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "../model/wal_padding.hpp"
+#include "model/wal_padding.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo {

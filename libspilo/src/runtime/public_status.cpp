@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <chrono>
 
-#include "../ha/writers/overlap.hpp"
+#include "ha/writers/overlap.hpp"
 
 namespace spilo {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <boost/asio/this_coro.hpp>
 
-#include "../ha/promise.hpp"
+#include "ha/promise.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/runtime/pause.hpp"
 

@@ -10,8 +10,8 @@
 #include <map>
 #include <utility>
 
-#include "../model/upgrade.hpp"
 #include "fencing.hpp"
+#include "model/upgrade.hpp"
 #include "node_log.hpp"
 #include "peer_effects.hpp"
 #include "postgres_effects.hpp"

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "host_programs.hpp"
+#include "model/supported_versions.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/keys.hpp"
 

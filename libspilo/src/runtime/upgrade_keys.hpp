@@ -5,7 +5,7 @@
 #include <functional>
 #include <string>
 
-#include "../model/upgrade.hpp"
+#include "model/upgrade.hpp"
 #include "spilo/runtime/cluster_store.hpp"
 
 namespace spilo::upgrade {

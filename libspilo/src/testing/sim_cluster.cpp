@@ -8,7 +8,7 @@
 #include <limits>
 #include <utility>
 
-#include "../runtime/election_facts.hpp"
+#include "runtime/election_facts.hpp"
 #include "sim_start.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/codec.hpp"

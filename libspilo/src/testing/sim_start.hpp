@@ -2,7 +2,7 @@
 // answers until the first read succeeds, and the supervisor then takes its promises over.
 #pragma once
 
-#include "../runtime/stand_in.hpp"
+#include "runtime/stand_in.hpp"
 #include "spilo/runtime/call_set.hpp"
 #include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/supervisor.hpp"

@@ -1,8 +1,8 @@
 // Small functions that all folders of ha/ use. They change no state.
 #pragma once
 
-#include "../../model/eligibility.hpp"
 #include "base/inquiry.hpp"
+#include "model/eligibility.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/sync_names.hpp"
 

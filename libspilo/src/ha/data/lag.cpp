@@ -1,6 +1,6 @@
 // How much of the leader's WAL a member lacks. The unused rest of a WAL segment is no lag.
-#include "../../model/wal_padding.hpp"
 #include "data/parts.hpp"
+#include "model/wal_padding.hpp"
 
 namespace spilo::ha {
 

@@ -1,6 +1,6 @@
 // Rules that leave the node to a major upgrade, and take it back afterwards. The record of the
 // upgrade tells why the data and their system identifier change: see model/upgrade.hpp.
-#include "../../model/upgrade.hpp"
+#include "model/upgrade.hpp"
 
 #include "rules/rules.hpp"
 

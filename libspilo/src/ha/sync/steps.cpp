@@ -15,7 +15,7 @@
 // commits first wait for it, and then `sync` names it. To remove a standby, `sync` first drops it,
 // and then commits no longer wait for it. So an agent can go on from any state that an earlier
 // agent has left.
-#include "../../model/upgrade.hpp"
+#include "model/upgrade.hpp"
 #include "spilo/model/keys.hpp"
 #include "sync/sync.hpp"
 

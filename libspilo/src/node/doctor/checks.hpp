@@ -3,9 +3,9 @@
 
 #include <string_view>
 
-#include "../../model/doctor.hpp"
-#include "../../pg/survey/server_facts.hpp"
 #include "machine_facts.hpp"
+#include "model/doctor.hpp"
+#include "pg/survey/server_facts.hpp"
 #include "spilo/rest/access.hpp"
 #include "spilo/runtime/status_board.hpp"
 #include "store_facts.hpp"

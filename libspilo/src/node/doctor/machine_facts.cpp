@@ -10,9 +10,9 @@
 #include <set>
 #include <sstream>
 
+#include "os/host_programs.hpp"
 #include "pg/base/files.hpp"
 #include "pg/datadir/mounts.hpp"
-#include "runtime/host_programs.hpp"
 #include "spilo/model/spelling.hpp"
 
 namespace spilo::doctor {

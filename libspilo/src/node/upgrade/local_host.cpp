@@ -2,8 +2,8 @@
 #include <fmt/format.h>
 #include <malloc.h>
 
-#include "../parts.hpp"
 #include "host.hpp"
+#include "node/parts.hpp"
 #include "pg/base/files.hpp"
 #include "pg/base/long_disk_work.hpp"
 #include "pg/settings/settings.hpp"

@@ -8,7 +8,7 @@
 #include <memory>
 #include <string>
 
-#include "../../runtime/is_cancelled.hpp"
+#include "runtime/is_cancelled.hpp"
 #include "spilo/core/error.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/ports/async.hpp"

@@ -20,13 +20,13 @@
 #include <cstring>
 #include <set>
 
-#include "../../core/file_descriptor.hpp"
-#include "../../os/spawn.hpp"
-#include "../../runtime/forks.hpp"
-#include "../../runtime/host_programs.hpp"
 #include "base/files.hpp"
 #include "base/script_hint.hpp"
 #include "base/start_program.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/forks.hpp"
+#include "os/host_programs.hpp"
+#include "os/spawn.hpp"
 
 namespace spilo::pg {
 namespace asio = boost::asio;

@@ -20,8 +20,8 @@
 #include <cstdlib>
 #include <set>
 
-#include "../../runtime/forks.hpp"
 #include "base/probe.hpp"
+#include "os/forks.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {

@@ -18,7 +18,7 @@
 #include <boost/asio/write.hpp>
 #include <memory>
 
-#include "../../runtime/forks.hpp"
+#include "os/forks.hpp"
 #include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {

@@ -9,9 +9,10 @@
 #include <fstream>
 #include <string_view>
 
-#include "../../runtime/host_programs.hpp"
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
+#include "model/supported_versions.hpp"
+#include "os/host_programs.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {

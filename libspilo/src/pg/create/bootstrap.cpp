@@ -8,9 +8,9 @@
 #include <cstring>
 #include <utility>
 
-#include "../../core/comma_list.hpp"
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
+#include "core/comma_list.hpp"
 #include "datadir/creation_tag.hpp"
 #include "impl.hpp"
 #include "upgrade/versions.hpp"

@@ -5,7 +5,7 @@
 
 #include <utility>
 
-#include "../../core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/model/dynamic_config.hpp"
 
 namespace spilo::pg {

@@ -14,9 +14,9 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "../../core/file_descriptor.hpp"
-#include "../../runtime/forks.hpp"
 #include "base/files.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/forks.hpp"
 #include "server/postmaster.hpp"
 #include "spilo/guard/end_server.hpp"
 

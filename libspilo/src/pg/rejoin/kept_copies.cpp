@@ -14,8 +14,8 @@
 #include <sstream>
 #include <vector>
 
-#include "../../core/file_descriptor.hpp"
 #include "base/files.hpp"
+#include "os/file_descriptor.hpp"
 
 namespace spilo::pg {
 namespace {

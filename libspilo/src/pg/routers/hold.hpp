@@ -7,7 +7,7 @@
 #include <string>
 #include <utility>
 
-#include "../../model/hold_times.hpp"
+#include "model/hold_times.hpp"
 #include "server/local_session.hpp"
 #include "spilo/ha/task.hpp"
 #include "spilo/model/dynamic_config.hpp"

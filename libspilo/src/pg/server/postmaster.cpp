@@ -17,9 +17,9 @@
 #include <string_view>
 #include <vector>
 
-#include "../../core/comma_list.hpp"
 #include "base/files.hpp"
 #include "base/start_program.hpp"
+#include "core/comma_list.hpp"
 #include "datadir/server_lock.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/control_file.hpp"

@@ -10,11 +10,11 @@
 #include <string_view>
 #include <vector>
 
-#include "../../core/file_descriptor.hpp"
 #include "base/background.hpp"
 #include "base/file_watch.hpp"
 #include "base/process_watch.hpp"
 #include "datadir/places.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "spilo/pg/command.hpp"
 

@@ -13,10 +13,10 @@
 #include <cstring>
 #include <filesystem>
 
-#include "../../core/comma_list.hpp"
 #include "base/answer_due.hpp"
 #include "base/files.hpp"
 #include "base/warn_of.hpp"
+#include "core/comma_list.hpp"
 #include "settings/configuration.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"

@@ -6,7 +6,7 @@
 #include <boost/asio/ip/address.hpp>
 #include <optional>
 
-#include "../../core/comma_list.hpp"
+#include "core/comma_list.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::pg {

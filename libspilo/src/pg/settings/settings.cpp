@@ -7,9 +7,9 @@
 #include <cctype>
 #include <map>
 
-#include "../../core/comma_list.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/comma_list.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"
 #include "spilo/model/shared_parameters.hpp"

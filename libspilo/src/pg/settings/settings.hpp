@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "../base/conninfo.hpp"
+#include "pg/base/conninfo.hpp"
 #include "spilo/core/json.hpp"
 #include "spilo/model/dynamic_config.hpp"
 #include "spilo/pg/connection.hpp"

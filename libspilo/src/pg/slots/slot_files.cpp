@@ -14,10 +14,10 @@
 #include <filesystem>
 #include <utility>
 
-#include "../../core/file_descriptor.hpp"
 #include "base/answer_due.hpp"
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "upgrade/versions.hpp"
 #include "wal/wal_files.hpp"

@@ -3,9 +3,9 @@
 
 #include <memory>
 
-#include "../../net/seal.hpp"
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
+#include "net/seal.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "upgrade/new_server.hpp"

@@ -10,13 +10,13 @@
 #include <cstdlib>
 #include <filesystem>
 
-#include "../../core/file_descriptor.hpp"
 #include "base/background.hpp"
 #include "base/files.hpp"
 #include "base/long_disk_work.hpp"
 #include "base/programs.hpp"
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
+#include "os/file_descriptor.hpp"
 #include "server/postmaster.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/control_file.hpp"

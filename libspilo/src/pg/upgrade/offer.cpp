@@ -15,10 +15,10 @@
 #include <utility>
 #include <vector>
 
-#include "../../core/file_descriptor.hpp"
-#include "../../net/seal.hpp"
 #include "base/files.hpp"
 #include "datadir/linked_places.hpp"
+#include "net/seal.hpp"
+#include "os/file_descriptor.hpp"
 
 namespace spilo::pg {
 namespace {

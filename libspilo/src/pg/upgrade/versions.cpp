@@ -6,9 +6,10 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "../../runtime/host_programs.hpp"
 #include "base/files.hpp"
 #include "base/programs.hpp"
+#include "model/supported_versions.hpp"
+#include "os/host_programs.hpp"
 
 namespace spilo::pg {
 namespace {

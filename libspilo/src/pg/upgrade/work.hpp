@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "../../model/upgrade.hpp"
+#include "model/upgrade.hpp"
 #include "spilo/core/log.hpp"
 #include "spilo/model/dynamic_config.hpp"
 #include "spilo/ports/async.hpp"

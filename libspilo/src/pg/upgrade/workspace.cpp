@@ -13,13 +13,13 @@
 #include <filesystem>
 #include <vector>
 
-#include "../../core/file_descriptor.hpp"
-#include "../../runtime/forks.hpp"
 #include "base/files.hpp"
 #include "copy/new_copy.hpp"
 #include "datadir/linked_places.hpp"
 #include "datadir/places.hpp"
 #include "datadir/writers.hpp"
+#include "os/file_descriptor.hpp"
+#include "os/forks.hpp"
 #include "spilo/guard/end_server.hpp"
 #include "wal/unarchived_wal.hpp"
 

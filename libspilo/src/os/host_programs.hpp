@@ -8,11 +8,6 @@
 
 namespace spilo {
 
-// Says why libspilo can't run this major version of PostgreSQL. Empty: the version is supported.
-std::string unsupported_version(int major);
-// The same, with advice for the file of a node.
-std::string postgres_version_problem(int major);
-
 // The variable PATH of this process. Empty if it is not set.
 std::string own_search_path();
 
