@@ -150,7 +150,7 @@ std::string App::file_text(const std::string& name) {
   return text;
 }
 
-void App::phase(const Decision& decision, WallTime start) {
+void App::phase(const ReportedDecision& decision, WallTime start) {
   say(phase_line(decision, start));
 }
 

@@ -52,7 +52,7 @@ class App final : public Caller {
   void say(std::string_view line) override { terminal_.out(std::string(line) + "\n"); }
   void note(std::string_view line) override { terminal_.err(std::string(line) + "\n"); }
   void announce(std::string_view line) override { say(stamp() + " " + std::string(line)); }
-  void phase(const Decision& decision, WallTime start) override;
+  void phase(const ReportedDecision& decision, WallTime start) override;
   void print(std::string_view text) { terminal_.out(text); }
 
   // Prints the report, and returns its code.

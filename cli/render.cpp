@@ -201,7 +201,7 @@ std::string render(const Table& table, Format format) {
   return {};
 }
 
-std::string phase_line(const control::Decision& decision, WallTime start) {
+std::string phase_line(const ReportedDecision& decision, WallTime start) {
   const auto since = static_cast<double>((decision.time - start).count()) / 1000.0;
   return fmt::format(
       "{:>9.3f} s  {:<12} {:<18} {}", since, decision.node, decision.phase(), decision.sentence);

@@ -8,7 +8,7 @@
 #include <string_view>
 #include <vector>
 
-#include "control/phases.hpp"
+#include "model/reported_decisions.hpp"
 #include "spilo/core/json.hpp"
 
 namespace spilo::cli {
@@ -53,6 +53,6 @@ std::string title_case(std::string_view snake);
 
 // Formats one line: "  0.012 s  n1        checkpoint      sentence". The first column is the time
 // since `start`.
-std::string phase_line(const control::Decision& decision, WallTime start);
+std::string phase_line(const ReportedDecision& decision, WallTime start);
 
 }  // namespace spilo::cli

@@ -29,12 +29,10 @@ spilo_component(rest FOLDERS rest PUBLIC spilo_runtime spilo_net PRIVATE OpenSSL
 spilo_component(config FOLDERS config PUBLIC spilo_runtime PRIVATE yaml-cpp OpenSSL::Crypto)
 spilo_component(testing FOLDERS testing PUBLIC spilo_runtime)
 # A complete member of a cluster, with the stores that the program links. It is the only layer that uses all others.
-# The status page needs two files of spilo_control. They stay objects of their own, so that a program can link both libraries.
-spilo_component(member FOLDERS node page FILES control/phases.cpp control/writes.cpp PUBLIC spilo_config spilo_runtime
+spilo_component(member FOLDERS node status_page PUBLIC spilo_config spilo_runtime
   PRIVATE spilo_stores spilo_pg spilo_guard spilo_rest spilo_net)
-set_source_files_properties(src/control/phases.cpp src/control/writes.cpp PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 include(Embed)
-file(GLOB web_files CONFIGURE_DEPENDS src/page/web/*.html src/page/web/*.css src/page/web/*.js src/page/web/*.svg)
+file(GLOB web_files CONFIGURE_DEPENDS src/status_page/web/*.html src/status_page/web/*.css src/status_page/web/*.js src/status_page/web/*.svg)
 spilo_embed(spilo_member web_files.hpp spilo::page::web_file ${web_files})
 # The same with all stores.
 spilo_component(node PUBLIC spilo_config spilo_runtime PRIVATE spilo_open_store spilo_pg spilo_guard spilo_rest spilo_net)

@@ -22,7 +22,7 @@ std::string exact_time(WallTime time) {
   return fmt::format("{}.{:03}", local_time(time), (time - whole).count());
 }
 
-json::Value as_json(const Decision& decision) {
+json::Value as_json(const ReportedDecision& decision) {
   json::Value out = json::Value::object();
   out.set("time", codec::dump_wall_time(decision.time));
   out.set("node", decision.node);
@@ -41,7 +41,7 @@ std::optional<WallTime> parse_since(const std::string& text, WallTime now) {
   return parse_schedule(text, now);
 }
 
-void print_story(App& app, const std::vector<Decision>& decisions, bool extended) {
+void print_story(App& app, const std::vector<ReportedDecision>& decisions, bool extended) {
   std::size_t width = 0;
   std::size_t rule_width = 0;
   for (const auto& decision : decisions) {
@@ -80,7 +80,7 @@ Exit why(App& app, const VerbOptions& options) {
   }
 
   auto [story, present, silent] = ask_why(cluster, members);
-  if (since) std::erase_if(story, [&](const Decision& one) { return one.time < *since; });
+  if (since) std::erase_if(story, [&](const ReportedDecision& one) { return one.time < *since; });
   const auto lines = static_cast<std::size_t>(std::max(options.lines, 0));
   if (lines > 0 && story.size() > lines)
     story.erase(story.begin(), story.end() - static_cast<std::ptrdiff_t>(lines));

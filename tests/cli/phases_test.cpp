@@ -1,4 +1,4 @@
-#include "control/phases.hpp"
+#include "model/reported_decisions.hpp"
 
 #include <doctest/doctest.h>
 
@@ -38,7 +38,7 @@ TEST_CASE("the decisions of a node are read, and unusable entries are left out")
 
 TEST_CASE("decisions of several nodes are ordered by time") {
   auto decisions = *parse_decisions(ring);
-  Decision other = decisions[0];
+  ReportedDecision other = decisions[0];
   other.node = "n2";
   other.time += std::chrono::milliseconds(50);
   decisions.push_back(other);

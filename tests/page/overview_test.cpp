@@ -1,11 +1,11 @@
 // Tests what the status page says about a cluster, from the answers of its members.
-#include "page/overview.hpp"
+#include "status_page/overview.hpp"
 
 #include <doctest/doctest.h>
 #include <fmt/format.h>
 
 #include "model/upgrade.hpp"
-#include "page/leader_change.hpp"
+#include "status_page/leader_change.hpp"
 
 namespace spilo::page {
 namespace {

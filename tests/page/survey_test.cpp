@@ -1,5 +1,5 @@
 // Tests on virtual time how the status page asks the members.
-#include "page/survey.hpp"
+#include "status_page/survey.hpp"
 
 #include <doctest/doctest.h>
 

@@ -32,7 +32,7 @@ rule "ports include nothing of Asio but awaitable, any_io_executor and any_compl
   'include <boost/asio/(awaitable_|[b-z]|any_[a-bd-h])' "${ports[@]}"
 rule "runtime names no adapter, no hands, no REST, no network" \
   'include "spilo/(etcd|sqlite|zookeeper|consul|kubernetes|pg|rest|net|config|testing)/' "${runtime[@]}"
-mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*' -not -path '*/page/*')
+mapfile -t below_control < <(find libspilo backends -name '*.?pp' -not -path '*/control/*' -not -path '*/front/*' -not -path '*/status_page/*')
 rule "only the front door, the status page and spiloctl use control" 'include "control/' "${below_control[@]}"
 rule "the pure layers include only each other" \
   'include "(spilo/)?(config|front|guard|net|node|os|pg|ports|rest|runtime)/' "${pure[@]}"

@@ -12,8 +12,8 @@
 #include <string_view>
 #include <utility>
 
-#include "control/phases.hpp"
 #include "control/stop.hpp"
+#include "model/reported_decisions.hpp"
 #include "spilo/ports/async.hpp"
 #include "spilo/runtime/call_set.hpp"
 #include "spilo/runtime/system_clock.hpp"
@@ -86,7 +86,8 @@ class Caller {
   virtual void say(std::string_view line) = 0;
   virtual void announce(std::string_view line) = 0;  // like say(), but the time of day matters
   virtual void note(std::string_view line) = 0;      // a problem that does not end the command
-  virtual void phase(const Decision& decision, WallTime start) = 0;  // `start`: of the first one
+  virtual void phase(const ReportedDecision& decision,
+                     WallTime start) = 0;  // `start`: of the first one
   // A command that consists of other commands sets this, so that all phases have the same `start`.
   std::optional<WallTime> phases_since;
 

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "control/cluster.hpp"
-#include "control/writes.hpp"
+#include "model/writes.hpp"
 
 namespace spilo::control {
 

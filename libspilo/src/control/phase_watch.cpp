@@ -9,10 +9,10 @@ namespace spilo::control {
 
 using namespace std::chrono_literals;
 
-Async<std::vector<Decision>> read_decisions(Cluster& cluster,
-                                            Member member,
-                                            std::uint64_t since,
-                                            TimePoint deadline) {
+Async<std::vector<ReportedDecision>> read_decisions(Cluster& cluster,
+                                                    Member member,
+                                                    std::uint64_t since,
+                                                    TimePoint deadline) {
   std::string path = fmt::format("/why?since={}", since);
   Result<Answer> answer =
       co_await cluster.call(member.api_url, "GET", std::move(path), "", deadline);
@@ -34,7 +34,7 @@ PhaseWatch::PhaseWatch(Cluster& cluster, std::vector<Member> members, Shows show
 }
 
 void PhaseWatch::begin() {
-  using Reading = Pending<std::vector<Decision>>;
+  using Reading = Pending<std::vector<ReportedDecision>>;
   std::vector<std::unique_ptr<Reading>> answers;
   auto& caller = cluster_.caller();
   begun_ = caller.clock().wall_now();
@@ -52,14 +52,14 @@ void PhaseWatch::begin() {
 }
 
 void PhaseWatch::report_new(Duration limit) {
-  using Reading = Pending<std::vector<Decision>>;
+  using Reading = Pending<std::vector<ReportedDecision>>;
   std::vector<std::pair<Ring*, std::unique_ptr<Reading>>> answers;
   auto& caller = cluster_.caller();
   for (auto& ring : rings_)
     if (ring.supported)
       answers.emplace_back(
           &ring, caller.start(read_decisions(cluster_, ring.member, ring.next, caller.in(limit))));
-  std::vector<Decision> fresh;
+  std::vector<ReportedDecision> fresh;
   for (auto& [ring, answer] : answers) {
     auto decisions = answer->get();
     if (decisions.has_error()) continue;  // the outcome does not depend on what is reported

@@ -10,16 +10,16 @@
 #include <vector>
 
 #include "control/cluster.hpp"
-#include "control/phases.hpp"
+#include "model/reported_decisions.hpp"
 
 namespace spilo::control {
 
 // Reads the decisions that `member` has recorded after number `since`. Patroni nodes record none;
 // for them the error is `unsupported`.
-Async<std::vector<Decision>> read_decisions(Cluster& cluster,
-                                            Member member,
-                                            std::uint64_t since,
-                                            TimePoint deadline);
+Async<std::vector<ReportedDecision>> read_decisions(Cluster& cluster,
+                                                    Member member,
+                                                    std::uint64_t since,
+                                                    TimePoint deadline);
 
 class PhaseWatch {
  public:

@@ -11,7 +11,7 @@ using namespace std::chrono_literals;
 
 Why ask_why(Cluster& cluster, const std::vector<Member>& members) {
   auto& caller = cluster.caller();
-  std::vector<std::unique_ptr<Pending<std::vector<Decision>>>> answers;
+  std::vector<std::unique_ptr<Pending<std::vector<ReportedDecision>>>> answers;
   for (const auto& member : members)
     answers.push_back(caller.start(read_decisions(cluster, member, 0, caller.in(3s))));
 

@@ -9,8 +9,8 @@
 namespace spilo::control {
 
 struct Why {
-  std::vector<Decision> story;      // sorted by time
-  std::vector<Decision> present;    // the last decision of each node, which is still in force
+  std::vector<ReportedDecision> story;    // sorted by time
+  std::vector<ReportedDecision> present;  // the last decision of each node, which is still in force
   std::vector<std::string> silent;  // a sentence for each member that has not told its decisions
 };
 Why ask_why(Cluster& cluster, const std::vector<Member>& members);

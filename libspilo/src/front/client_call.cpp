@@ -55,7 +55,7 @@ const std::string& ClientCaller::cluster_name() const {
                       "this client has no cluster; name one with for_cluster()");
 }
 
-void ClientCaller::phase(const control::Decision& decision, WallTime start) {
+void ClientCaller::phase(const ReportedDecision& decision, WallTime start) {
   if (!on_phase) return;
   on_phase(
       {decision.node, std::string(decision.phase()), decision.sentence, decision.time - start});

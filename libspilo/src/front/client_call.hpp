@@ -25,7 +25,7 @@ class ClientCaller : public control::Caller {
   void say(std::string_view) override {}
   void announce(std::string_view) override {}
   void note(std::string_view) override {}
-  void phase(const control::Decision& decision, WallTime start) override;
+  void phase(const ReportedDecision& decision, WallTime start) override;
 
   const control::Settings settings;  // a copy, so the client can be destroyed while the call runs
   const TimePoint deadline;

@@ -17,7 +17,7 @@ using front::ClientCall;
 
 namespace {
 
-Client::Decision client_decision(const control::Decision& one, const std::string& sentence) {
+Client::Decision client_decision(const ReportedDecision& one, const std::string& sentence) {
   return {front::client_time(one.time),
           one.node,
           one.rule,

@@ -7,7 +7,6 @@
 
 #include "doctor/examination.hpp"
 #include "own_question.hpp"
-#include "page/status_page.hpp"
 #include "runtime/stand_in.hpp"
 #include "spilo/core/assert.hpp"
 #include "spilo/guard/device_watchdog.hpp"
@@ -22,6 +21,7 @@
 #include "spilo/runtime/cluster_store.hpp"
 #include "spilo/runtime/operations.hpp"
 #include "spilo/runtime/signal.hpp"
+#include "status_page/status_page.hpp"
 #include "upgrade/context.hpp"
 #include "upgrade/offered_files.hpp"
 

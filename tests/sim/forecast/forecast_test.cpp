@@ -6,9 +6,9 @@
 #include <string>
 #include <vector>
 
-#include "page/verdict.hpp"
 #include "sim/cluster_bench.hpp"
 #include "spilo/rest/status_json.hpp"
+#include "status_page/verdict.hpp"
 
 using namespace spilo;
 using namespace spilo::test;

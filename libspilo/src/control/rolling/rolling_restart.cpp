@@ -200,7 +200,7 @@ class RollingRestart {
   }
 
   void tell(const std::string& member, const char* phase, const std::string& sentence) {
-    Decision decision;
+    ReportedDecision decision;
     decision.time = caller_.clock().wall_now();
     decision.node = member;
     decision.rule = phase;

@@ -10,10 +10,10 @@
 #include "spilo/core/json.hpp"
 #include "spilo/core/time.hpp"
 
-namespace spilo::control {
+namespace spilo {
 
 // One decision of a node, as the answer to GET /why describes it.
-struct Decision {
+struct ReportedDecision {
   // The name of its phase in a switchover. Otherwise `rule`, as for a phase of an upgrade.
   std::string_view phase() const noexcept;
 
@@ -25,21 +25,21 @@ struct Decision {
   std::string last_sentence;  // as long as the decision applied
   std::string event;
   json::Value inputs;
-  bool operator==(const Decision&) const = default;
+  bool operator==(const ReportedDecision&) const = default;
 };
 
 // Parses the answer to GET /why: a list of decisions, or an object with this list as "records".
 // Returns nullopt for any other text. Leaves out entries without a valid time.
-std::optional<std::vector<Decision>> parse_decisions(std::string_view body);
+std::optional<std::vector<ReportedDecision>> parse_decisions(std::string_view body);
 
 // Sorts by time, then by node, then by sequence number.
-void sort_decisions(std::vector<Decision>& decisions);
+void sort_decisions(std::vector<ReportedDecision>& decisions);
 // Removes what nodes decided before `begun`. The clocks of two machines may differ by a second.
-void erase_before(std::vector<Decision>& decisions, WallTime begun);
+void erase_before(std::vector<ReportedDecision>& decisions, WallTime begun);
 
 // Returns the name of the switchover phase to which `rule` belongs, or an empty text.
 std::string_view phase_of(std::string_view rule) noexcept;
 // Returns all rules that belong to a phase of a switchover.
 std::vector<std::string_view> phase_rules();
 
-}  // namespace spilo::control
+}  // namespace spilo

@@ -6,25 +6,24 @@
 namespace spilo::page {
 namespace {
 
-using control::Decision;
-using Decisions = std::vector<Decision>;
+using Decisions = std::vector<ReportedDecision>;
 
 // The holder of the lock, as the deciding node saw it.
-std::string holder_at(const Decision& decision) {
+std::string holder_at(const ReportedDecision& decision) {
   return decision.inputs.get_string("leader");
 }
 
-bool is_leading(const Decision& decision) {
+bool is_leading(const ReportedDecision& decision) {
   return decision.rule == "keep-lock" || decision.rule == "keep-without-store" ||
          decision.rule == "standby-leader";
 }
 
 // The decisions of the new leader that mark a change.
 struct Takeover {
-  const Decision* followed = nullptr;  // the last one under another leader
-  const Decision* free = nullptr;      // the first one after that
-  const Decision* granted = nullptr;   // the first one with the lock
-  const Decision* leads = nullptr;
+  const ReportedDecision* followed = nullptr;  // the last one under another leader
+  const ReportedDecision* free = nullptr;      // the first one after that
+  const ReportedDecision* granted = nullptr;   // the first one with the lock
+  const ReportedDecision* leads = nullptr;
 };
 
 Takeover last_takeover(const Decisions& decisions) {

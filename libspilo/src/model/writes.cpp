@@ -1,9 +1,9 @@
-#include "control/writes.hpp"
+#include "model/writes.hpp"
 
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-namespace spilo::control {
+namespace spilo {
 namespace {
 
 bool runs_as(const LiveRole& member, std::string_view role) {
@@ -43,4 +43,4 @@ Writes judge_writes(const ClusterView& view, const std::vector<LiveRole>& live) 
   return {Writes::State::unknown, nullptr, fmt::format("{}", fmt::join(doubts, "; "))};
 }
 
-}  // namespace spilo::control
+}  // namespace spilo

@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "control/member_word.hpp"
-#include "control/writes.hpp"
 #include "model/upgrade.hpp"
+#include "model/writes.hpp"
 #include "rest/forecast.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -65,11 +65,11 @@ Notice statement_on_writes(const ClusterView& view,
                            bool store_answers,
                            const Reports& members,
                            const NodeName& leader) {
-  std::vector<control::LiveRole> live;
+  std::vector<LiveRole> live;
   for (const auto& member : members)
     live.push_back({member.name.str(), member.name == leader, member.status});
-  const auto writes = control::judge_writes(view, live);
-  using enum control::Writes::State;
+  const auto writes = judge_writes(view, live);
+  using enum Writes::State;
   const auto* key = view.member(leader);
   if (writes.state == go_on && key != nullptr && key->disk_low)
     return {Level::critical, "Writes may fail on " + leader.str()};

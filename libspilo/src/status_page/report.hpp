@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "control/phases.hpp"
+#include "model/reported_decisions.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/core/json.hpp"
 
@@ -39,10 +39,10 @@ struct Report {
 
   NodeName name;
   std::string api_url;
-  json::Value status;                        // its answer to GET /patroni; null: it does not answer
-  std::string problem;                       // why it does not answer
-  std::vector<control::Decision> decisions;  // oldest first; they outlive the member
-  bool listed = true;                        // false: it is no member any more, and is not asked
+  json::Value status;                       // its answer to GET /patroni; null: it does not answer
+  std::string problem;                      // why it does not answer
+  std::vector<ReportedDecision> decisions;  // oldest first; they outlive the member
+  bool listed = true;                       // false: it is no member any more, and is not asked
 
  private:
   const json::Value& own() const {

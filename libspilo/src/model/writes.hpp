@@ -7,7 +7,7 @@
 #include "spilo/core/json.hpp"
 #include "spilo/model/cluster_view.hpp"
 
-namespace spilo::control {
+namespace spilo {
 
 struct LiveRole {
   std::string name;
@@ -24,4 +24,4 @@ struct Writes {
 
 Writes judge_writes(const ClusterView& view, const std::vector<LiveRole>& live);
 
-}  // namespace spilo::control
+}  // namespace spilo

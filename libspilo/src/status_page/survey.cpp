@@ -117,11 +117,11 @@ void Survey::take_status(Entry& entry, const Result<net::HttpResponse>& answer) 
 }
 
 void Survey::take_decisions(Entry& entry, const net::HttpResponse& answer) {
-  auto told = control::parse_decisions(answer.body());
+  auto told = parse_decisions(answer.body());
   if (!told) return;
   auto& kept = entry.report.decisions;
-  const auto is_told = [&](const control::Decision& old) {
-    return std::ranges::any_of(*told, [&](const control::Decision& decision) {
+  const auto is_told = [&](const ReportedDecision& old) {
+    return std::ranges::any_of(*told, [&](const ReportedDecision& decision) {
       return decision.sequence == old.sequence && decision.time == old.time;
     });
   };

@@ -1,4 +1,4 @@
-#include "control/phases.hpp"
+#include "model/reported_decisions.hpp"
 
 #include <algorithm>
 #include <tuple>
@@ -6,7 +6,7 @@
 
 #include "spilo/model/codec.hpp"
 
-namespace spilo::control {
+namespace spilo {
 namespace {
 
 // The rules that take part in a switchover, in the order in which they apply, each with the name of
@@ -28,17 +28,17 @@ constexpr std::pair<std::string_view, std::string_view> phases[] = {
 
 }  // namespace
 
-std::optional<std::vector<Decision>> parse_decisions(std::string_view body) {
+std::optional<std::vector<ReportedDecision>> parse_decisions(std::string_view body) {
   const auto document = json::parse(body);
   if (document.has_error()) return std::nullopt;
   const auto* list = document->as_array();
   if (const auto* records = document->find("records")) list = records->as_array();
   if (!list) return std::nullopt;
-  std::vector<Decision> out;
+  std::vector<ReportedDecision> out;
   for (const auto& item : *list) {
     const auto time = codec::parse_wall_time(item.get_string("time"));
     if (!time) continue;
-    Decision decision;
+    ReportedDecision decision;
     decision.sequence = static_cast<std::uint64_t>(item.get_int("sequence").value_or(0));
     decision.time = *time;
     decision.node = item.get_string("node");
@@ -52,14 +52,15 @@ std::optional<std::vector<Decision>> parse_decisions(std::string_view body) {
   return out;
 }
 
-void sort_decisions(std::vector<Decision>& decisions) {
-  std::sort(decisions.begin(), decisions.end(), [](const Decision& a, const Decision& b) {
-    return std::tie(a.time, a.node, a.sequence) < std::tie(b.time, b.node, b.sequence);
-  });
+void sort_decisions(std::vector<ReportedDecision>& decisions) {
+  std::sort(
+      decisions.begin(), decisions.end(), [](const ReportedDecision& a, const ReportedDecision& b) {
+        return std::tie(a.time, a.node, a.sequence) < std::tie(b.time, b.node, b.sequence);
+      });
 }
 
-void erase_before(std::vector<Decision>& decisions, WallTime begun) {
-  std::erase_if(decisions, [&](const Decision& decision) {
+void erase_before(std::vector<ReportedDecision>& decisions, WallTime begun) {
+  std::erase_if(decisions, [&](const ReportedDecision& decision) {
     return decision.time < begun - std::chrono::seconds(1);
   });
 }
@@ -71,7 +72,7 @@ std::string_view phase_of(std::string_view rule) noexcept {
   return {};
 }
 
-std::string_view Decision::phase() const noexcept {
+std::string_view ReportedDecision::phase() const noexcept {
   const auto name = phase_of(rule);
   return name.empty() ? rule : name;
 }
@@ -82,4 +83,4 @@ std::vector<std::string_view> phase_rules() {
   return out;
 }
 
-}  // namespace spilo::control
+}  // namespace spilo

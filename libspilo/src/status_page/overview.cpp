@@ -156,14 +156,14 @@ json::Value member_rows(const ClusterView& view,
   return rows;
 }
 
-json::Value decision_row(const control::Decision& decision, const std::string& sentence) {
+json::Value decision_row(const ReportedDecision& decision, const std::string& sentence) {
   auto row = json::Value::object();
   row.set("time", in_milliseconds(decision.time)).set("node", decision.node);
   return row.set("rule", decision.rule).set("sentence", sentence);
 }
 
 void set_decisions(json::Value& out, const std::vector<Report>& reports) {
-  std::vector<control::Decision> story;
+  std::vector<ReportedDecision> story;
   auto present = json::Value::array();
   for (const auto& report : reports) {
     const auto& all = report.decisions;
@@ -171,7 +171,7 @@ void set_decisions(json::Value& out, const std::vector<Report>& reports) {
     if (report.listed && !report.status.is_null() && !all.empty())
       present.push(decision_row(all.back(), all.back().last_sentence));
   }
-  control::sort_decisions(story);
+  sort_decisions(story);
   auto rows = json::Value::array();
   for (auto at = story.rbegin(); at != story.rend() && at - story.rbegin() < decisions_shown; ++at)
     rows.push(decision_row(*at, at->sentence));
