@@ -11,8 +11,8 @@
 
 #include "cli/exit.hpp"
 #include "cli/interrupt.hpp"
-#include "control/caller.hpp"
-#include "control/settings.hpp"
+#include "control/base/caller.hpp"
+#include "control/base/settings.hpp"
 
 namespace spilo::cli {
 

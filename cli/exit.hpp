@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "control/stop.hpp"
+#include "control/base/stop.hpp"
 
 namespace spilo::cli {
 

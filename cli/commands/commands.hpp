@@ -7,7 +7,7 @@
 
 #include "cli/app.hpp"
 #include "cli/render.hpp"
-#include "control/cluster.hpp"
+#include "control/base/cluster.hpp"
 #include "spilo/model/cluster_view.hpp"
 
 namespace spilo::cli {

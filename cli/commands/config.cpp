@@ -5,8 +5,8 @@
 #include "cli/edit_file.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/yaml_text.hpp"
-#include "control/cluster.hpp"
-#include "control/patch_config.hpp"
+#include "control/administer/patch_config.hpp"
+#include "control/base/cluster.hpp"
 #include "spilo/config/edit.hpp"
 #include "spilo/config/yaml.hpp"
 

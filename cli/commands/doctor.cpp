@@ -1,5 +1,5 @@
 // The command `doctor`.
-#include "control/doctor.hpp"
+#include "control/inspect/doctor.hpp"
 
 #include <fmt/format.h>
 

@@ -4,8 +4,8 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/schedule.hpp"
-#include "control/handover.hpp"
-#include "control/handover_checks.hpp"
+#include "control/handover/handover.hpp"
+#include "control/handover/handover_checks.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::cli {

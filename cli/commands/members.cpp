@@ -8,12 +8,12 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/schedule.hpp"
-#include "control/cluster.hpp"
-#include "control/member_request.hpp"
-#include "control/reinit.hpp"
-#include "control/reload.hpp"
-#include "control/restart.hpp"
-#include "control/withdraw.hpp"
+#include "control/base/cluster.hpp"
+#include "control/base/member_request.hpp"
+#include "control/handover/withdraw.hpp"
+#include "control/members/reinit.hpp"
+#include "control/members/reload.hpp"
+#include "control/members/restart.hpp"
 
 namespace spilo::cli {
 namespace {

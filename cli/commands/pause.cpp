@@ -6,8 +6,8 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "control/cluster.hpp"
-#include "control/maintenance.hpp"
+#include "control/administer/maintenance.hpp"
+#include "control/base/cluster.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "control/cluster.hpp"
+#include "control/base/cluster.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/pg/connection.hpp"
 

@@ -3,7 +3,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "control/removal.hpp"
+#include "control/administer/removal.hpp"
 
 namespace spilo::cli {
 

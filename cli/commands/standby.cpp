@@ -4,7 +4,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "control/site_change.hpp"
+#include "control/site/site_change.hpp"
 
 namespace spilo::cli {
 namespace {

@@ -5,7 +5,7 @@
 
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
-#include "control/major_upgrade.hpp"
+#include "control/administer/major_upgrade.hpp"
 #include "model/upgrade.hpp"
 
 namespace spilo::cli {

@@ -7,9 +7,9 @@
 #include "cli/commands/commands.hpp"
 #include "cli/schedule.hpp"
 #include "cli/yaml_text.hpp"
-#include "control/cluster.hpp"
-#include "control/overview.hpp"
-#include "control/why.hpp"
+#include "control/base/cluster.hpp"
+#include "control/inspect/overview.hpp"
+#include "control/inspect/why.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::cli {

@@ -1,5 +1,5 @@
 // tests/integration/doctor.sh plants the mistakes on a real cluster. These are the further cases.
-#include "control/doctor.hpp"
+#include "control/inspect/doctor.hpp"
 
 #include <doctest/doctest.h>
 

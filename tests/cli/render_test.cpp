@@ -5,7 +5,7 @@
 #include <doctest/doctest.h>
 
 #include "cli/cluster_table.hpp"
-#include "control/cluster.hpp"
+#include "control/base/cluster.hpp"
 #include "model/cluster_document.hpp"
 #include "spilo/model/codec.hpp"
 

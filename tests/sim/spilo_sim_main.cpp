@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "spilo/testing/sim_swarm.hpp"
-#include "testing/fence_schedule.hpp"
+#include "testing/schedules/fence_schedule.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;

@@ -3,12 +3,12 @@
 #include <fmt/ranges.h>
 
 #include "client_call.hpp"
-#include "control/handover_checks.hpp"
-#include "control/lost_commits.hpp"
-#include "control/maintenance.hpp"
-#include "control/major_upgrade.hpp"
-#include "control/patch_config.hpp"
-#include "control/withdraw.hpp"
+#include "control/administer/maintenance.hpp"
+#include "control/administer/major_upgrade.hpp"
+#include "control/administer/patch_config.hpp"
+#include "control/handover/handover_checks.hpp"
+#include "control/handover/lost_commits.hpp"
+#include "control/handover/withdraw.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo {

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cancel_switch.hpp"
-#include "control/cluster.hpp"
+#include "control/base/cluster.hpp"
 #include "spilo/client.hpp"
 
 namespace spilo {

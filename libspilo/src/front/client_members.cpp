@@ -1,8 +1,8 @@
 // The calls of spilo::Client that ask one member to do something.
 #include "client_call.hpp"
-#include "control/reinit.hpp"
-#include "control/reload.hpp"
-#include "control/restart.hpp"
+#include "control/members/reinit.hpp"
+#include "control/members/reload.hpp"
+#include "control/members/restart.hpp"
 
 namespace spilo {
 

@@ -3,8 +3,8 @@
 #include <fmt/ranges.h>
 
 #include "client_call.hpp"
-#include "control/removal.hpp"
-#include "control/site_change.hpp"
+#include "control/administer/removal.hpp"
+#include "control/site/site_change.hpp"
 
 namespace spilo {
 

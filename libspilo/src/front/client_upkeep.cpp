@@ -1,6 +1,6 @@
 // The calls of spilo::Client that visit each member: the rolling restart and the doctor.
 #include "client_call.hpp"
-#include "control/doctor.hpp"
+#include "control/inspect/doctor.hpp"
 #include "control/rolling/rolling_restart.hpp"
 
 namespace spilo {

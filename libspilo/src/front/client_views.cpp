@@ -6,9 +6,9 @@
 #include <sstream>
 
 #include "client_call.hpp"
-#include "control/overview.hpp"
-#include "control/versions.hpp"
-#include "control/why.hpp"
+#include "control/inspect/overview.hpp"
+#include "control/inspect/versions.hpp"
+#include "control/inspect/why.hpp"
 
 namespace spilo {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "control/member_word.hpp"
+#include "control/base/member_word.hpp"
 #include "model/upgrade.hpp"
 #include "model/writes.hpp"
 #include "rest/forecast.hpp"

@@ -7,10 +7,10 @@
 #include <cstdio>
 #include <utility>
 
-#include "control/handover.hpp"
-#include "control/lost_slots.hpp"
-#include "control/member_word.hpp"
-#include "control/restart.hpp"
+#include "control/base/member_word.hpp"
+#include "control/handover/handover.hpp"
+#include "control/handover/lost_slots.hpp"
+#include "control/members/restart.hpp"
 #include "control/rolling/observation.hpp"
 #include "spilo/model/codec.hpp"
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "control/cluster.hpp"
+#include "control/base/cluster.hpp"
 
 namespace spilo::control {
 

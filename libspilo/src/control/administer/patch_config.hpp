@@ -1,0 +1,31 @@
+// Checks and makes changes of the cluster's configuration.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "control/base/cluster.hpp"
+
+namespace spilo::control {
+
+// Throws Stop with all errors that the change causes, so that the user can correct them together.
+void require_valid(const json::Value& before, const json::Value& after);
+// Throws Stop if the store can't hold the document.
+void require_room(Cluster& cluster, const json::Value& document);
+// Returns the values of a valid change that the nodes adjust, and what the change puts at risk.
+std::vector<std::string> warnings_of_change(const json::Value& before, const json::Value& after);
+
+// Writes the whole configuration to the store. Throws Stop if that fails, or if the configuration
+// has changed since `picture` was read.
+void replace_config(Cluster& cluster, const Picture& picture, const json::Value& after);
+
+// Merges `patch` into the cluster's configuration. To do so, it asks one member after the other,
+// the leader first. If no member answers, it writes to the store directly, and throws Stop if the
+// configuration has changed since `picture` was read. Returns the answer of a member that refused
+// the change, or nullopt on success.
+std::optional<Answer> patch_config(Cluster& cluster,
+                                   const Picture& picture,
+                                   const json::Value& patch);
+
+}  // namespace spilo::control

@@ -1,0 +1,117 @@
+#include "control/handover/handover_checks.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include <algorithm>
+
+#include "control/base/member_word.hpp"
+#include "control/handover/lost_commits.hpp"
+#include "control/handover/lost_slots.hpp"
+#include "model/eligibility.hpp"
+#include "model/upgrade.hpp"
+
+namespace spilo::control {
+
+namespace {
+
+std::vector<std::string> candidates_of(const ClusterView& view) {
+  std::vector<std::string> names;
+  for (const auto& member : view.members)
+    if (!is_leader(member, view) && is_eligible(member.tags)) names.push_back(member.name.str());
+  std::sort(names.begin(), names.end());
+  return names;
+}
+
+}  // namespace
+
+void require_no_upgrade(const ClusterView& view) {
+  if (const auto why = upgrade::obstacle_of_handover(view); !why.empty())
+    throw Stop(Exit::error, why);
+}
+
+void require_leader(Cluster& cluster, const ClusterView& view) {
+  if (!leader_without_lock(cluster, view).empty())
+    throw Stop(Exit::error,
+               "This cluster has no leader",
+               " in the store, but its primary still runs. Repeat the switchover when the agent of "
+               "that primary holds the lock again. `spiloctl why` tells more.");
+  if (holder(view).empty())
+    throw Stop(Exit::error,
+               "This cluster has no leader",
+               ". To promote a member nevertheless, use `spiloctl failover --candidate NAME`.");
+}
+
+void require_leader_is(const Cluster& cluster, const ClusterView& view, const std::string& name) {
+  const auto current = holder(view);
+  if (name != current)
+    throw Stop(Exit::error,
+               fmt::format("Member {} is not the leader of cluster {}", name, cluster.name()),
+               fmt::format(": {} is.", current.empty() ? "no member" : current));
+}
+
+std::vector<std::string> require_candidates(const ClusterView& view,
+                                            const HandoverRequest& request) {
+  auto names = candidates_of(view);
+  if (names.empty())
+    throw Stop(
+        Exit::error,
+        fmt::format("No candidates found to {} to", request.action()),
+        ". Every other member is missing or tagged nofailover. To use one, remove the tag from "
+        "its file and run `spiloctl reload`.");
+  return names;
+}
+
+std::string quoted_list(const std::vector<std::string>& names) {
+  std::vector<std::string> quoted;
+  for (const auto& name : names) quoted.push_back("'" + name + "'");
+  return fmt::format("[{}]", fmt::join(quoted, ", "));
+}
+
+void check_candidate(Cluster& cluster, const ClusterView& view, const HandoverRequest& request) {
+  const auto names = require_candidates(view, request);
+  if (request.candidate.empty()) {
+    if (!request.switchover)
+      throw Stop(Exit::error, "Failover could be performed only to a specific candidate");
+    // With --compat let the node refuse the request, because scripts know the text of Patroni's
+    // refusal.
+    if (view.config && view.config->pause && !cluster.caller().compat())
+      throw Stop(Exit::error,
+                 "Switchover is possible only to a specific candidate in a paused state");
+    return;
+  }
+  if (request.candidate == request.leader)
+    throw Stop(
+        Exit::error,
+        fmt::format(
+            "Member {} is already the leader of cluster {}", request.candidate, cluster.name()));
+  if (std::find(names.begin(), names.end(), request.candidate) == names.end())
+    throw Stop(Exit::error,
+               fmt::format("Member {} does not exist in cluster {} or is tagged as nofailover",
+                           request.candidate,
+                           cluster.name()),
+               fmt::format(". Candidates are {}.", quoted_list(names)));
+}
+
+void check_time(const Caller& caller,
+                const ClusterView& view,
+                WallTime at,
+                const std::string& text) {
+  if (view.config && view.config->pause)
+    throw Stop(Exit::error, "Can't schedule switchover in the paused state");
+  if (at <= caller.clock().wall_now() && !caller.compat())
+    throw Stop(Exit::error, fmt::format("Cannot schedule switchover in the past ({})", text));
+}
+
+Losses losses_of(Cluster& cluster, const ClusterView& view, const HandoverRequest& request) {
+  Losses out;
+  out.slots = slots_lost_by_handover(
+      cluster,
+      view,
+      request.candidate.empty() ? candidates_of(view) : std::vector{request.candidate});
+  if (!request.switchover)
+    out.commits = commits_lost_by_failover(cluster, view, NodeName(request.candidate));
+  return out;
+}
+
+}  // namespace spilo::control

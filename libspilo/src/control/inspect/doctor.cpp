@@ -1,0 +1,167 @@
+#include "control/inspect/doctor.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <tuple>
+
+#include "control/base/member_word.hpp"
+#include "spilo/model/codec.hpp"
+#include "spilo/model/spelling.hpp"
+
+namespace spilo::control {
+namespace {
+
+namespace check = doctor::check;
+
+bool names_secret(std::string_view name) {
+  constexpr std::array endings = {
+      "password", "passwd", "secret", "token", "access_key", "secret_key", "_pass", "-pass"};
+  return std::ranges::any_of(endings, [&](const char* one) { return name.ends_with(one); });
+}
+
+// Finds NAME=VALUE with the name of a secret, and a URL with a password. `text` is in lower case.
+bool holds_secret(std::string_view text) {
+  const auto is_literal = [&](std::size_t from) {
+    const auto begin = text.find_first_not_of("'\"", from);
+    return begin != text.npos && std::string_view("$` ").find(text[begin]) == text.npos;
+  };
+
+  for (auto at = text.find('='); at != text.npos; at = text.find('=', at + 1))
+    if (names_secret(text.substr(0, at)) && is_literal(at + 1)) return true;
+
+  for (auto at = text.find("://"); at != text.npos; at = text.find("://", at + 1)) {
+    const auto end = text.find_first_of("@/ ", at + 3);
+    const auto colon = text.find(':', at + 3);
+    if (end != text.npos && text[end] == '@' && colon < end && is_literal(colon + 1)) return true;
+  }
+  return false;
+}
+
+void find_secrets(doctor::Findings& out, const std::string& path, const json::Value& value) {
+  if (const auto* object = value.as_object())
+    for (const auto& [key, child] : *object)
+      find_secrets(out, path.empty() ? key : path + "." + key, child);
+  if (const auto* list = value.as_array())
+    for (const auto& child : *list) find_secrets(out, path, child);
+
+  if (value.is_string() && holds_secret(lower_case(path + "=" + *value.as_string())))
+    out.add(check::config_secret,
+            path + " seems to contain a secret, and GET /config shows it without a login.",
+            "Move the secret into a file on each node, and replace it with a new one.");
+}
+
+void check_replication_mode(doctor::Findings& out, const ClusterView& view) {
+  const auto& config = *view.config;
+  if (!config.synchronous_mode)
+    return out.add(check::synchronous_mode,
+                   "Replication is asynchronous, so a failover can lose acknowledged commits.",
+                   "Run `spiloctl edit-config -s synchronous_mode=quorum`.");
+
+  if (view.sync.voters.empty())
+    out.add(check::synchronous_standby,
+            "The cluster has no synchronous standby, so no member can take over by itself.",
+            "Start a replica without the tags nosync and replicatefrom.");
+  if (config.document.find("synchronous_mode_strict") == nullptr)
+    out.add(check::synchronous_strict,
+            "A primary that has lost all its standbys commits alone.",
+            "Run `spiloctl edit-config -s synchronous_mode_strict=true` to let commits wait "
+            "instead. Set it to false if you prefer availability.");
+}
+
+// Once its key has expired, only its slot tells of a lost member.
+void note_absent_members(doctor::Findings& out, const ClusterView& view) {
+  auto absent = view.status.retain_slots;
+  for (const auto* group : {&view.members, &view.left})
+    for (const auto& member : *group) std::erase(absent, codec::slot_name(member.name));
+  for (const auto& member : view.left) absent.push_back(member.name.str());
+
+  for (const auto& name : absent) {
+    out.member = name;
+    out.skip(
+        check::member, "The member is absent.", "Start its agent, unless you have removed it.");
+  }
+}
+
+}  // namespace
+
+std::vector<doctor::Finding> findings_of_keys(const ClusterView& view) {
+  doctor::Findings out;
+  if (!view.config || !view.leader)
+    out.skip(check::cluster,
+             view.config ? "No member leads, so slots and backups are not checked."
+                         : "The cluster has no usable configuration.",
+             "Run `spiloctl why`.");
+
+  if (const auto& config = view.config) {
+    if (!config->standby_cluster) check_replication_mode(out, view);
+    if (!config->use_slots)
+      out.add(check::use_slots,
+              "Without slots, PostgreSQL can count one standby twice.",
+              "Run `spiloctl edit-config -s postgresql.use_slots=true`.");
+    if (config->pause)
+      out.add(check::paused,
+              "The cluster is paused, so it has no automatic failover.",
+              "Run `spiloctl resume`.");
+    find_secrets(out, "", config->document);
+  }
+
+  note_absent_members(out, view);
+  return std::move(out.all);
+}
+
+std::vector<doctor::Finding> findings_in(const Result<Answer>& answer, const NodeName& member) {
+  doctor::Findings out{member.str()};
+  const auto skipped = [&out](std::string reason, std::string fix) {
+    out.skip(check::member, std::move(reason), std::move(fix));
+    return out.all;
+  };
+
+  if (const auto own = answer_of_member(answer); own.has_error())
+    return skipped(fmt::format("The agent does not answer: {}.", own.error().text()),
+                   "Start the agent, or check its restapi.connect_address.");
+  if (answer->status == 401 || answer->status == 403)
+    return skipped(fmt::format("The agent refuses this client: {}.", brief(*answer)),
+                   "Set restapi.authentication on each node, and use a node's file for spiloctl.");
+
+  // Other agents take an unknown path for a health check.
+  const auto document = status_in(answer);
+  const auto* rows = document.find("findings");
+  if (rows == nullptr || !rows->is_array())
+    return skipped("The member runs Patroni, or libspilo before 0.3.0.", "Update its agent.");
+
+  for (const auto& row : *rows->as_array()) {
+    auto level = doctor::Level::problem;
+    for (const auto other : {doctor::Level::advice, doctor::Level::not_checked})
+      if (row.get_string("level") == doctor::name_of(other)) level = other;
+    out.all.push_back({row.get_string("code"),
+                       level,
+                       member.str(),
+                       row.get_string("problem"),
+                       row.get_string("fix")});
+  }
+  return std::move(out.all);
+}
+
+std::vector<doctor::Finding> examine(Cluster& cluster, const ClusterView& view) {
+  require_members(cluster, view);
+  auto& caller = cluster.caller();
+  const TimePoint deadline = caller.in(std::chrono::seconds(20));
+  std::vector<std::unique_ptr<Pending<Answer>>> calls;
+  for (const auto& member : view.members)
+    calls.push_back(
+        caller.start(cluster.call(member.api_url, "GET", "/doctor", "", deadline, member.name)));
+
+  auto out = findings_of_keys(view);
+  for (std::size_t i = 0; i < calls.size(); ++i)
+    for (auto& one : findings_in(calls[i]->get(), view.members[i].name))
+      out.push_back(std::move(one));
+
+  std::ranges::sort(out, {}, [](const doctor::Finding& one) {
+    return std::tie(one.level, one.code, one.problem, one.fix, one.member);
+  });
+  return out;
+}
+
+}  // namespace spilo::control

@@ -1,0 +1,19 @@
+// Checks whether a cluster is fit for production. Each agent checks its own node (node/doctor).
+#pragma once
+
+#include <vector>
+
+#include "control/base/cluster.hpp"
+#include "model/doctor.hpp"
+
+namespace spilo::control {
+
+// The checks that need only the cluster's keys. A pure function.
+std::vector<doctor::Finding> findings_of_keys(const ClusterView& view);
+// Reads a member's answer to GET /doctor. A pure function.
+std::vector<doctor::Finding> findings_in(const Result<Answer>& answer, const NodeName& member);
+
+// Asks all members. The findings are sorted by level, then by code.
+std::vector<doctor::Finding> examine(Cluster& cluster, const ClusterView& view);
+
+}  // namespace spilo::control

@@ -1,0 +1,49 @@
+#include "control/inspect/why.hpp"
+
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+
+#include "control/inspect/phase_watch.hpp"
+
+namespace spilo::control {
+
+using namespace std::chrono_literals;
+
+Why ask_why(Cluster& cluster, const std::vector<Member>& members) {
+  auto& caller = cluster.caller();
+  std::vector<std::unique_ptr<Pending<std::vector<ReportedDecision>>>> answers;
+  for (const auto& member : members)
+    answers.push_back(caller.start(read_decisions(cluster, member, 0, caller.in(3s))));
+
+  Why out;
+  for (std::size_t i = 0; i < members.size(); ++i) {
+    auto decisions = answers[i]->get();
+    if (decisions.has_error()) {
+      out.silent.push_back(fmt::format("No answer from {} ({}): {}",
+                                       members[i].name.str(),
+                                       members[i].api_url,
+                                       decisions.error().text()));
+      continue;
+    }
+    if (!decisions->empty()) out.present.push_back(decisions->back());
+    for (auto& decision : *decisions) out.story.push_back(std::move(decision));
+  }
+  sort_decisions(out.story);
+  return out;
+}
+
+std::string missing_fence(const ClusterView& view) {
+  const auto& config = view.config;
+  if (!config || !config->synchronous_mode || !config->fast_failover) return {};
+  std::vector<std::string> older;
+  for (const auto& member : view.members)
+    if (!member.can_fence && member.key_version != dcs::Version{})
+      older.push_back(member.name.str());
+  if (older.empty() || config->standby_cluster) return {};
+  return fmt::format(
+      "fast_failover is off, so a failover waits for the lease. These members run Patroni or an "
+      "older libspilo, and can't fence: {}",
+      fmt::join(older, ", "));
+}
+
+}  // namespace spilo::control

@@ -1,0 +1,21 @@
+// Collects the decisions of the members.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "control/base/cluster.hpp"
+
+namespace spilo::control {
+
+struct Why {
+  std::vector<ReportedDecision> story;    // sorted by time
+  std::vector<ReportedDecision> present;  // the last decision of each node, which is still in force
+  std::vector<std::string> silent;  // a sentence for each member that has not told its decisions
+};
+Why ask_why(Cluster& cluster, const std::vector<Member>& members);
+
+// Returns a sentence if members keep `fast_failover` from working. Only a read of the store shows this.
+std::string missing_fence(const ClusterView& view);
+
+}  // namespace spilo::control
