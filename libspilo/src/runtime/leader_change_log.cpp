@@ -16,6 +16,7 @@ std::string cause_of_change(const ha::Facts& facts) {
   const auto& view = *facts.cluster;
   if (is_request_due(facts))
     return view.failover.leader.empty() ? "a failover was requested" : "a switchover was requested";
+  if (!view.term.has_grant()) return "the old leader's lock is gone";  // as after a Patroni node
   return view.term.released ? "the old leader released the lock"
                             : "the old leader's lock expired or was revoked";
 }
@@ -33,7 +34,7 @@ std::optional<std::string> LeaderChangeLog::follow(const NodeName& self, const h
 
   if (!view.leader) {
     if (!view.term.holder.empty() && view.term.holder != self) from_ = view.term.holder;
-    if (!change_) change_ = Change{{}, "the lock was free", facts.now};
+    if (!change_) change_ = Change{{}, "this node found the lock free", facts.now};
     change_->cause = cause_of_change(facts);
     return std::nullopt;
   }

@@ -9,11 +9,11 @@ namespace spilo {
 namespace {
 
 // A duty starts a reload, so the sentence of the rule is about something else.
-bool starts_rule_task(const ha::Decision& decision) {
-  return std::ranges::any_of(decision.effects, [](const ha::Effect& effect) {
-    const auto* start = std::get_if<ha::StartTask>(&effect);
-    return start != nullptr && start->task.kind != ha::TaskKind::reload;
-  });
+const ha::Task* task_of_rule(const ha::Decision& decision) {
+  for (const auto& effect : decision.effects)
+    if (const auto* start = std::get_if<ha::StartTask>(&effect))
+      if (start->task.kind != ha::TaskKind::reload) return &start->task;
+  return nullptr;
 }
 
 }  // namespace
@@ -53,10 +53,13 @@ void NodeLog::write_line(const ha::Decision& decision, bool changed) {
   const auto now = machine.facts().now;
   const bool reworded = std::exchange(last_summary_, decision.summary) != decision.summary;
   const bool idle = decision.outcome == ha::Outcome::idle;
-  const bool concludes = changed && (reworded || decision.needs_operator);
+  const bool is_step = decision.outcome == ha::Outcome::step;
+  const auto* task = task_of_rule(decision);
+  if (decision.rule != last_rule_) rule_has_concluded_ = false;
+  const bool is_first = !is_step && !std::exchange(rule_has_concluded_, true);
+  const bool concludes = (changed || is_first) && (reworded || decision.needs_operator);
   const bool lasts = step_lasts(decision, changed);
-  const bool is_event =
-      decision.outcome == ha::Outcome::step ? lasts : concludes || starts_rule_task(decision);
+  const bool is_event = is_step ? lasts : concludes || task != nullptr;
 
   // Repeat the message "no action" at each heartbeat, although nothing has changed. Otherwise a
   // reader of the log might think that the agent is dead.
@@ -72,7 +75,8 @@ void NodeLog::write_line(const ha::Decision& decision, bool changed) {
 
   // The prefix "PAUSE: " and some of the messages are exactly Patroni's, because programs search
   // the log for them.
-  logger.log(level, "{}{}", paused() ? "PAUSE: " : "", decision.summary);
+  const auto reason = task != nullptr && !task->reason.empty() ? " (" + task->reason + ")" : "";
+  logger.log(level, "{}{}{}", paused() ? "PAUSE: " : "", decision.summary, reason);
   said_at_ = now;
 }
 

@@ -29,6 +29,7 @@ class NodeLog : SupervisorContext {
   LeaderChangeLog leader_change_;
   std::optional<TimePoint> step_since_;  // TimePoint::max(): the log has shown the present step
   std::string last_rule_;
+  bool rule_has_concluded_ = false;  // `last_rule_` has made a decision that is not a step
   std::string last_summary_;
   std::string last_conclusion_;  // the last Decision::conclusion of `last_rule_`
   TimePoint said_at_{};          // time of the last status line in the log
