@@ -199,6 +199,35 @@ TEST_CASE("in synchronous mode a query does not keep a standby from streaming ag
   CHECK(b.observe_until(Node::streams));
 }
 
+TEST_CASE("a standby whose replay is freed fetches no more WAL from the old primary") {
+  Cluster cluster;
+  auto& a = cluster.a;
+  auto& b = cluster.b;
+  Node next(cluster.bench, "n3");
+  REQUIRE_OK(next.perform(ha::TaskKind::clone, a));
+  const auto blocking = cluster.reader("SELECT * FROM t");
+  REQUIRE_OK(a.sql("DROP TABLE t"));
+  REQUIRE(cluster.replay_waits_for("relation"));
+  REQUIRE_OK(a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication"));
+  REQUIRE(b.observe_until([](const NodeView& view) { return view.replays && !view.streaming; }));
+
+  REQUIRE_OK(a.sql("CREATE TABLE common ()"));
+  REQUIRE(
+      next.observe_until([&](const NodeView&) { return next.sql("TABLE common").has_value(); }));
+  REQUIRE_OK(next.perform(ha::TaskKind::promote));
+  REQUIRE_OK(a.sql("CREATE TABLE of_old_primary ()"));
+  REQUIRE_OK(next.sql("CREATE TABLE of_new_primary ()"));
+
+  ha::Task follow;
+  follow.kind = ha::TaskKind::follow;
+  follow.upstream = next.as_upstream();
+  follow.synchronous = true;
+  REQUIRE_OK(b.perform(follow));
+  CHECK(
+      b.observe_until([&](const NodeView&) { return b.sql("TABLE of_new_primary").has_value(); }));
+  CHECK(b.sql("TABLE of_old_primary").has_error());
+}
+
 TEST_CASE("in synchronous mode a query does not keep a standby from following a new leader") {
   Cluster cluster;
   auto& a = cluster.a;

@@ -190,6 +190,7 @@ struct PgController::Impl {
   Async<Following> following(ha::Upstream upstream, bool answers = true);
   boost::asio::awaitable<void> ensure_slot(ha::Upstream upstream, std::string slot);
   Async<void> follow(ha::Task task);
+  Async<void> load_upstream(ha::Task task, pid_t server);
   Async<void> exclude_left_segments(ha::Upstream upstream);
   std::optional<Following> followed_now() const;  // also for a server that was adopted
   std::optional<Following> followed_with_present_account() const;

@@ -133,14 +133,22 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   const auto file = postmaster.live();
   if (!file) co_return Error(errc::unavailable, "follow: PostgreSQL is not running");
 
+  if (task.kind != ha::TaskKind::follow || !task.unchanged) {
+    const auto loaded = co_await load_upstream(task, file->pid);
+    if (loaded.has_error()) co_return loaded;
+  }
+
+  // PostgreSQL connects to an upstream only after it has replayed the WAL that it has. This step comes
+  // last, or the standby would fetch WAL from the old primary that the new one lacks.
   const auto& seen = observer.last();
-  // PostgreSQL connects to an upstream only after it has replayed the WAL that it has.
   if (task.synchronous && seen && seen->replays) {
     const auto freed = co_await blocked_replay.free(2s);
     if (freed.has_error()) log.debug("follow: {}", freed.error().text());
   }
-  if (task.kind == ha::TaskKind::follow && task.unchanged) co_return Result<void>{};
+  co_return Result<void>{};
+}
 
+Async<void> PgController::Impl::load_upstream(ha::Task task, pid_t server) {
   const auto& name = task.upstream.name;
   say(name.empty() ? "disconnecting from the upstream" : "following " + name.str());
   const bool may_confirm = dynamic.synchronous_mode && !dynamic.standby_cluster &&
@@ -160,13 +168,13 @@ Async<void> PgController::Impl::follow(ha::Task task) {
   auto valid = co_await configuration.validate(wanted);
   if (valid.has_error()) co_return valid.error();
 
-  const auto loaded = co_await configuration.load_files(file->pid, TimePoint::max());
+  const auto loaded = co_await configuration.load_files(server, TimePoint::max());
   if (loaded.has_error()) co_return loaded.error().in("follow");
   pending.ask_again();
   reload_changed = true;
   if (!task.upstream.remote && !wanted.slot.empty()) {
     co_await ensure_slot(task.upstream, wanted.slot);
-    if (slot_was_missing) postmaster.wake_startup_process(startup_process_of(file->pid).pid);
+    if (slot_was_missing) postmaster.wake_startup_process(startup_process_of(server).pid);
   }
 
   // The other processes of the server read the new settings a little later than the postmaster.
