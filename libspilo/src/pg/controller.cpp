@@ -222,8 +222,10 @@ Async<void> PgController::Impl::dispatch(ha::Task task) {
   const bool of_other_site =
       dynamic.standby_cluster || task.upstream.remote || configuration.keeps_site_restore_command();
   const bool changes_leader = task.kind == ha::TaskKind::promote || task.fences != 0;
-  if (changes_leader && configuration.restores() && !of_other_site)
-    note_archive_misses(options.data_dir);
+  if (changes_leader && configuration.restores() && !of_other_site) {
+    const auto noted = co_await note_archive_misses_aside(clock, options.data_dir, "");
+    if (noted.has_error()) co_return noted;
+  }
 
   switch (task.kind) {
     case ha::TaskKind::bootstrap:

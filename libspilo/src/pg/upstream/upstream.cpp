@@ -95,9 +95,10 @@ Async<void> PgController::Impl::exclude_left_segments(ha::Upstream upstream) {
 
   // The upstream still writes its last segment. During its promotion, that is the next timeline's.
   const auto timeline = to_int(state->timeline) + (state->in_recovery ? 1U : 0U);
-  note_archive_misses(
-      options.data_dir,
-      fmt::format("{:08X}{}", timeline, segment_with(state->flush, control->wal_segment_size)));
+  const auto unfinished =
+      fmt::format("{:08X}{}", timeline, segment_with(state->flush, control->wal_segment_size));
+  const auto noted = co_await note_archive_misses_aside(clock, options.data_dir, unfinished);
+  if (noted.has_error()) co_return noted;
 
   // A call of restore_command that runs now has not seen this file. The wait costs no time, because
   // PostgreSQL connects to an upstream only after the call.

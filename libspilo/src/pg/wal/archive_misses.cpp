@@ -3,11 +3,14 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <boost/asio/this_coro.hpp>
 #include <ctime>
 #include <fstream>
 #include <tuple>
 
+#include "base/disk_work.hpp"
 #include "base/files.hpp"
+#include "spilo/runtime/with_deadline.hpp"
 
 namespace spilo::pg {
 namespace {
@@ -46,6 +49,18 @@ void note_archive_misses(const std::string& data_dir, std::string_view known) {
         path,
         fmt::format("until {}\n00000001.history\n", std::time(nullptr) + misses_last_seconds));
   if (!known.empty()) std::ofstream(path, std::ios::app) << known << '\n';
+}
+
+Async<void> note_archive_misses_aside(Clock& clock, std::string data_dir, std::string known) {
+  const auto executor = co_await boost::asio::this_coro::executor;
+  const auto work =
+      start_disk_work(executor, [data_dir, known] { note_archive_misses(data_dir, known); });
+  if (!work) co_return Result<void>{};
+
+  const auto deadline = clock.now() + std::chrono::milliseconds(200);
+  const auto ended = co_await with_deadline(clock, deadline, wait_for(work));
+  if (ended.has_error() && ended.error().is(errc::cancelled)) co_return ended;
+  co_return Result<void>{};
 }
 
 void forget_old_archive_misses(const std::string& data_dir) {

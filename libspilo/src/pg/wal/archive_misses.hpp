@@ -9,6 +9,9 @@
 #include <string>
 #include <string_view>
 
+#include "spilo/ports/async.hpp"
+#include "spilo/ports/clock.hpp"
+
 namespace spilo::pg {
 
 // Shell code for the beginning of restore_command, and for the end of a call that has failed.
@@ -17,6 +20,8 @@ std::string note_failed_call();
 
 // Begins to note the misses, unless that has begun. `known`: a segment that can't be archived yet.
 void note_archive_misses(const std::string& data_dir, std::string_view known = {});
+// The same on another thread. It waits only briefly for the disk, and fails only if it is cancelled.
+Async<void> note_archive_misses_aside(Clock& clock, std::string data_dir, std::string known);
 // Removes the file after its end.
 void forget_old_archive_misses(const std::string& data_dir);
 
