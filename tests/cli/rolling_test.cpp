@@ -166,6 +166,14 @@ TEST_CASE("rolling: what a replica must show before the next step") {
   key.tags.nosync = true;
   CHECK(with("{}").health == Health::recovering);
   CHECK(with(R"({"tags": {"nosync": true}})").health == Health::ready);
+
+  // Only a replica that is down may be renewed in a degraded cluster.
+  const auto silent = [&] {
+    return observe(view, {{"n2", json::Value()}}, Lsn{100}).servers.at(0);
+  };
+  CHECK(silent().health == Health::detached);
+  key.state = "stopped";
+  CHECK(silent().health == Health::down);
 }
 
 }  // namespace

@@ -79,7 +79,9 @@ std::pair<Health, std::string> health_of(const ClusterView& view,
                                          Lsn mark) {
   using enum Health;
   const auto& status = statuses.at(member.name.str());
-  if (status.is_null()) return {down, "does not answer"};
+  // The caller may be the only one that can't reach this member.
+  const bool published = member.state == "running" || member.state == "streaming";
+  if (status.is_null()) return {published ? detached : down, "does not answer"};
 
   const auto state = status.get_string("state");
   if (!text_at(status, "spilo.task").empty())
@@ -104,7 +106,6 @@ std::pair<Health, std::string> health_of(const ClusterView& view,
     return {recovering, "has not caught up with the leader"};
 
   // The leader chooses its synchronous standbys by their keys.
-  const bool published = member.state == "running" || member.state == "streaming";
   if (!published || (member.tags.nosync && !configured_tags(status).nosync))
     return {recovering, "has not reported to the store that it is back"};
   return {ready, ""};

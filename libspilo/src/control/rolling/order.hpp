@@ -10,7 +10,7 @@ namespace spilo::control::rolling {
 enum class Health {
   ready,
   recovering,  // it starts, or catches up with the leader
-  detached,    // its server runs, but gets no WAL
+  detached,    // its server runs, but gets no WAL or does not answer
   down,
 };
 
