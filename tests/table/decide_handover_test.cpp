@@ -675,3 +675,15 @@ TEST_CASE("decide: after a complete handover, a newer timeline does not stop a f
   c.answered("n3", 900).timeline = TimelineId{3};
   CHECK(effect_of<ha::AcquireLock>(ha::decide(c.id, c.facts, c.memory)) != nullptr);
 }
+
+TEST_CASE("decide: a handover for a full disk does not wait for the routers") {
+  auto c = healthy();
+  c.i_lead();
+  c.memory.disk_full_since = t0 - 11s;
+  c.cluster().members[1].home = "its@boot";
+  c.answered("n2", 1000);
+  const auto decision = ha::decide(c.id, c.facts, c.memory);
+  const auto* stop = effect_of<ha::StartTask>(decision);
+  REQUIRE(stop != nullptr);
+  CHECK(stop->task.hold == ha::HoldMode::none);
+}

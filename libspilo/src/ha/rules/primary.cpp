@@ -26,7 +26,7 @@ bool unguarded(Plan& plan) {
             ? "no other node can lead: " + candidates.problems
             : fmt::format("asking {} whether it can lead", candidates.waiting_for.str()));
   if (waits_for_store(plan, candidates.best->node)) return true;
-  hand_over(plan, {});
+  hand_over(plan, {}, HoldMode::none);
   return plan.alert(
       "demoting myself, no guard can be started here ({}); {} or another member can lead",
       plan.f.guard_problem,
@@ -95,7 +95,7 @@ bool disk_full(Plan& plan) {
     if (candidates.best != nullptr) {
       if (waits_for_store(plan, member.name)) return true;
       plan.memory.disk_full_left_at = plan.now;
-      hand_over(plan, member.name);
+      hand_over(plan, member.name, HoldMode::none);
       plan.memory.handover->disk_full = true;
       return plan.alert("demoting myself, the disk is full; {} has room and can lead",
                         member.name.str());
