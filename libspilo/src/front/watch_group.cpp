@@ -162,14 +162,17 @@ boost::asio::awaitable<void> WatchGroup::refresh() {
   while (!ending_) {
     co_await sleep_until(clock_, clock_.now() + std::chrono::seconds(1));
 
+    // Failed reads have their own quota, because a large group always has routine reads that are overdue.
     const auto now = clock_.now();
-    std::vector<std::pair<TimePoint, const std::string*>> due;
-    for (const auto& [path, cluster] : clusters_)
-      if (cluster.due <= now) due.emplace_back(cluster.due, &path);
-    std::ranges::sort(due);
+    for (const bool failed : {true, false}) {
+      std::vector<std::pair<TimePoint, const std::string*>> due;
+      for (const auto& [path, cluster] : clusters_)
+        if (cluster.failed == failed && cluster.due <= now) due.emplace_back(cluster.due, &path);
+      std::ranges::sort(due);
 
-    due.resize(std::min(due.size(), refreshes_a_second));
-    for (const auto& [time, path] : due) changed(*path);
+      due.resize(std::min(due.size(), refreshes_a_second));
+      for (const auto& [time, path] : due) changed(*path);
+    }
   }
 }
 
