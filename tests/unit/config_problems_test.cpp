@@ -539,3 +539,13 @@ TEST_CASE("config: a node of a Citus group is refused") {
   }
   CHECK(load_text(std::string(least) + "citus: {database: citus}\n").config.has_value());
 }
+
+TEST_CASE("config: a mistyped password is not repeated as an unknown key") {
+  for (const char* account : {"{password:seKret}", "{username: postgres, password: ab,seKret}"}) {
+    const auto loaded = load_text(replaced("{username: postgres}", account));
+    std::string said;
+    for (const auto& problem : loaded.problems) said += problem.path + ": " + problem.message;
+    CHECK(said.find("superuser: has an unknown key without a value") != said.npos);
+    CHECK(said.find("seKret") == said.npos);
+  }
+}

@@ -96,12 +96,22 @@ class Walker {
                const std::vector<std::string>& own = {}) {
     const auto* members = value.as_object();
     if (members == nullptr) return;
+
+    const bool has_secret = !prefix.empty() && std::ranges::any_of(known, [](const Key& key) {
+      return is_secret(key.name);
+    });
     for (const auto& [name, item] : *members) {
       const auto path = prefix + name;
       const auto key = std::ranges::find(known, name, &Key::name);
       if (key != known.end())
         member(*key, path, item);
-      else if (!name.starts_with("x-") && std::ranges::find(own, name) == own.end())
+      else if (name.starts_with("x-") || std::ranges::find(own, name) != own.end())
+        continue;
+      else if (has_secret && item.is_null())  // as in {password:a} or {password: a,b}
+        report_.warning(prefix.substr(0, prefix.size() - 1),
+                        "has an unknown key without a value, which may be a part of a secret; put "
+                        "a space after each colon, and put secrets in quotes");
+      else
         unknown(path, name, prefix, known);
     }
   }
