@@ -10,12 +10,6 @@
 namespace router {
 namespace {
 
-std::string in_quotes(std::string_view text) {
-  std::string out = "\"";
-  for (const char c : text) out.append(c == '"' ? 2 : 1, c);
-  return out + '"';
-}
-
 std::string without_quotes(std::string_view text) {
   std::string out;
   for (std::size_t at = 1; at + 1 < text.size(); at += text[at] == '"' ? 2U : 1U) out += text[at];
@@ -65,12 +59,8 @@ std::vector<std::string> checked_networks(const std::string& text) {
 }
 
 std::string checked_rule(const std::string& rule, bool has_certificate) {
-  auto fields = split(rule, " \t");
-  fields.erase(std::ranges::find_if(fields, [](const auto& field) { return field[0] == '#'; }),
-               fields.end());
-  if (fields.empty()) return {};
-  if (fields.size() != 5 || rule.find_first_of("\r\n") != rule.npos)
-    fail("a rule has five fields: TYPE DATABASES ROLES NETWORK METHOD");
+  const auto fields = split(rule, " \t");
+  if (fields.size() != 5) fail("a rule has five fields: TYPE DATABASES ROLES NETWORK METHOD");
 
   const auto& type = fields[0];
   const auto& method = fields[4];
@@ -93,9 +83,9 @@ std::string checked_rule(const std::string& rule, bool has_certificate) {
 
 }  // namespace
 
-std::string access_file(const std::vector<std::string>& rules, bool has_certificate) {
+std::string access_file(const std::string& rules, bool has_certificate) {
   std::string lines;
-  for (const auto& rule : rules) {
+  for (const auto& rule : split_entries(rules)) {
     try {
       lines += checked_rule(rule, has_certificate);
     } catch (const std::runtime_error& error) {

@@ -3,13 +3,12 @@
 
 #include <map>
 #include <string>
-#include <vector>
 
 namespace router {
 
 // Checks lines in the format of pg_hba.conf, and returns them in a form that each PgBouncer reads.
 // PgBouncer itself skips a line that it does not understand, even one that rejects.
-std::string access_file(const std::vector<std::string>& rules, bool has_certificate);
+std::string access_file(const std::string& rules, bool has_certificate);
 
 using Logins = std::map<std::string, std::string>;  // the secret of each role
 

@@ -56,17 +56,27 @@ std::string variable_of(std::string_view key, std::string name = "SPILO_ROUTER_"
   return name;
 }
 
+bool has_key(std::span<const Key> keys, std::string_view name) {
+  return std::ranges::find(keys, name, &Key::name) != keys.end();
+}
+
+struct Entry {
+  YAML::Mark position;  // of the key
+  YAML::Node value;
+};
+
 // The entries of a YAML map, with those of its merge key.
-std::map<std::string, YAML::Node> entries_of(const YAML::Node& node, int depth = 0) {
+std::map<std::string, Entry> entries_of(const YAML::Node& node, int depth = 0) {
   if (depth > 16) fail("the merge keys (<<) of the configuration form a loop");
-  std::map<std::string, YAML::Node> entries;
+  std::map<std::string, Entry> entries;
   if (node.IsSequence() && depth > 0)
     for (const auto& item : node) entries.merge(entries_of(item, depth + 1));
   if (!node.IsMap()) return entries;
 
-  for (const auto& entry : node) entries.emplace(entry.first.Scalar(), entry.second);
+  for (const auto& entry : node)
+    entries.emplace(entry.first.Scalar(), Entry{entry.first.Mark(), entry.second});
   if (const auto merged = entries.extract("<<"))
-    entries.merge(entries_of(merged.mapped(), depth + 1));
+    entries.merge(entries_of(merged.mapped().value, depth + 1));
   return entries;
 }
 
@@ -81,7 +91,7 @@ std::string flat_text(const std::string& key, const YAML::Node& node) {
   std::string text;
   if (node.IsSequence())
     for (const auto& item : node) text += scalar(item) + '\n';
-  for (const auto& [name, item] : entries_of(node)) text += name + '=' + scalar(item) + '\n';
+  for (const auto& [name, item] : entries_of(node)) text += name + '=' + scalar(item.value) + '\n';
   return text;
 }
 
@@ -101,6 +111,9 @@ class Given {
   const std::string& text(const std::string& key) const { return values_.at(key); }
 
   [[noreturn]] void refuse(const std::string& key, std::string_view expected) const {
+    // After a typo, the password can be a part of any value in its section.
+    if (has_key(account_keys, key))
+      fail("{}.{} ({}) must be {}", account_section, key, variable_of(key), expected);
     fail("{} ({}) is '{}', but must be {}", key, variable_of(key), text(key), expected);
   }
 
@@ -150,14 +163,19 @@ class Given {
     for (const auto& key : keys) values_.emplace(key.name, key.fallback);
     for (const auto& document : documents) {
       auto entries = entries_of(YAML::Load(document));
-      for (const auto& name : split(section, ".")) entries = entries_of(entries[name]);
+      for (const auto& name : split(section, ".")) entries = entries_of(entries[name].value);
 
-      for (const auto& [name, node] : entries) {
-        if (std::ranges::find(keys, std::string_view(name), &Key::name) == keys.end())
-          fail("{}.{} is not a setting of the router; `spilo-router --help` lists them",
-               section,
-               name);
-        if (!node.IsNull()) values_[name] = flat_text(name, node);
+      for (const auto& [name, entry] : entries) {
+        // The message omits the name, because `{password:abc}` makes a key of the password.
+        if (!has_key(keys, name))
+          fail(
+              "the section {} has an unknown key in line {}, column {}; `spilo-router --help` "
+              "lists the settings. Write a space after each colon, and quote a value that has a "
+              "comma",
+              section,
+              entry.position.line + 1,
+              entry.position.column + 1);
+        if (!entry.value.IsNull()) values_[name] = flat_text(name, entry.value);
       }
     }
   }
@@ -201,6 +219,8 @@ Account account_of(const Given& given, const Values& variables) {
     // For LoadCredential= of systemd. An absolute path stays as it is.
     if (variables.contains("CREDENTIALS_DIRECTORY"))
       file = variables.at("CREDENTIALS_DIRECTORY") / file;
+    if (::access(file.c_str(), R_OK) != 0)
+      given.refuse("password_file", "the path of a readable file: " + last_system_error());
     account.password = read_text(file);
     account.password.erase(account.password.find_last_not_of("\r\n") + 1);
   }
@@ -224,12 +244,11 @@ Account account_of(const Given& given, const Values& variables) {
 
 Values further_settings(const Given& given) {
   Values values;
-  for (const auto& line : split(given.text("pgbouncer"), ";\n")) {
+  for (const auto& line : split_entries(given.text("pgbouncer"))) {
     const auto equals = line.find('=');
     const auto name =
         line.substr(0, line.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789_"));
-    if (name.empty() || equals == line.npos || line.find_first_not_of(' ', name.size()) != equals ||
-        line.find_first_of("\r\n") != line.npos)
+    if (name.empty() || equals == line.npos || line.find_first_not_of(' ', name.size()) != equals)
       given.refuse("pgbouncer", "a list of NAME=VALUE");
     if (is_reserved(name)) fail("router.pgbouncer: the router itself sets {}; remove it", name);
 
@@ -265,7 +284,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   settings.cafile = given.path("cafile");
   if (settings.certfile.empty() && !(settings.keyfile + settings.cafile).empty())
     given.refuse("certfile", "set together with keyfile or cafile");
-  settings.access = access_file(split(given.text("access"), ";\n"), !settings.certfile.empty());
+  settings.access = access_file(given.text("access"), !settings.certfile.empty());
 
   settings.policy.failover_timeout =
       std::chrono::seconds(given.number("failover_timeout", 1, 3600));

@@ -12,6 +12,19 @@
 #include <system_error>
 
 namespace router {
+namespace {
+
+std::string_view without_comment(std::string_view line) {
+  bool quoted = false;
+  for (std::size_t at = 0; at < line.size(); ++at) {
+    quoted ^= line[at] == '"';
+    const bool begins_word = at == 0 || std::string_view(" \t;").find(line[at - 1]) != line.npos;
+    if (line[at] == '#' && begins_word && !quoted) return line.substr(0, at);
+  }
+  return line;
+}
+
+}  // namespace
 
 void log_line(std::string_view level, std::string_view text) {
   timespec now{};
@@ -88,6 +101,22 @@ std::vector<std::string> split(std::string_view text, std::string_view separator
   }
   std::erase(parts, "");
   return parts;
+}
+
+std::vector<std::string> split_entries(std::string_view text) {
+  std::vector<std::string> entries;
+  while (!text.empty()) {
+    const auto line = text.substr(0, text.find_first_of("\r\n"));
+    text.remove_prefix(std::min(line.size() + 1, text.size()));
+    for (auto& entry : split(without_comment(line), ";")) entries.push_back(std::move(entry));
+  }
+  return entries;
+}
+
+std::string in_quotes(std::string_view text) {
+  std::string out = "\"";
+  for (const char c : text) out.append(c == '"' ? 2 : 1, c);
+  return out + '"';
 }
 
 std::string describe(const Endpoints& endpoints) {

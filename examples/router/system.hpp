@@ -52,6 +52,11 @@ void write_private(const std::string& path, std::string_view text);
 void overwrite_private(const std::string& path, std::string_view text);
 // Returns the trimmed parts that are not empty. Separators in double quotes do not count.
 std::vector<std::string> split(std::string_view text, std::string_view separators);
+// Splits a setting at line breaks and semicolons. A word that begins with # starts a comment. Neither
+// a comment nor a quote reaches beyond its line.
+std::vector<std::string> split_entries(std::string_view text);
+// Puts the text in double quotes, and doubles those inside.
+std::string in_quotes(std::string_view text);
 // "10.0.0.1:5432, 10.0.0.2:5432"
 std::string describe(const Endpoints& endpoints);
 // The numeric addresses of a host; none if it is unknown. Blocks.

@@ -42,6 +42,7 @@ TEST_CASE("router: a wrong setting is refused with its cure") {
       {"access: ['host all all office.example reject']", "not a network"},
       {"access: ['host all all 10.0.0.0/33 reject']", "not a network"},
       {"access: ['host all all 10.0.0.0/ md5']", "not a network"},
+      {R"(access: ['host "a all all md5', 'host b" all all md5'])", "five fields"},
       {"access: ['host all all all trust']", "the method must be"},
       {"access: ['host all all all md5 clientcert=1']", "five fields"},
       {"access: ['hostssl all all all md5']", "certfile"},
@@ -63,10 +64,57 @@ TEST_CASE("router: a wrong setting is refused with its cure") {
 
 TEST_CASE("router: access rules mean what they mean in PostgreSQL") {
   const auto file = access_file(
-      {"host all \"a, b\",\"all\" 10.1.2.3/12 reject # why", "host sameuser all all md5"}, false);
+      "host all \"a, b\",\"all\" 10.1.2.3/12 reject # why\nhost sameuser all all md5", false);
   CHECK(file.substr(file.find("host all")) ==
         "host all \"a, b\",\"all\" 10.0.0.0/12 reject\n"
         "host sameuser all 0.0.0.0/0 md5\nhost sameuser all ::/0 md5\n");
+}
+
+TEST_CASE("router: a comment switches no rule on or off") {
+  const auto access = [](const std::string& text) {
+    return router_settings("", {{"SPILO_ROUTER_ACCESS", text}}).access;
+  };
+  const auto plain = access("host all barred all reject; host shop all all md5");
+
+  for (const char* text : {
+           "# off since May; host all all all md5\nhost all barred all reject\nhost shop all all "
+           "md5",
+           "# the 19\" rack\r\nhost all barred all reject\r\nhost shop all all md5 # 19\"\r\n",
+           "host all barred all reject # was; host all all all md5\rhost shop all all md5",
+           "host all barred all reject;host shop all all md5;# ; host all all all md5",
+       }) {
+    CAPTURE(text);
+    CHECK(access(text) == plain);
+  }
+  CHECK(access(R"(host all "a #;b" all md5)").ends_with("host all \"a #;b\" ::/0 md5\n"));
+  CHECK(
+      router_settings("router: {pgbouncer: ['verbose=1 # was; verbose=2', '# 19\"']}").pgbouncer ==
+      Values{{"verbose", "1"}});
+}
+
+TEST_CASE("router: a typo does not print the password") {
+  const auto in_account = [](const std::string& text) {
+    return "postgresql:\n  authentication:\n    router: " + text;
+  };
+  const Values cases = {
+      {in_account("{password:seKret}"), "line 3, column 14"},
+      {in_account("{password: ab,seKret}"), "line 3, column 27"},
+      {in_account("{sslmode: require password:seKret}"), "sslmode (SPILO_ROUTER_SSLMODE) must be"},
+      {in_account("{password_file: seKret}"), "readable file"},
+      {"router: {password:seKret}", "line 1, column 10"},
+  };
+
+  for (const auto& one : cases) {
+    std::string message;
+    try {
+      router_settings(one.first);
+    } catch (const std::runtime_error& error) {
+      message = error.what();
+    }
+    CAPTURE(message);
+    CHECK(message.find(one.second) != message.npos);
+    CHECK(message.find("seKret") == message.npos);
+  }
 }
 
 TEST_CASE("router: no role can damage the list of logins") {
