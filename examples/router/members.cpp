@@ -51,7 +51,13 @@ void Members::update(const spilo::Expected<spilo::Client::State>& state) {
 
   std::vector<Member> members;
   for (const auto& [endpoint, part] : parts) members.push_back({endpoint, part});
-  members_ = keep_leader(members_, std::move(members));
+  members_ = keep_departed(members_, keep_leader(members_, std::move(members)));
+  save();
+}
+
+void Members::forget_departed() {
+  std::erase_if(members_,
+                [](const Member& member) { return member.part == Member::Part::departed; });
   save();
 }
 

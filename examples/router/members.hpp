@@ -15,6 +15,7 @@ class Members {
   void update(const spilo::Expected<spilo::Client::State>& state);
   const std::vector<Member>& all() const { return members_; }
   bool store_answers() const { return store_answers_; }
+  void forget_departed();
   void remove_file() const;
 
  private:

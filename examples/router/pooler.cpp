@@ -167,12 +167,12 @@ void Pooler::pause(const Route& route) {
 }
 
 void Pooler::serve(const Route& route, const PoolerFile& file, const Endpoints& alive) {
-  const bool was_paused = !followed_ || followed_->paused();
+  const bool was_paused = may_be_paused();
   const bool moves =
       was_paused || followed_->servers != route.servers || followed_->phase != route.phase;
   if (moves) recovering_until_ = clock_now() + to_recover;
 
-  if (moves || file.mark != loaded_) {
+  if (moves || renew_ || file.mark != loaded_) {
     if (file.mark != loaded_) overwrite_private(file_path(), file.text);
     if (!was_paused) finish_logins();
     // After a major upgrade, RECONNECT makes PgBouncer forget the old server_version.
@@ -192,10 +192,11 @@ void Pooler::serve(const Route& route, const PoolerFile& file, const Endpoints& 
 void Pooler::reload(const PoolerFile& file, bool warm_up) {
   std::vector<std::string> commands = {"SHOW POOLS"};
   if (file.mark != loaded_) commands.emplace_back("RELOAD");
+  if (std::exchange(renew_, false)) commands.emplace_back("RECONNECT");
   adjusted_ = adjustments();
   commands.insert(commands.end(), adjusted_.begin(), adjusted_.end());
   if (!followed_) commands.emplace_back("PAUSE");  // otherwise RESUME can log an error
-  if (!followed_ || followed_->paused()) commands.emplace_back("RESUME");
+  if (may_be_paused()) commands.emplace_back("RESUME");
   if (warm_up) commands.emplace_back("SUSPEND");
 
   const bool interrupted = std::ranges::any_of(console_->run(commands), is_logging_in);
@@ -223,12 +224,18 @@ void Pooler::finish_logins() {
 
 // A silent server closes no connection. Its transactions would hang, and could fill the pool.
 void Pooler::end_transactions(const Endpoints& alive) {
-  std::set<std::string> lost;
+  std::set<std::string> lost, databases;
   for (const auto& server : console_->run({"SHOW SERVERS"}))
-    if (number_in(server, "close_needed") != 0 && is_used_elsewhere(server, alive))
+    if (number_in(server, "close_needed") != 0 && is_used_elsewhere(server, alive)) {
       lost.insert(server.at("ptr"));
+      databases.insert(server.at("database"));
+    }
   hung_.reset();
   if (lost.empty()) return;
+
+  // No timeout fits sessions: an idle one looks like a running query, and can stay for ever.
+  if (service_ == Service::session && console_->version() < kills_clients)
+    return disconnect_clients(databases);
 
   Hung hung;
   for (const auto& client : console_->run({"SHOW CLIENTS"})) {
@@ -241,6 +248,17 @@ void Pooler::end_transactions(const Endpoints& alive) {
       ++hung.count;
   }
   if (hung.count > 0) hung_ = hung;
+}
+
+// KILL is refused during a pause, and itself pauses its database.
+void Pooler::disconnect_clients(const std::set<std::string>& databases) {
+  std::vector<std::string> commands;
+  if (may_be_paused()) commands.emplace_back("RESUME");
+  for (const auto& database : databases)
+    for (const char* command : {"KILL ", "RESUME "})
+      commands.push_back(command + in_quotes(database));
+  if (may_be_paused()) commands.emplace_back("PAUSE");
+  console_->run(commands);
 }
 
 // The commands for the settings that sometimes differ from the file.
@@ -297,16 +315,17 @@ bool Pooler::uses_other_than(const Endpoints& addresses) {
       show("SERVERS"), [&](const Values& server) { return is_used_elsewhere(server, addresses); });
 }
 
-void Pooler::stop(Time deadline) try {
-  if (console_ && service_ != Service::session) {
-    console_->run({"PAUSE"});
-    ask_until(deadline, [&] { return !uses_other_than({}); });
-  }
+void Pooler::begin_stop() try {
+  if (console_) console_->run({"SET server_fast_close = 1", "RECONNECT", "PAUSE"});
+} catch (const Console::Broken& cause) {
+  lose(cause);
+}
+
+void Pooler::stop(Time deadline) {
+  ask_until(deadline, [&] { return !uses_other_than({}); });
   // The other signals have different meanings in different versions. PgBouncer has nothing to save.
   if (console_) console_->kill_process();
   console_.reset();
-} catch (const Console::Broken& cause) {
-  lose(cause);
 }
 
 }  // namespace router

@@ -19,6 +19,11 @@ class Pooler {
   // Starts or adopts PgBouncer if necessary. While the route is served, transactions on servers that
   // have left it are ended, unless their address is among `alive`. Logs a failure.
   void follow(const Route& route, const Endpoints& alive);
+  // Makes follow() replace each server connection when it is free. PostgreSQL then checks pg_hba and
+  // the privilege CONNECT again.
+  void renew_connections() { renew_ = true; }
+  // Holds new transactions, and disconnects each session that is outside a transaction.
+  void begin_stop();
   // Lets running transactions end until `deadline`, and stops PgBouncer.
   void stop(Time deadline);
   // The rows of a command SHOW; none if PgBouncer does not run.
@@ -46,8 +51,10 @@ class Pooler {
   void reload(const PoolerFile& file, bool warm_up);
   void finish_logins();
   void end_transactions(const Endpoints& alive);
+  void disconnect_clients(const std::set<std::string>& databases);
   std::vector<std::string> adjustments() const;
   void adjust();
+  bool may_be_paused() const { return !followed_ || followed_->paused(); }
   std::string file_path() const { return directory_ + "/pgbouncer.ini"; }
 
   Service service_;
@@ -60,6 +67,7 @@ class Pooler {
   std::string loaded_;             // the mark of the file
   std::vector<std::string> adjusted_;
   std::optional<Hung> hung_;
+  bool renew_ = false;
   Duration longest_wait_{};  // of the last pause
   Time recovering_until_{};
   Time next_start_{};

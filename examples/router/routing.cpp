@@ -40,6 +40,13 @@ std::vector<Member> keep_leader(const std::vector<Member>& before, std::vector<M
   return now;
 }
 
+std::vector<Member> keep_departed(const std::vector<Member>& before, std::vector<Member> now) {
+  for (const auto& member : before)
+    if (std::ranges::find(now, member.endpoint, &Member::endpoint) == now.end())
+      now.push_back({member.endpoint, Member::Part::departed});
+  return now;
+}
+
 Routes Routing::decide(const std::vector<Server>& servers, const Policy& policy, Time now) {
   const auto found = std::ranges::find_if(servers, &Member::leads, &Server::member);
   const Server* leader = found == servers.end() ? nullptr : &*found;

@@ -24,7 +24,7 @@ using Endpoints = std::set<Endpoint>;
 
 // What the store says about a member.
 struct Member {
-  enum class Part { none, reader, leader, standby_leader };
+  enum class Part { none, reader, leader, standby_leader, departed };
   Endpoint endpoint;
   Part part = Part::none;  // a reader streams, and has no tag `noloadbalance`
 
@@ -75,6 +75,9 @@ struct Routes {
 // Returns `now`, with the leader of `before` if `now` has none. A primary can outlive its lock: in
 // a paused cluster, or in failsafe mode. Stopping it is the job of its agent and guard.
 std::vector<Member> keep_leader(const std::vector<Member>& before, std::vector<Member> now);
+// Returns `now`, and as departed the members that only `before` has. A server can outlive its member
+// key, and so can the reads that run on it.
+std::vector<Member> keep_departed(const std::vector<Member>& before, std::vector<Member> now);
 
 class Routing {
  public:

@@ -46,6 +46,7 @@ class Worker {
     wake();
     loop_.run();
 
+    for (auto& pooler : poolers_) pooler.begin_stop();
     const auto deadline = clock_now() + last_transactions;
     for (auto& pooler : poolers_) pooler.stop(deadline);
     credentials_.remove_files();
@@ -79,6 +80,7 @@ class Worker {
     const auto routes = routing_.decide(servers, settings_.policy, now);
     steer(routes, reports, now);
     confirm_holds(routes, reports);
+    forget_departed(routes, reports);
     if (routes.write.phase != journal_.phase()) shrink_at_ = now + settled_after;
     journal_.record(routes, servers, now);
 
@@ -158,6 +160,26 @@ class Worker {
     }
   }
 
+  // A member without a key keeps its link until the read port has left it.
+  void forget_departed(const Routes& routes, const Reports& reports) {
+    Endpoints listed;
+    bool any_departed = false;
+    for (const auto& [endpoint, part] : members_.all()) {
+      const auto& addresses = reports.at(endpoint).addresses;
+      if (part != Member::Part::departed)
+        listed.insert(addresses.begin(), addresses.end());
+      else if (routes.read.servers.contains(endpoint))
+        return;
+      else
+        any_departed = true;
+    }
+
+    const auto reads_elsewhere = [&](Pooler& pooler) {
+      return pooler.service() == Service::read && pooler.uses_other_than(listed);
+    };
+    if (any_departed && std::ranges::none_of(poolers_, reads_elsewhere)) members_.forget_departed();
+  }
+
   bool has_clients() {
     return std::ranges::any_of(poolers_, [](Pooler& pooler) {
       const auto pools = pooler.show("POOLS");
@@ -193,6 +215,7 @@ class Worker {
   void reload() try {
     reload_();
     credentials_.refresh(settings_);
+    for (auto& pooler : poolers_) pooler.renew_connections();
     log_line("LOG", "reloaded the settings");
   } catch (const std::runtime_error& error) {
     log_line("ERROR", fmt::format("{}; the previous settings stay in use", error.what()));

@@ -8,8 +8,10 @@ function(spilo_router_story name)
   set_tests_properties(router_${name} PROPERTIES LABELS slow TIMEOUT 1800 COST 120 SKIP_RETURN_CODE 77)
 endfunction()
 spilo_router_story(story access certificates reads switchover=2 holds=5 router_fails leader_killed leader_frozen shutdown)
-spilo_router_story(planned switchover=50 holds=40 restart=2 rolling_restart sigterm=2 long_transaction hold_expires sessions)
-spilo_router_story(faults leader_killed=3 leader_cut leader_frozen agent_killed agent_frozen pgbouncer_killed store_away=60 systemd)
+spilo_router_story(planned switchover=50 holds=40 restart=2 rolling_restart sigterm=2 long_transaction hold_expires sessions
+  revoke last_transactions store_url)
+spilo_router_story(faults leader_killed=3 leader_cut leader_frozen agent_killed agent_frozen pgbouncer_killed sessions_frozen
+  replicas_lose_store store_away=60 systemd)
 spilo_router_story(upgrade upgrade)
 spilo_router_story(recipes drivers=5 recipes throughput=5)
 

@@ -35,6 +35,12 @@ start_session() { # start_session NAME CONNINFO [PSQL_OPTION…]: the session th
   helper "$1" "$PG_BIN/psql" -X -v ON_ERROR_STOP=1 "$2 application_name=$1" "${@:3}" -c 'SELECT pg_sleep(600)'
   soon has_session "$1"
 }
+# The client gets the server's answer to a cancel only if its connection has survived.
+answer_reaches() { # answer_reaches NODE NAME
+  need is t sql "$1" "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name = '$2'"
+  soon grep -E 'ERROR|FATAL|connection' "$WORK/$2.log"
+  grep -q 'due to user request' "$WORK/$2.log" || die "the client $2 was disconnected: $(<"$WORK/$2.log")"
+}
 step_long_transaction() {
   start_session long 'host=127.0.0.1 port=6432'
   local long=$HELPER
@@ -91,14 +97,69 @@ fail_over() {
 lose_leader() { # lose_leader FAULT: the fault lasts until the clients are judged
   local old=$LEADER
   under_load 0.5 fail_over "$1"
-  ! node_runs "$old" || kill_node "$old"
-  mend "$old"
-  node_start "$old"
+  revive "$old"
+}
+revive() {
+  ! node_runs "$1" || kill_node "$1"
+  mend "$1"
+  node_start "$1"
   soon is_healthy
 }
 step_leader_killed() { repeat lose_leader kill_node; }
 step_leader_cut() { repeat lose_leader cut_node; }
 step_leader_frozen() { repeat lose_leader freeze_node; }
+
+idle_session() { # idle_session ROUTER NAME: a client of the session port, which sends nothing until `wake_session`
+  need mkfifo "$WORK/$2$1.fifo"
+  helper "$2$1" "$PG_BIN/psql" -XAt -v ON_ERROR_STOP=1 "host=127.0.0.$1 port=6434" -c "SELECT 'linked'" -f "$WORK/$2$1.fifo"
+  soon grep -x linked "$WORK/$2$1.log"
+}
+wake_session() { # wake_session ROUTER NAME PATTERN: the client must print this after its next query
+  need timeout 100 tee "$WORK/$2$1.fifo" <<<"SELECT 'answered'" >/dev/null
+  soon grep -E "$3" "$WORK/$2$1.log"
+  rm "$WORK/$2$1.fifo"
+}
+# An idle session on the new primary must not keep a session on the old primary waiting.
+step_sessions_frozen() {
+  local old=$LEADER
+  both idle_session stranded
+  freeze_node "$old"
+  await_successor "$old"
+  both idle_session fresh
+  both wake_session stranded 'connection to server was lost'
+  both wake_session fresh '^answered$'
+  revive "$old"
+}
+
+start_read() { # start_read ROUTER: sets READ_ON[ROUTER] to the replica that runs the read
+  helper "read$1" "$PG_BIN/psql" -X "host=127.0.0.$1 port=6433 application_name=read$1" -c 'SELECT pg_sleep(600)'
+  soon find_read "$1"
+}
+find_read() {
+  local node
+  for node in "${replicas[@]}"; do LEADER=$node has_session "read$1" && READ_ON[$1]=$node && return; done
+  return 1
+}
+has_forgotten() { has_metric "$1" server_up && ! has_metric "$1" "server_up{server=\"$(node_host "$2"):"; }
+# The member keys of the replicas expire, but their servers go on.
+step_replicas_lose_store() {
+  local node replicas worker READ_ON=()
+  read -ra replicas <<<"${NODES[*]/$LEADER/}"
+  soon both avoids "$LEADER"
+  both start_read
+  for node in "${replicas[@]}"; do cut "$node" "$MEMBER_HOST"; done
+  soon both reads_from "$LEADER"
+
+  worker=$(worker_of 1)
+  kill -9 "$worker" # the next worker must know the replicas, too
+  soon gone "$worker"
+  soon both in_phase serving
+  for name in 1 2; do answer_reaches "${READ_ON[$name]}" "read$name"; done
+
+  for node in "${replicas[@]}"; do soon both has_forgotten "$node"; done
+  for node in "${replicas[@]}"; do mend "$node"; done
+  soon both avoids "$LEADER"
+}
 
 # A transaction keeps the agent in its hold. The clients go on with the same primary, until its guard kills it.
 signal_holding_agent() { # signal_holding_agent SIGNAL NODE

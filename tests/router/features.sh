@@ -28,6 +28,19 @@ step_access() {
   need says 'another router' as_user env "SPILO_ROUTER_RUN_DIR=$WORK/router1" "$BIN/spilo-router" "$WORK/n1.yml"
 }
 
+revoke_connect() {
+  need sql "$LEADER" 'GRANT CONNECT ON DATABASE postgres TO app; REVOKE CONNECT ON DATABASE postgres FROM PUBLIC'
+  kill -HUP "${ROUTER[@]}"
+  for port in 6432 6433 6434; do soon both refuses "$1 port=$port"; done
+}
+step_revoke() {
+  local visitor='user=visitor password=x'
+  need sql "$LEADER" "CREATE ROLE visitor LOGIN PASSWORD 'x'"
+  for port in 6432 6433 6434; do soon both admits "$visitor port=$port"; done
+  under_load 0.2 revoke_connect "$visitor"
+  need sql "$LEADER" 'GRANT CONNECT ON DATABASE postgres TO PUBLIC; DROP ROLE visitor'
+}
+
 shows_certificate() { says "$2" openssl s_client -starttls postgres -connect "127.0.0.$1:6432" </dev/null; }
 renew_certificate() {
   signed_certificate next renewed
@@ -94,6 +107,26 @@ step_shutdown() {
   need not grep -rlE 'SCRAM|PRIVATE KEY' "$WORK"/router[12]
   both router_start
   soon both admits ''
+}
+
+listens() { { : <>"/dev/tcp/127.0.0.$1/$2"; } 2>/dev/null; }
+stop_during_transaction() { # the write port has no client, so it closes when the time for the last transactions begins
+  start_session "last$1" "host=127.0.0.$1 port=6434"
+  kill "${ROUTER[$1]}"
+  soon not listens "$1" 6432
+  answer_reaches "$LEADER" "last$1"
+  soon is '' router_pids "$1"
+  router_start "$1"
+  soon admits "$1" ''
+}
+step_last_transactions() { both stop_during_transaction; }
+
+step_store_url() {
+  kill "${ROUTER[2]}"
+  soon is '' router_pids 2
+  BY_URL=1 router_start 2
+  soon admits 2 ''
+  step_switchover
 }
 
 step_systemd() {

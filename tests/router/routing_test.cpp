@@ -128,5 +128,19 @@ TEST_CASE("router: the last leader stays until the store names another") {
   CHECK(Routing().decide({}, {.failover_timeout = 1s}, {}).write.paused());
 }
 
+TEST_CASE("router: a member whose key has expired stays as departed until it returns") {
+  using List = std::vector<Member>;
+  const Member leader{{"a", 1}, Part::leader}, reader{{"b", 1}, Part::reader};
+  const Member departed{reader.endpoint, Part::departed};
+  CHECK(keep_departed({leader, reader}, {leader}) == List{leader, departed});
+  CHECK(keep_departed({leader, departed}, {leader}) == List{leader, departed});
+  CHECK(keep_departed({leader, departed}, {leader, reader}) == List{leader, reader});
+}
+
+TEST_CASE_FIXTURE(RoutedCluster, "router: a departed member gets no new reads") {
+  b.member.part = Part::departed;
+  CHECK(routes() == "a, c");
+}
+
 }  // namespace
 }  // namespace router

@@ -84,6 +84,7 @@ router_start() { # router_start N [NODE]: on the host of the clients, or on that
   local name=$1 settings=("RUN_DIR=$WORK/router$1") file=("$WORK/n1.yml") store=() place=(become)
   if [ "$name" = 2 ]; then
     file=() store=(SPILO_SCOPE=demo "SPILO_ETCD3_HOST=127.0.0.1:$STORE_PORT")
+    [ -z "${BY_URL:-}" ] || file=(-d "etcd3://127.0.0.1:$STORE_PORT" --scope demo) store=()
     settings+=(LISTEN=127.0.0.2 STATUS_LISTEN=127.0.0.2:8009 PASSWORD=seKret-of-router SSLMODE=verify-ca "SSLROOTCERT=$WORK/ca.crt"
       "CERTFILE=$WORK/router.crt" "KEYFILE=$WORK/router.key" POOL_SIZE=4 MAX_LAG=1MB
       'ACCESS=hostssl all barred 127.9.9.9/8 reject; hostssl postgres all all scram-sha-256')
