@@ -31,7 +31,7 @@ check "all calls of Client work" env NODE_FILE="$WORK/n1.yml" "$BIN/client_store
 need "n2 leads again" soon leader_is n2
 need "n1 streams" soon replicas_stream
 
-follow() { LD_LIBRARY_PATH=$2 "$here/../../examples/embedding/follow.py" "$1"; }
+follow() { LD_LIBRARY_PATH=$2 PYTHONPATH=$here/../../libspilo/python PYTHONDONTWRITEBYTECODE=1 "$here/../../examples/embedding/follow.py" "$1"; }
 requests() { soon last_line_is followed "n2 leads at 127.0.0.1:${PG_PORT[n2]}" && echo n1 && soon last_line_is followed "n1 leads at 127.0.0.1:${PG_PORT[n1]}"; }
 follows() { requests | follow "$WORK/n1.yml" "$1" >>"$WORK/followed"; }
 : >"$WORK/followed"

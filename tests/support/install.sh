@@ -6,11 +6,13 @@ build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
   libfmt-dev libcli11-dev libssl-dev libyaml-cpp-dev libsqlite3-dev libzookeeper-st-dev doctest-dev server util-linux procps file dpkg-dev)
 # What examples/kubernetes/cluster.sh needs beside the programs of Kubernetes.
 pod_packages=(containerd runc containernetworking-plugins busybox-static iptables conntrack iproute2 jq openssl curl etcd-server)
+wheel_packages=(python3-build python3-setuptools python3-wheel) # for libspilo/python/build_wheel.sh
 basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-jre-headless) # for tests/run.sh without an option
 # What tests/run.sh --full adds. The package `patroni` needs the client library of any one store. If another library is already installed, apt leaves
 # out the one for etcd. So python3-etcd is in this list.
 full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
+  black flake8 eslint python3-pip "${wheel_packages[@]}"
   mmdebstrap less nano "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived)

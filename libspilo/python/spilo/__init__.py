@@ -1,0 +1,92 @@
+"""High availability for PostgreSQL: the Python interface of libspilo.
+
+Client shows and operates a cluster, Agent runs a node, and Election elects a leader:
+
+    with spilo.Client.from_file("/etc/spilo/n1.yml") as client:
+        print(client.switchover(), "leads")
+"""
+
+from ._agent import Agent
+from ._c import ANY_CLUSTER
+from ._client import Client
+from ._election import Election
+from ._errors import (
+    AmbiguousError,
+    CancelledError,
+    CommandFailedError,
+    ConflictError,
+    DeniedError,
+    Error,
+    InvalidArgumentError,
+    NotFoundError,
+    ProtocolError,
+    SessionLostError,
+    TimedOutError,
+    UnavailableError,
+    UnsupportedError,
+    may_have_changed,
+)
+from ._library import LIBRARY_VERSION
+from ._values import (
+    Access,
+    Decision,
+    Event,
+    Explanation,
+    Finding,
+    FindingLevel,
+    Member,
+    MemberRole,
+    MemberVersion,
+    Phase,
+    Risks,
+    Role,
+    ScheduledSwitchover,
+    State,
+    TimelineSwitch,
+)
+from ._version import VERSION
+from ._watch import Change, Watch
+
+__version__ = VERSION
+__all__ = [
+    "ANY_CLUSTER",
+    "Access",
+    "Agent",
+    "AmbiguousError",
+    "CancelledError",
+    "Change",
+    "Client",
+    "CommandFailedError",
+    "ConflictError",
+    "Decision",
+    "DeniedError",
+    "Election",
+    "Error",
+    "Event",
+    "Explanation",
+    "Finding",
+    "FindingLevel",
+    "InvalidArgumentError",
+    "LIBRARY_VERSION",
+    "Member",
+    "MemberRole",
+    "MemberVersion",
+    "NotFoundError",
+    "Phase",
+    "ProtocolError",
+    "Risks",
+    "Role",
+    "ScheduledSwitchover",
+    "SessionLostError",
+    "State",
+    "TimedOutError",
+    "TimelineSwitch",
+    "UnavailableError",
+    "UnsupportedError",
+    "Watch",
+    "may_have_changed",
+]
+
+# Tracebacks and pickles then name `spilo.ConflictError`, and not the private module.
+for _error in (Error, *Error.__subclasses__()):
+    _error.__module__ = __name__

@@ -1,0 +1,106 @@
+"""A member of a cluster inside a Python program."""
+
+import logging
+from collections.abc import Callable
+
+from . import _c as c
+from ._convert import decode, milliseconds
+from ._errors import InvalidArgumentError
+from ._library import Handle
+from ._service import Service
+from ._values import LOG_LEVELS, Path, Role
+
+
+class Agent(Service):
+    """Does what `spilod` does: it runs one PostgreSQL server, its guard and the REST interface.
+
+    Make one with from_file() or from_text(). It runs from start() until stop(), close() or the end
+    of the program. The process must not run as root, ignore SIGCHLD, call os.wait(), or change its
+    environment meanwhile. Callbacks come on threads of the library, and can call any method.
+    """
+
+    def __init__(self, handle: Handle) -> None:
+        super().__init__(handle, c.agent_clone, c.agent_cancel, c.agent_stop, stop_timeout=None)
+
+    @classmethod
+    def from_file(cls, path: Path) -> "Agent":
+        """Reads a node's file or directory, and the variables PATRONI_* and SPILO_*."""
+        return cls(c.agent_open(path))
+
+    @classmethod
+    def from_text(cls, configuration: str) -> "Agent":
+        """Takes the content of a node's file as YAML or JSON, and ignores those variables."""
+        return cls(c.agent_from_text(configuration))
+
+    def on_log(self, callback: Callable[[int, str], object]) -> None:
+        """Sends the log to the callback instead of standard error. Call it before start().
+
+        The callback gets a level of the module `logging` and one line, so `logger.log` fits.
+        """
+
+        def tell(severity: int, message: bytes) -> None:
+            callback(LOG_LEVELS.get(severity, logging.WARNING), decode(message))
+
+        c.agent_on_log(self._use(), *self._callback(c.OnLog, tell))
+
+    def before_demotion(self, callback: Callable[[str], object], patience: float = 5) -> None:
+        """Calls back with the reason before this leader stops its server on purpose.
+
+        The agent waits for the callback for `patience` seconds, at most 60. The callback never
+        delays fencing. Call this method before start().
+        """
+        tell = self._callback(c.OnDemotion, lambda reason: callback(decode(reason)))
+        c.agent_before_demotion(self._use(), *tell, milliseconds(patience))
+
+    def start(
+        self,
+        on_role: Callable[[Role, Role], object] | None = None,
+        *,
+        timeout: float | None = None,
+    ) -> None:
+        """Starts the node, and waits until the store has answered. After a timeout it keeps trying.
+
+        `on_role` gets the old and the new role at each change.
+        """
+
+        def tell(old: int, new: int) -> None:
+            if on_role is not None:
+                on_role(Role(old), Role(new))
+
+        self._change(c.agent_start, *self._callback(c.OnRole, tell), timeout=timeout)
+
+    def role(self) -> Role:
+        """The latest role. It does not wait."""
+        return Role(c.agent_role(self._use()))
+
+    def may_write(self) -> bool:
+        """True if the server is a running primary, and all other members get False.
+
+        It does not wait. No callback tells when the answer changes, so ask before each action.
+        """
+        return bool(c.agent_may_write(self._use()))
+
+    def token(self) -> int | None:
+        """The fencing token while the server is a running primary. A later leader's is higher."""
+        return int(c.agent_token(self._use())) or None
+
+    def wait_for(self, role: Role, *, timeout: float | None = None) -> None:
+        """Waits until the node has this role."""
+        if not isinstance(role, Role) or role is Role.UNKNOWN:
+            raise InvalidArgumentError(f"a node never has the role {role!r}; give a spilo.Role")
+        self._read(c.agent_wait_for, role.value, timeout=timeout)
+
+    def wait(self, *, timeout: float | None = None) -> None:
+        """Waits until the agent has ended. Raises the reason, unless the agent was stopped."""
+        self._read(c.agent_wait, timeout=timeout)
+
+    def reload(self, configuration: str | None = None, *, timeout: float | None = 30) -> None:
+        """Applies a new text, or else the agent's file or text again. A mistake changes nothing."""
+        if configuration is None:
+            self._change(c.agent_reload, timeout=timeout)
+        else:
+            self._change(c.agent_reload_text, configuration, timeout=timeout)
+
+    def stop(self, *, timeout: float | None = None) -> None:
+        """Hands the lock over, stops PostgreSQL unless the cluster is paused, and ends the agent."""
+        self._change(c.agent_stop, timeout=timeout)

@@ -1,0 +1,67 @@
+"""Leader election for any program, without PostgreSQL."""
+
+from collections.abc import Callable
+
+from . import _c as c
+from ._convert import decode, milliseconds
+from ._service import Service
+from ._values import Event, Path
+
+
+class Election(Service):
+    """One participant of an election. At most one participant holds the lock at a time.
+
+    A process can be frozen just after it has checked the lock. So either end your work within
+    time_left(), or send token() to the service that you change. The participant takes part from
+    start() until stop(), close() or the end of the program. Callbacks come on a thread of the
+    library, and can call any method.
+    """
+
+    def __init__(self, store: Path, name: str, participant: str, *, ttl: float = 10) -> None:
+        """Prepares the election `name`, and contacts no server yet.
+
+        `store` is a URL, or a YAML file with the store's section. Each participant needs a unique
+        name. The lock of a dead holder is free after `ttl` seconds.
+        """
+        handle = c.election_open(store, name, participant, milliseconds(ttl))
+        super().__init__(
+            handle, c.election_clone, c.election_cancel, c.election_stop, stop_timeout=2
+        )
+
+    def on_leader(self, callback: Callable[[str | None], object]) -> None:
+        """Reports the holder of the lock, and each change. Call it before start()."""
+        tell = self._callback(c.OnLeader, lambda leader: callback(decode(leader) or None))
+        c.election_on_leader(self._use(), *tell)
+
+    def start(self, on_event: Callable[[Event, int], object] | None = None) -> None:
+        """Takes part from now on, and does not wait. `on_event` gets each event and its token."""
+
+        def tell(event: int, token: int) -> None:
+            if on_event is not None:
+                on_event(Event(event), token)
+
+        c.election_start(self._use(), *self._callback(c.OnEvent, tell))
+
+    def wait_for_lock(self, *, timeout: float | None = None) -> int:
+        """Waits until this participant holds the lock, and returns the token."""
+        return self._read(c.election_wait_for_lock, timeout=timeout)
+
+    def token(self) -> int | None:
+        """The token if this participant holds the lock at this moment. It grows with each grant."""
+        return int(c.election_token(self._use())) or None
+
+    def time_left(self) -> float:
+        """The seconds within which no other participant can get the lock. 0 without the lock."""
+        return int(c.election_time_left(self._use())) / 1000
+
+    def leader(self, *, timeout: float | None = 10) -> str | None:
+        """Asks the store for the name of the holder. It needs no start()."""
+        return self._read(c.election_leader, timeout=timeout) or None
+
+    def resign(self, *, timeout: float | None = 10) -> None:
+        """Gives the lock up, and leaves it to the others for one ttl."""
+        self._change(c.election_resign, timeout=timeout)
+
+    def stop(self, *, timeout: float | None = 10) -> None:
+        """Gives the lock up and leaves the election for good."""
+        self._change(c.election_stop, timeout=timeout)

@@ -1,0 +1,106 @@
+"""An exception for each failure that the C interface reports."""
+
+
+class Error(Exception):
+    """A call has failed. The message names the cause, and the cure if it is known."""
+
+    may_have_changed = False
+    """The call may have made its change, or a part of it. Read the state before you try again."""
+
+
+class NotFoundError(Error):
+    """The file, cluster or member does not exist."""
+
+
+class ConflictError(Error):
+    """The state of the cluster does not allow the call."""
+
+
+class SessionLostError(Error):
+    """The lease has expired, and the lock with it."""
+
+
+class UnavailableError(Error):
+    """A server could not be reached. Try again later."""
+
+
+class AmbiguousError(Error):
+    """The call has sent a change, and was cancelled or got no answer. The change may still come."""
+
+    may_have_changed = True
+
+
+class TimedOutError(Error, TimeoutError):
+    """The timeout has passed."""
+
+
+class CancelledError(Error):
+    """The object was cancelled, stopped or closed before the call changed anything."""
+
+
+class DeniedError(Error):
+    """Authentication or authorisation has failed."""
+
+
+class ProtocolError(Error):
+    """A server's answer cannot be understood."""
+
+
+class InvalidArgumentError(Error, ValueError):
+    """The call or the configuration is wrong."""
+
+
+class UnsupportedError(Error):
+    """The store cannot do that."""
+
+
+class CommandFailedError(Error):
+    """The work has begun and has failed."""
+
+    may_have_changed = True
+
+
+BY_CODE: dict[int, type[Error]] = {
+    1: NotFoundError,
+    2: ConflictError,
+    3: SessionLostError,
+    4: UnavailableError,
+    5: AmbiguousError,
+    6: TimedOutError,
+    7: CancelledError,
+    8: DeniedError,
+    9: ProtocolError,
+    10: InvalidArgumentError,
+    11: UnsupportedError,
+    12: CommandFailedError,
+}
+
+
+def error_of(code: int, message: str) -> Error:
+    if code in BY_CODE:
+        return BY_CODE[code](message)
+
+    # A later library can have further codes.
+    error = Error(message)
+    error.may_have_changed = True
+    return error
+
+
+def may_have_changed(exception: BaseException) -> bool:
+    """False if the call that this exception has ended is known to have changed nothing.
+
+    This also works for an exception that has interrupted a call, such as KeyboardInterrupt.
+    """
+    return bool(getattr(exception, "may_have_changed", True))
+
+
+def note_outcome(interruption: BaseException, changed: bool) -> None:
+    """Makes an exception that has interrupted a call tell what became of that call."""
+    # The exception can come from a further call, which a callback or a signal handler has made.
+    changed = changed or getattr(interruption, "may_have_changed", False)
+    vars(interruption)["may_have_changed"] = changed
+    interruption.add_note(
+        "spilo: the interrupted call may have made its change; read the state before you try again"
+        if changed
+        else "spilo: the interrupted call has changed nothing"
+    )

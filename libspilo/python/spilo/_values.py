@@ -1,0 +1,187 @@
+"""The values that calls take and return. None stands for an unknown or absent value."""
+
+import enum
+import logging
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, TypeAlias
+
+Path: TypeAlias = str | os.PathLike[str]
+
+
+class _Growing(enum.Enum):
+    """A later library can have further values. These appear as UNKNOWN."""
+
+    @classmethod
+    def _missing_(cls, value: object) -> "_Growing":
+        return cls["UNKNOWN"]
+
+
+class MemberRole(_Growing):
+    """The part that a member has in the cluster."""
+
+    UNKNOWN = None
+    REPLICA = 0  # Commits do not wait for this member.
+    LEADER = 1  # It holds the lock.
+    STANDBY_LEADER = 2  # It holds the lock of a standby cluster.
+    SYNC_STANDBY = 3  # Commits wait for this member.
+    QUORUM_STANDBY = 4  # Commits wait for some of the members with this role.
+
+
+class Role(_Growing):
+    """The place of an agent's node in its cluster."""
+
+    UNKNOWN = None
+    NONE = 0  # The server has not run yet, or the agent is ending.
+    REPLICA = 1  # The node does not lead.
+    STANDBY_LEADER = 2  # The node leads a standby cluster, which takes no writes.
+    PRIMARY = 3  # The node leads, and its server was promoted.
+
+
+class Event(_Growing):
+    """What happens to one grant of an election's lock."""
+
+    UNKNOWN = None
+    ACQUIRED = 0  # This participant has got the lock.
+    AT_RISK = 1  # The lease was not renewed in time; a third of it is left.
+    LOST = 2  # The lease has expired, or this participant has given the lock up.
+
+
+class FindingLevel(_Growing):
+    """How much a finding of Client.doctor() weighs."""
+
+    UNKNOWN = None
+    PROBLEM = "problem"  # A guarantee, the data or the cluster's security is at risk.
+    ADVICE = "advice"  # The risk depends on your network or on your priorities.
+    NOT_CHECKED = "not_checked"  # The check could not be made.
+
+
+# The levels of the module `logging`, by the numbers of the C interface.
+LOG_LEVELS = {
+    0: logging.DEBUG,
+    1: logging.INFO,
+    2: logging.WARNING,
+    3: logging.ERROR,
+    4: logging.CRITICAL,
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class Access:
+    """How a client proves its identity to one kind of server, and which servers it trusts."""
+
+    user: str | None = None
+    password: str | None = field(default=None, repr=False)  # For Consul: the ACL token.
+    ca_file: Path | None = None  # None: the CA certificates of the system.
+    cert_file: Path | None = None
+    key_file: Path | None = None
+    key_password: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Member:
+    """A member, as it has last described itself in the store."""
+
+    name: str
+    role: MemberRole
+    state: str  # Of PostgreSQL: "running", "streaming", "stopped", …
+    host: str | None
+    port: int | None
+    api_url: str
+    timeline: int | None
+    lag: int | None  # The bytes of WAL that it lacks. None for the primary, too.
+    pending_restart: bool  # A changed parameter takes effect only after a restart.
+    tags: Mapping[str, str] = field(hash=False)  # A value that is no string is written as JSON.
+    scheduled_restart: datetime | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScheduledSwitchover:
+    """The order of Client.schedule_switchover()."""
+
+    at: datetime
+    candidate: str | None  # None: the best member.
+
+
+@dataclass(frozen=True, kw_only=True)
+class State:
+    """The cluster at one moment."""
+
+    leader: Member | None
+    members: tuple[Member, ...]  # In the order of their names.
+    paused: bool  # Automatic failover is off.
+    scheduled_switchover: ScheduledSwitchover | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Phase:
+    """A step of a long operation, as a member has recorded it."""
+
+    member: str
+    name: str  # Such as "handing over". A later release can have other phases.
+    sentence: str  # What the member does, and why.
+    after: float  # The seconds since the first phase.
+
+
+@dataclass(frozen=True, kw_only=True)
+class TimelineSwitch:
+    """The end of a timeline. Each promotion ends one."""
+
+    timeline: int
+    lsn: int  # Its last WAL position, in bytes.
+    reason: str  # From PostgreSQL's history file.
+    at: datetime | None
+    new_leader: str | None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Decision:
+    """A decision of a member's agent."""
+
+    at: datetime | None  # By the member's clock.
+    member: str
+    rule: str  # One of the names that `spiloctl rules` lists.
+    sentence: str  # What the member does, and why.
+    event: str  # The event that has caused the decision.
+    inputs: Any = field(hash=False)  # The facts that the rule has seen, as parsed JSON.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Explanation:
+    """The answer of Client.why()."""
+
+    decisions: tuple[Decision, ...]  # Of all members, the oldest first.
+    current: tuple[Decision, ...]  # In force on each member that has answered.
+    notes: tuple[str, ...]  # For example, that a member does not answer.
+
+
+@dataclass(frozen=True, kw_only=True)
+class MemberVersion:
+    """The software that a member runs."""
+
+    member: str
+    libspilo: str | None  # None also if the member runs Patroni.
+    patroni: str | None  # The version that the member runs, or is compatible with.
+    postgres: int | None  # As `server_version_num`, such as 170004.
+    problem: str | None  # Why the versions are unknown.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Risks:
+    """What the cluster is known to lose if a candidate becomes the leader."""
+
+    commits: str | None  # A sentence. Without a synchronous mode, None is no promise.
+    slots: tuple[str, ...]  # A sentence for each logical slot that the candidate lacks.
+
+
+@dataclass(frozen=True, kw_only=True)
+class Finding:
+    """A result of Client.doctor()."""
+
+    code: str  # Such as "store-open". A code never changes.
+    level: FindingLevel
+    member: str | None  # None: the cluster as a whole.
+    problem: str  # What is wrong, or why it was not checked.
+    fix: str

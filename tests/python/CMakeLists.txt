@@ -1,0 +1,12 @@
+# The Python package. Python cannot load a library that was built with a sanitizer.
+if(NOT SPILO_SANITIZE)
+  add_test(NAME python_package COMMAND /usr/bin/python3 -B -m unittest discover -s ${CMAKE_CURRENT_SOURCE_DIR})
+  set_tests_properties(python_package PROPERTIES TIMEOUT 600
+    ENVIRONMENT "PYTHONPATH=${PROJECT_SOURCE_DIR}/libspilo/python;PYTHONDONTWRITEBYTECODE=1;LD_LIBRARY_PATH=$<TARGET_FILE_DIR:spilo_c>")
+  spilo_basic(python_package NEEDS spilo_c)
+
+  if(SPILO_BUILD_PROGRAMS)
+    add_test(NAME python_cluster COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/cluster_test.sh $<TARGET_FILE_DIR:spilod> $<TARGET_FILE_DIR:spilo_c>)
+    set_tests_properties(python_cluster PROPERTIES LABELS slow TIMEOUT 900 COST 40)
+  endif()
+endif()
