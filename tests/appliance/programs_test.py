@@ -32,7 +32,7 @@ def main(top: Path, image: Path) -> int:
     programs = tools | {"sh", "pgbackrest"} | {path.name for path in Path("/usr/lib/postgresql").glob("*/bin/*")}
     shell_has = {"echo", "printf", "pwd"}
     users: dict[str, Path] = {}
-    for directory in ["libspilo/src", "examples/spilod", "examples/appliance"]:
+    for directory in ["libspilo/src", "examples/spilod", "examples/appliance", "examples/common"]:
         for path in sorted((top / directory).rglob("*.[ch]pp")):
             source = path.read_text(encoding="utf-8")
             for name in (words_of(source) & tools | set(FIRST_WORD.findall(source)) & programs) - shell_has:
