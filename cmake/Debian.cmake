@@ -1,10 +1,10 @@
-# `cpack -G DEB` in the build directory makes three packages: `spilo` (agent, guard, spiloctl, router, systemd units), `libspilo1` (the C interface) and
-# `libspilo-dev`. Build the target `installed` first. Installing or upgrading them starts and stops no service.
+# `cpack -G DEB` in the build directory makes four packages: `spilo` (agent, guard, spiloctl, router, systemd units), `libspilo1` (the C interface),
+# `libspilo-dev` and `python3-spilo`. Build the target `installed` first. Installing or upgrading them starts and stops no service.
 set(CPACK_GENERATOR DEB)
 set(CPACK_PACKAGE_CONTACT "libspilo maintainers <maintainers@libspilo.invalid>" CACHE STRING "Maintainer of the Debian packages")
 set(CPACK_PACKAGE_VERSION ${PROJECT_VERSION})
 set(CPACK_PACKAGE_DIRECTORY ${CMAKE_BINARY_DIR}/packages)
-set(CPACK_COMPONENTS_ALL programs shared library)
+set(CPACK_COMPONENTS_ALL programs shared library python)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
 set(CPACK_STRIP_FILES ON)
 # cpack first copies the files to a staging directory. With DESTDIR, the systemd unit nevertheless contains the final path of the program.
@@ -20,11 +20,11 @@ set(CPACK_DEBIAN_PROGRAMS_PACKAGE_NAME spilo)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_PROGRAMS_PACKAGE_RECOMMENDS postgresql)
-set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS "pgbackrest, pgbouncer (>= 1.18)")
+set(CPACK_DEBIAN_PROGRAMS_PACKAGE_SUGGESTS "etcd-client, etcd-server, pgbackrest, pgbouncer (>= 1.18)")
 set(CPACK_COMPONENT_PROGRAMS_DESCRIPTION "high availability for PostgreSQL - agent and command line
 The agent spilod keeps the PostgreSQL server of this machine in its cluster,
-spiloctl operates the cluster, spilo-backup makes its backups,
-and spilo-router gives it one address.")
+spilo-setup sets a cluster up, spiloctl operates it, spilo-backup makes its
+backups, and spilo-router gives it one address.")
 
 set(CPACK_DEBIAN_SHARED_PACKAGE_NAME libspilo1)
 set(CPACK_DEBIAN_SHARED_PACKAGE_SECTION libs)
@@ -45,4 +45,22 @@ libsqlite3-dev, libyaml-cpp-dev, libzookeeper-st-dev")
 set(CPACK_COMPONENT_LIBRARY_DESCRIPTION "high availability for PostgreSQL - C++20 development files
 Headers and static libraries for programs that keep PostgreSQL available,
 with files for CMake and pkg-config.")
+
+# Only the Debian package installs these files, because the directory is right only for Debian's Python. Other users install the wheel.
+set(spilo_python_dir lib/python3/dist-packages)
+install(DIRECTORY libspilo/python/spilo DESTINATION ${spilo_python_dir} COMPONENT python EXCLUDE_FROM_ALL PATTERN __pycache__ EXCLUDE)
+# With this file, pip knows that a requirement `spilo` is met.
+file(CONFIGURE OUTPUT python/METADATA CONTENT "Metadata-Version: 2.1\nName: spilo\nVersion: ${PROJECT_VERSION}\n")
+install(FILES ${PROJECT_BINARY_DIR}/python/METADATA DESTINATION ${spilo_python_dir}/spilo-${PROJECT_VERSION}.dist-info COMPONENT python EXCLUDE_FROM_ALL)
+
+set(CPACK_DEBIAN_PYTHON_PACKAGE_NAME python3-spilo)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_SECTION python)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_ARCHITECTURE all)
+set(CPACK_DEBIAN_PYTHON_FILE_NAME python3-spilo_${PROJECT_VERSION}_all.deb)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_DEPENDS "python3:any (>= 3.11~), libspilo1 (>= ${PROJECT_VERSION})")
+set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_EXTRA ${CMAKE_CURRENT_LIST_DIR}/debian/python/postinst ${CMAKE_CURRENT_LIST_DIR}/debian/python/prerm)
+set(CPACK_DEBIAN_PYTHON_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+set(CPACK_COMPONENT_PYTHON_DESCRIPTION "high availability for PostgreSQL - Python 3 module
+The package spilo, with which Python programs operate a cluster, run a node
+or elect a leader.")
 include(CPack)

@@ -1,5 +1,5 @@
 # cpack runs this script after it has staged the files. It adds the documents that Debian's policy asks for, in the form that it asks for.
-foreach(component IN ITEMS programs shared library)
+foreach(component IN ITEMS programs shared library python)
   string(TOUPPER ${component} upper)
   set(share "${CPACK_TEMPORARY_DIRECTORY}/${component}/usr/share")
   set(documents "${share}/doc/${CPACK_DEBIAN_${upper}_PACKAGE_NAME}")

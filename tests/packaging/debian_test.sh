@@ -27,7 +27,8 @@ until_true() { # until_true SECONDS COMMAND…
 package=$(ls "$work"/packages/spilo_*.deb)
 library=$(ls "$work"/packages/libspilo-dev_*.deb)
 shared=$(ls "$work"/packages/libspilo1_*.deb)
-lintian --fail-on error "$package" "$shared" ${LINT_LIBRARY:+"$library"} >"$work/lintian.log" 2>&1 || die "lintian reports an error"
+python=$(ls "$work"/packages/python3-spilo_*_all.deb)
+lintian --fail-on error "$package" "$shared" "$python" ${LINT_LIBRARY:+"$library"} >"$work/lintian.log" 2>&1 || die "lintian reports an error"
 [ "$(dpkg-deb -f "$package" Description | sed -n 1p)" != "$(dpkg-deb -f "$library" Description | sed -n 1p)" ] || die "the synopses are equal"
 files=$work/files
 dpkg-deb -x "$package" "$files"
@@ -60,6 +61,10 @@ done
 # shellcheck disable=SC2046
 "$cc" "$source/examples/embedding/members.c" -o "$work/programs/members" $(flags --cflags --libs spilo-c) -Wl,-rpath,"$(flags --variable=libdir spilo-c)"
 "$source/tests/packaging/front/check.sh" "$work/programs" "$work/programs/members"
+dpkg-deb -x "$python" "$files"
+with_python() { (cd "$work" && LD_LIBRARY_PATH=$(flags --variable=libdir spilo-c) PYTHONPATH=$files/usr/lib/python3/dist-packages /usr/bin/python3 "$@"); }
+[ "$(with_python -c 'import importlib.metadata as m; print(m.version("spilo"))')" = "$version" ] || die "pip would not find python3-spilo"
+[ -e "$files/usr/lib/python3/dist-packages/spilo/py.typed" ] || die "python3-spilo is not typed"
 
 root=$work/root
 mkdir -p "$root"/var/lib/dpkg/{info,updates,triggers}
@@ -80,6 +85,7 @@ env -i PATH="$PATH" SCOPE=debian HOSTNAME=n1 POD_IP=127.0.0.1 PGPORT=$port APIPO
 agent=$!
 leads() { "$root/usr/bin/spiloctl" -c "$work/node/run/node.yml" list | grep -E 'n1 .*Leader .*running'; }
 until_true 120 leads
+[ "$(with_python -c 'import spilo; print(spilo.Client.from_file("node/run/node.yml").state().leader.name)')" = n1 ] || die "python3-spilo does not work"
 server=$(head -1 "$work/node/data/postmaster.pid")
 children=$(pgrep -P "$agent")
 
