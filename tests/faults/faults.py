@@ -11,7 +11,7 @@ from clients import Clients
 from cluster import Cluster, Node
 from hosts import CLIENTS, STORE, wait_until
 from journal import now
-from schedule import KINDS, Event
+from schedule import Event
 from stores import Store
 
 AGENT, GUARD, SERVER = 'spilod', 'spilo-guard', 'server'

@@ -71,7 +71,7 @@ if [ -n "$crashing" ]; then
   printf 'a coroutine with co_await in a condition has a local variable (otherwise it crashes with g++ 12):\n%s\n\n' "$crashing"
   bad=1
 fi
-mapfile -t scripts < <(find examples tests -name '*.sh')
+mapfile -t scripts < <(find cmake examples libspilo tests -name '*.sh')
 broken_pipe=$(grep -lPzo '[^|]\|\s+grep -\w*q' "${scripts[@]}")
 if [ -n "$broken_pipe" ]; then
   printf 'after a pipe, use `grep >/dev/null` (`grep -q` ends early, and with pipefail the broken pipe is a failure):\n%s\n\n' "$broken_pipe"
