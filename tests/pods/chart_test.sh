@@ -33,7 +33,7 @@ refused backups.repository=s3://bucket,backups.claim=shared "keep one of them"
 refused "backups.claim=shared,clone.release=old,clone.time=2026-05-06 07:08:00" time
 refused clone.release=old "set backups.repository or backups.claim"
 refused clone.release=old,clone.host=old "keep one of them"
-refused backups.claim=shared,clone.release=db "under another name"
+refused "backups.claim=shared,clone.release=db,clone.time=2026-05-06 07:08:00+00" backups.suffix
 refused "clone.time=2026-05-06 07:08:00+00" "without clone.release"
 refused env.SCOPE=other "is set by the chart"
 refused env.AWS_SECRET_ACCESS_KEY=key envSecret

@@ -1,13 +1,73 @@
-{{/* The labels of all objects. The agents find their Pods and their state by the same labels. */}}
-{{- define "spilo.labels" -}}
-app.kubernetes.io/name: spilo
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{/* The name of the cluster: its scope, its StatefulSet, and the beginning of all other names. */}}
+{{- define "spilo.name" -}}
+{{- if not (hasKey . "spiloName") }}
+  {{- $name := .Release.Name }}
+  {{- if .Values.fullnameOverride }}
+    {{- $name = .Values.fullnameOverride }}
+  {{- else if .Values.nameOverride }}
+    {{- $name = printf "%s-%s" $name .Values.nameOverride }}
+  {{- else if include "spilo.isDependency" . }}
+    {{- /* The parent chart may use the release's name. Chart 0.3 used it here, too, and a cluster keeps the name of its volumes. */}}
+    {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) }}
+    {{- if ne (dig "metadata" "labels" "app.kubernetes.io/name" "" $claim) "spilo" }}
+      {{- $name = printf "%s-%s" $name (kebabcase .Chart.Name) }}
+    {{- end }}
+  {{- end }}
+  {{- $_ := set . "spiloName" $name }}{{/* saves further requests to the API server */}}
+{{- end }}
+{{- .spiloName }}
 {{- end }}
 
-{{/* The section `kubernetes` of the agent's configuration, as JSON. */}}
+{{/* Not empty if another chart includes this one. */}}
+{{- define "spilo.isDependency" -}}
+{{- if contains "/charts/" .Template.BasePath }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if `lookup` works. It does not in `helm template`, which Argo CD uses. */}}
+{{- define "spilo.seesCluster" -}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}true{{ end }}
+{{- end }}
+
+{{/* The labels that select the nodes. Kubernetes refuses a change of them. */}}
+{{- define "spilo.selector" -}}
+{{- dict "app.kubernetes.io/name" "spilo" "app.kubernetes.io/instance" (include "spilo.name" .) | toJson }}
+{{- end }}
+
+{{/* (list ROOT COMPONENT): the labels that select the Pods of `router` or `hook`. These Pods must not count as members. */}}
+{{- define "spilo.selectorOf" -}}
+{{- dict "app.kubernetes.io/name" (printf "spilo-%s" (last .)) "app.kubernetes.io/instance" (include "spilo.name" (first .)) | toJson }}
+{{- end }}
+
+{{/* (list ROOT SUFFIX [MORE]): the metadata of an object, as JSON. MORE may have `labels` and `annotations`. */}}
+{{- define "spilo.metadata" -}}
+{{- $root := first . }}
+{{- $more := index (append . dict) 2 }}
+{{- $labels := merge (include "spilo.selector" $root | fromJson) ($more.labels | default dict) $root.Values.commonLabels }}
+{{- $out := dict "name" (print (include "spilo.name" $root) (index . 1)) "namespace" $root.Release.Namespace "labels" $labels }}
+{{- with merge dict ($more.annotations | default dict) $root.Values.commonAnnotations }}
+  {{- $_ := set $out "annotations" . }}
+{{- end }}
+{{- toJson $out }}
+{{- end }}
+
+{{/* The section `kubernetes` of the agent's configuration, as JSON.
+     The state must not have the label app.kubernetes.io/instance: Argo CD prunes objects that have it and are not in the chart. */}}
 {{- define "spilo.store" -}}
-{{- dict "namespace" .Release.Namespace "labels" (dict "app.kubernetes.io/name" "spilo") "scope_label" "app.kubernetes.io/instance"
+{{- dict "namespace" .Release.Namespace "labels" (dict "app.kubernetes.io/name" "spilo") "scope_label" "cluster-name"
          "role_label" "role" "leader_label_value" "primary" "standby_leader_label_value" "primary" "use_endpoints" false | toJson }}
+{{- end }}
+
+{{- define "spilo.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (include "spilo.name" .) }}
+{{- end }}
+
+{{- define "spilo.passwordSecret" -}}
+{{- .Values.passwordSecret | default (printf "%s-passwords" (include "spilo.name" .)) }}
+{{- end }}
+
+{{/* The Secret with the key SPILO_ROUTER_PASSWORD. */}}
+{{- define "spilo.routerSecret" -}}
+{{- .Values.passwordSecret | default (printf "%s-router" (include "spilo.name" .)) }}
 {{- end }}
 
 {{/* The parameters that all servers must agree on. They count only in the cluster's settings. */}}
@@ -38,36 +98,44 @@ track_commit_timestamp max_replication_slots max_worker_processes wal_log_hints
 {{- toJson $out }}
 {{- end }}
 
-{{/* What the Pods of the nodes and the Pod of the hook have in common. */}}
-{{- define "spilo.pod" -}}
-serviceAccountName: {{ .Release.Name | quote }}
-enableServiceLinks: false # a Service with the name `backup` would set variables that look like settings
-securityContext:
-  runAsNonRoot: true
-  seccompProfile: {type: RuntimeDefault}
-  {{- with .Values.user }}
-  runAsUser: {{ int64 . }}
-  {{- end }}
-  {{- if not (kindIs "invalid" .Values.group) }}
-  runAsGroup: {{ int64 .Values.group }}
-  fsGroup: {{ int64 .Values.group }}
-  fsGroupChangePolicy: OnRootMismatch
-  {{- end }}
-{{- with .Values.imagePullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ quote . }}
+{{/* The claims of each node, as JSON. Kubernetes refuses any change of them, also of their labels. */}}
+{{- define "spilo.claimTemplates" -}}
+{{- $out := list }}
+{{- range $name, $volume := dict "data" .Values.volume "wal" .Values.walVolume }}
+  {{- if dig "enabled" (eq $name "data") $volume }}
+    {{- $spec := dict "accessModes" (list "ReadWriteOnce") "resources" (dict "requests" (dict "storage" $volume.size)) }}
+    {{- with $volume.storageClass }}
+      {{- $_ := set $spec "storageClassName" . }}
+    {{- end }}
+    {{- $out = append $out (dict "metadata" (dict "name" $name) "spec" $spec) }}
   {{- end }}
 {{- end }}
-{{- range $key, $value := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- toJson $out }}
+{{- end }}
+
+{{/* (list VALUES PORTS): the fields of a Service's spec that its values set. */}}
+{{- define "spilo.exposure" -}}
+{{- $values := first . }}
+{{- range $key, $value := omit $values "labels" "annotations" "nodePort" }}
 {{- if $value }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
 {{- end }}
+{{- with $values.nodePort }}
+  {{- $_ := set (first (last $)) "nodePort" (int .) }}
+{{- end }}
+ports: {{ toJson (last .) }}
 {{- end }}
 
-{{- define "spilo.container" -}}
-image: {{ .Values.image | quote }}
-imagePullPolicy: {{ .Values.imagePullPolicy | quote }}
-securityContext: {readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+{{/* The command that deletes the cluster's state. It spares a ConfigMap with data: that one is an application's, and an agent has only labelled it. */}}
+{{- define "spilo.deleteState" -}}
+{{- $names := list }}
+{{- range list "leader" "config" "failover" "sync" }}
+  {{- $name := printf "%s-%s" (include "spilo.name" $) . }}
+  {{- $object := lookup "v1" "ConfigMap" $.Release.Namespace $name }}
+  {{- if not (or $object.data $object.binaryData) }}
+    {{- $names = append $names $name }}
+  {{- end }}
+{{- end -}}
+kubectl -n {{ .Release.Namespace }} delete configmap --ignore-not-found {{ join " " $names }}
 {{- end }}

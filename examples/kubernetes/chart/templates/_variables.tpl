@@ -2,8 +2,9 @@
 {{- define "spilo.variables" -}}
 {{- $backups := .Values.backups }}
 {{- $clone := .Values.clone }}
-{{- $out := dict "SCOPE" .Release.Name }}
-{{- $directory := printf "%s-%s" .Release.Namespace .Release.Name }}
+{{- $name := include "spilo.name" . }}
+{{- $out := dict "SCOPE" $name "HELM_RELEASE" $name }}
+{{- $directory := printf "%s-%s%s" .Release.Namespace $name $backups.suffix }}
 {{- $place := "" }}
 {{- $repository := trimSuffix "/" $backups.repository }}
 
@@ -14,6 +15,9 @@
   {{- $_ := set $out $place (printf "%s/%s" $repository $directory) }}
 {{- else if $backups.claim }}
   {{- $out = merge $out (dict "BACKUP_DIRECTORY" "/backups" "WAL_BUCKET_SCOPE_PREFIX" (printf "%s-" .Release.Namespace)) }}
+  {{- with $backups.suffix }}
+    {{- $_ := set $out "WAL_BUCKET_SCOPE_SUFFIX" . }}
+  {{- end }}
 {{- end }}
 {{- if or $repository $backups.claim }}
   {{- $out = merge $out (dict "BACKUP_SCHEDULE" $backups.schedule "BACKUP_NUM_TO_RETAIN" (toJson $backups.retain)) }}
@@ -23,25 +27,35 @@
   {{- fail "clone.release and clone.host name two sources; keep one of them" }}
 {{- else if $clone.release }}
   {{- $namespace := $clone.namespace | default .Release.Namespace }}
-  {{- if eq (printf "%s-%s" $namespace $clone.release) $directory }}
-    {{- fail "clone.release names this release, whose backups the clone would write over; install the clone under another name" }}
-  {{- else if $repository }}
-    {{- $_ := set $out (printf "CLONE_%s" $place) (printf "%s/%s-%s" $repository $namespace $clone.release) }}
+  {{- $source := printf "%s-%s%s" $namespace $clone.release $clone.suffix }}
+  {{- /* With a claim, the variables for the two suffixes work in `env`, too. */}}
+  {{- $env := $backups.claim | empty | ternary dict (.Values.env | default dict) }}
+  {{- if eq (print $source (get $env "CLONE_WAL_BUCKET_SCOPE_SUFFIX")) (print $directory (get $env "WAL_BUCKET_SCOPE_SUFFIX")) }}
+    {{- if $clone.time }}
+      {{- fail "a restore to clone.time can't go on in the directory of its backups; set backups.suffix to a new text, such as -2, or install the clone under another name" }}
+    {{- end }}
+    {{- $_ := set $out "CLONE_IN_PLACE" "true" }}
+  {{- end }}
+  {{- if $repository }}
+    {{- $_ := set $out (printf "CLONE_%s" $place) (printf "%s/%s" $repository $source) }}
   {{- else if $backups.claim }}
     {{- $_ := set $out "CLONE_WAL_BUCKET_SCOPE_PREFIX" (printf "%s-" $namespace) }}
+    {{- if or $clone.suffix $backups.suffix }}
+      {{- $_ := set $out "CLONE_WAL_BUCKET_SCOPE_SUFFIX" $clone.suffix }}
+    {{- end }}
   {{- else }}
     {{- fail "clone.release needs the place of that release's backups; set backups.repository or backups.claim" }}
   {{- end }}
   {{- $out = merge $out (dict "CLONE_METHOD" "CLONE_WITH_PGBACKREST" "CLONE_SCOPE" $clone.release "CLONE_TARGET_TIME" $clone.time) }}
-{{- else if or $clone.time $clone.namespace }}
-  {{- fail "clone.time and clone.namespace have no effect without clone.release" }}
+{{- else if or $clone.time $clone.namespace $clone.suffix }}
+  {{- fail "clone.time, clone.namespace and clone.suffix have no effect without clone.release" }}
 {{- else if $clone.host }}
   {{- $out = merge $out (dict "CLONE_METHOD" "CLONE_WITH_BASEBACKUP" "CLONE_HOST" $clone.host) }}
 {{- end }}
 
 {{- range $name, $value := .Values.env }}
-  {{- if or (hasKey $out $name) (eq $name "SPILO_CONFIGURATION") }}
-    {{- fail (printf "env.%s is set by the chart; use the values settings, parameters, backups and clone" $name) }}
+  {{- if or (hasKey $out $name) (has $name (list "SPILO_CONFIGURATION" "AGENT_CONFIGURATION_FILE" "DECLARATIONS" "DECLARATIONS_FILE")) }}
+    {{- fail (printf "env.%s is set by the chart; use the values settings, parameters, roles, databases, backups and clone" $name) }}
   {{- end }}
   {{- if and (regexMatch "PASSWORD|PASSPHRASE|SECRET|TOKEN|_KEY$" $name) (not (hasSuffix "_FILE" $name)) }}
     {{- fail (printf "env.%s would put a secret into a ConfigMap; put it into the Secret that envSecret or passwordSecret names" $name) }}

@@ -1,3 +1,4 @@
+{{- include "spilo.defaults" . }}
 {{- $configuration := dict
       "kubernetes" (include "spilo.store" . | fromJson)
       "bootstrap" (dict "dcs" (include "spilo.settings" . | fromJson))
@@ -5,9 +6,7 @@
 # The variables of the image. In the Pod's own `env`, Kubernetes would replace $(NAME) in their values.
 apiVersion: v1
 kind: ConfigMap
-metadata:
-  name: {{ .Release.Name }}-env
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "-env") }}
 data:
   SPILO_CONFIGURATION: {{ toJson $configuration | quote }}
   {{- range $name, $value := include "spilo.variables" . | fromJson }}

@@ -1,9 +1,10 @@
+{{- include "spilo.defaults" . }}
 {{- with .Values.monitoring }}
 {{- if .enabled }}
-{{- $selector := include "spilo.labels" $ | fromYaml }}
-{{- $labels := merge dict $selector (.labels | default dict) }}
+{{- $selector := include "spilo.selector" $ | fromJson }}
+{{- $metadata := include "spilo.metadata" (list $ "" .) }}
 {{- /* The name of the job keeps the alerts of two releases apart. */}}
-{{- $job := printf "spilo/%s/%s" $.Release.Namespace $.Release.Name }}
+{{- $job := printf "spilo/%s/%s" $.Release.Namespace (include "spilo.name" $) }}
 {{- $file := $.Files.Get "files/alerts.yml" | replace `job=~"spilo.*"` (printf "job=%q" $job) | fromYaml }}
 {{- $manual := .manualUrl | default "" }}
 {{- $rules := list }}
@@ -18,9 +19,7 @@
 {{- end }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata:
-  name: {{ quote $.Release.Name }}
-  labels: {{ toJson $labels }}
+metadata: {{ $metadata }}
 spec:
   selector: {{ dict "matchLabels" $selector | toJson }}
   podMetricsEndpoints:
@@ -29,9 +28,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata:
-  name: {{ quote $.Release.Name }}
-  labels: {{ toJson $labels }}
+metadata: {{ $metadata }}
 spec:
   {{- dict "groups" (list (dict "name" $job "rules" $rules)) | toYaml | nindent 2 }}
 {{- end }}

@@ -1,58 +1,70 @@
-{{- $labels := include "spilo.labels" . | fromYaml }}
-{{- $selector := dict "matchLabels" $labels | toJson }}
-{{- $leader := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-leader" .Release.Name) | dig "metadata" "annotations" "leader" "" }}
-{{- if ge (splitList "-" $leader | last | atoi) (int .Values.nodes) }}
-  {{- fail (printf "nodes=%d would remove the leader %s, and the other nodes may lack its commits; keep the number of nodes, or first run `spiloctl switchover --candidate %s-0`" (int .Values.nodes) $leader .Release.Name) }}
+{{- include "spilo.defaults" . }}
+{{- $name := include "spilo.name" . }}
+{{- $selector := dict "matchLabels" (include "spilo.selector" . | fromJson) }}
+
+{{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
+{{- $rules := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $apart)) }}
+{{- if eq .Values.spread.machines "required" }}
+  {{- $rules = dict "requiredDuringSchedulingIgnoredDuringExecution" (list $apart) }}
 {{- end }}
+{{- $affinity := deepCopy .Values.affinity }}
+{{- range $kind, $terms := $affinity.podAntiAffinity }}
+  {{- $_ := set $rules $kind (concat (get $rules $kind | default list) $terms) }}
+{{- end }}
+{{- $_ := set $affinity "podAntiAffinity" $rules }}
+{{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "maxSkew" 1 "labelSelector" $selector
+      "whenUnsatisfiable" (eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway") }}
+
+{{- /* Files in /dev/shm count as the container's memory, and outlive a server that is killed for them. */}}
+{{- $memory := dig "limits" "memory" "4Gi" (.Values.resources | default dict) | include "spilo.bytes" }}
+{{- $sharedMemory := .Values.sharedMemory | default (printf "%dMi" (div $memory (mul 4 1024 1024) | max 16)) }}
+{{- $checksum := print (include "spilo.variables" .) (toJson .Values.parameters) | sha256sum }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata:
-  name: {{ quote .Release.Name }}
-  labels: {{ toJson $labels }}
+metadata: {{ include "spilo.metadata" (list . "" (dict "annotations" (dict "libspilo/chart" .Chart.Name))) }}
 spec:
-  serviceName: {{ .Release.Name }}-pods
+  serviceName: {{ $name }}-pods
   replicas: {{ int .Values.nodes }}
   # After a stop of all Pods, the first one may have to wait for a later one that has newer data.
   podManagementPolicy: Parallel
   # Gives the leader time to make a restarted replica synchronous again, before an upgrade stops the next Pod.
   minReadySeconds: 5
-  selector: {{ $selector }}
+  selector: {{ toJson $selector }}
   template:
-    metadata:
-      labels: {{ toJson $labels }}
-      annotations:
-        checksum/variables: {{ print (include "spilo.variables" .) (toJson .Values.parameters) | sha256sum | quote }}
+    metadata: {{ include "spilo.podMetadata" (list . "node" (dict "checksum/variables" $checksum "kubectl.kubernetes.io/default-container" "postgres")) }}
     spec:
+      serviceAccountName: {{ include "spilo.serviceAccount" . | quote }}
       {{- include "spilo.pod" . | nindent 6 }}
       # On SIGTERM the leader hands over, after a checkpoint that can take minutes.
       terminationGracePeriodSeconds: 300
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.spread.machines "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - {topologyKey: kubernetes.io/hostname, labelSelector: {{ $selector }}}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {{ $selector }}}
-          {{- end }}
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
-          labelSelector: {{ $selector }}
+      affinity: {{ toJson $affinity }}
+      topologySpreadConstraints: {{ .Values.topologySpreadConstraints | default (list $zones) | toJson }}
+      {{- with .Values.initContainers }}
+      initContainers: {{- include "spilo.usersContainers" (list $ .) | trim | nindent 8 }}
+      {{- end }}
       containers:
         - name: postgres
           {{- include "spilo.container" . | nindent 10 }}
           ports: [{name: postgresql, containerPort: 5432}, {name: agent, containerPort: 8008}]
           envFrom:
-            - configMapRef: {name: {{ .Release.Name }}-env}
-            - secretRef: {name: {{ .Values.passwordSecret | default (printf "%s-passwords" .Release.Name) | quote }}}
+            - configMapRef: {name: {{ $name }}-env}
+            - secretRef: {name: {{ include "spilo.passwordSecret" . | quote }}}
             {{- with .Values.envSecret }}
             - secretRef: {name: {{ quote . }}}
             {{- end }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: PGPASSWORD_APP, valueFrom: {configMapKeyRef: {name: {{ $name }}-files, key: PGPASSWORD_APP, optional: true}}}
+            # The paths stand beside their mounts: an old Pod whose container restarts already reads the new ConfigMap.
+            - {name: AGENT_CONFIGURATION_FILE, value: /etc/spilo/files/agent.json}
+            - {name: DECLARATIONS_FILE, value: /etc/spilo/files/declarations.json}
+            {{- if .Values.tls.secretName }}
+            - {name: SSL_CERTIFICATE_FILE, value: /etc/spilo/tls/tls.crt}
+            - {name: SSL_PRIVATE_KEY_FILE, value: /etc/spilo/tls/tls.key}
+            {{- end }}
+            {{- if .Values.walVolume.enabled }}
+            - {name: PGWAL, value: /home/postgres/pgwal/wal}
+            {{- end }}
           # /liveness fails only if the agent hangs. It does not depend on the API server or on PostgreSQL.
           startupProbe: {httpGet: {path: /liveness, port: agent}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 300}
           livenessProbe: {httpGet: {path: /liveness, port: agent}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
@@ -61,28 +73,49 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /home/postgres/pgdata}
             - {name: memory, mountPath: /dev/shm}
+            - {name: tmp, mountPath: /tmp}
+            - {name: files, mountPath: /etc/spilo/files, readOnly: true}
+            {{- if .Values.walVolume.enabled }}
+            - {name: wal, mountPath: /home/postgres/pgwal}
+            {{- end }}
+            {{- if .Values.tls.secretName }}
+            - {name: tls, mountPath: /etc/spilo/tls, readOnly: true}
+            {{- end }}
             {{- if .Values.backups.claim }}
             - {name: backups, mountPath: /backups}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+        {{- with .Values.sidecars }}
+        {{- include "spilo.usersContainers" (list $ .) | trim | nindent 8 }}
+        {{- end }}
       volumes:
-        - {name: memory, emptyDir: {medium: Memory}}
+        - {name: memory, emptyDir: {medium: Memory, sizeLimit: {{ quote $sharedMemory }}}}
+        - {name: tmp, emptyDir: {}}
+        # One volume, so that a file and the password that it names appear together. A missing Secret must not stop a node.
+        - name: files
+          projected:
+            sources:
+              - configMap: {name: {{ $name }}-files}
+              - secret: {name: {{ include "spilo.routerSecret" . | quote }}, optional: true, items: [{key: SPILO_ROUTER_PASSWORD, path: router}]}
+              {{- range include "spilo.logins" . | fromJson }}
+              - secret: {name: {{ quote .secret }}, optional: true, items: [{key: password, path: {{ .file }}}]}
+              {{- end }}
+        {{- with .Values.tls.secretName }}
+        - {name: tls, secret: {secretName: {{ quote . }}}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         {{- with .Values.backups.claim }}
         - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
-  volumeClaimTemplates:
-    - metadata: {name: data}
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ quote .Values.volume.size }}}}
-        {{- with .Values.volume.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
+  volumeClaimTemplates: {{ include "spilo.claimTemplates" . }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ quote .Release.Name }}
-  labels: {{ toJson $labels }}
+metadata: {{ include "spilo.metadata" (list . "") }}
 spec:
   maxUnavailable: 1
-  selector: {{ $selector }}
+  selector: {{ toJson $selector }}

@@ -1,15 +1,15 @@
-{{- $name := .Release.Name }}
+{{- include "spilo.defaults" . }}
+{{- $name := include "spilo.name" . }}
+{{- $account := include "spilo.serviceAccount" . }}
+{{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
-metadata:
-  name: {{ quote $name }}
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ set (include "spilo.metadata" (list . "" .Values.serviceAccount) | fromJson) "name" $account | toJson }}
+{{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata:
-  name: {{ quote $name }}
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "") }}
 rules:
   - apiGroups: [""]
     resources: [configmaps]
@@ -33,8 +33,6 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata:
-  name: {{ quote $name }}
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "") }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ quote $name }}}
-subjects: [{kind: ServiceAccount, name: {{ quote $name }}, namespace: {{ quote .Release.Namespace }}}]
+subjects: [{kind: ServiceAccount, name: {{ quote $account }}, namespace: {{ quote .Release.Namespace }}}]

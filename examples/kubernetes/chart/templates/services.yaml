@@ -1,37 +1,26 @@
-{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" .Release.Name) }}
-  {{- fail "the name of the release becomes the name of a Service: begin it with a letter, and use no dot and at most 52 characters" }}
-{{- end }}
+{{- include "spilo.defaults" . }}
+{{- $selector := include "spilo.selector" . | fromJson }}
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ quote .Release.Name }}
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "" .Values.service) }}
 spec:
-  selector:
-    {{- include "spilo.labels" . | nindent 4 }}
-    role: primary
+  selector: {{ merge (dict "role" "primary") $selector | toJson }}
   # Only the label decides. A new primary was a replica that did not stream, so its last probe may have failed.
   publishNotReadyAddresses: true
-  ports: [{name: postgresql, port: 5432}]
+  {{- include "spilo.exposure" (list .Values.service (list (dict "name" "postgresql" "port" 5432))) | trim | nindent 2 }}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}-replicas
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "-replicas" .Values.replicaService) }}
 spec:
-  selector:
-    {{- include "spilo.labels" . | nindent 4 }}
-    role: replica
-  ports: [{name: postgresql, port: 5432}]
+  selector: {{ merge (dict "role" "replica") $selector | toJson }}
+  {{- include "spilo.exposure" (list .Values.replicaService (list (dict "name" "postgresql" "port" 5432))) | trim | nindent 2 }}
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ .Release.Name }}-pods
-  labels: {{- include "spilo.labels" . | nindent 4 }}
+metadata: {{ include "spilo.metadata" (list . "-pods") }}
 spec:
   clusterIP: None
-  selector: {{- include "spilo.labels" . | nindent 4 }}
+  selector: {{ toJson $selector }}
   publishNotReadyAddresses: true
   ports: [{name: postgresql, port: 5432}, {name: agent, port: 8008}]

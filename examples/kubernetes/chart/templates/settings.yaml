@@ -1,13 +1,14 @@
+{{- include "spilo.defaults" . }}
 {{- $settings := include "spilo.settings" . }}
 {{- if ne $settings "{}" }}
-{{- $configuration := dict "scope" .Release.Name "kubernetes" (include "spilo.store" . | fromJson) }}
-{{- $exists := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-leader" .Release.Name) }}
+{{- $configuration := dict "scope" (include "spilo.name" .) "kubernetes" (include "spilo.store" . | fromJson) }}
+{{- $exists := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-leader" (include "spilo.name" .)) }}
 # Writes the settings into a cluster that exists. It runs first, so that restarted Pods use the new parameters.
 # An install over the state of an uninstalled release runs it last, because the Pod needs the release's rights.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-settings
+  name: {{ include "spilo.name" . }}-settings
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback{{ if $exists }},post-install{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -15,8 +16,10 @@ metadata:
 spec:
   backoffLimit: 2
   template:
-    # This Pod does not get the labels of the nodes, because it would count as a member.
+    metadata: {{ include "spilo.podMetadata" (list . "hook") }}
     spec:
+      serviceAccountName: {{ include "spilo.serviceAccount" . | quote }}
+      affinity: {{ include "spilo.helperAffinity" . }}
       {{- include "spilo.pod" . | nindent 6 }}
       restartPolicy: Never
       containers:
@@ -33,5 +36,5 @@ spec:
             - {name: SPILO_CONFIGURATION, value: {{ toJson $configuration | quote }}}
             # Kubernetes reads $$ as $, and would replace $(NAME).
             - {name: SETTINGS, value: {{ replace "$" "$$" $settings | quote }}}
-          resources: {requests: {cpu: 10m, memory: 64Mi}, limits: {memory: 64Mi}}
+          resources: {{ include "spilo.helperResources" (list . .Values.hooks.resources) }}
 {{- end }}

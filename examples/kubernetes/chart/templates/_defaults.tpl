@@ -1,0 +1,39 @@
+{{/* Adds the defaults that are missing in .Values. Each template begins with this one.
+     `helm upgrade --reuse-values` replaces values.yaml by that of the installed chart, so each value that is newer than chart 0.3
+     has its default here, too, unless the templates can do without the value. */}}
+{{- define "spilo.defaults" -}}
+{{- $defaults := `
+affinity: {}
+backups: {suffix: ""}
+clone: {suffix: ""}
+commonAnnotations: {}
+commonLabels: {}
+databases: {}
+hooks: {}
+networkPolicy: {}
+podAnnotations: {}
+podLabels: {}
+podSecurityContext: {}
+replicaService: {type: ClusterIP}
+roles: {}
+router: {enabled: false, replicas: 2, settings: {}, service: {type: ClusterIP}}
+securityContext: {}
+service: {type: ClusterIP}
+serviceAccount: {create: true}
+tls: {}
+walVolume: {size: 10Gi}
+` }}
+{{- include "spilo.fill" (list .Values (fromYaml $defaults)) }}
+{{- end }}
+
+{{/* (list VALUES DEFAULTS). Sprig's `merge` would also replace `false`. */}}
+{{- define "spilo.fill" -}}
+{{- $values := first . }}
+{{- range $key, $default := last . }}
+  {{- if kindIs "invalid" (index $values $key) }}
+    {{- $_ := set $values $key $default }}
+  {{- else if kindIs "map" $default }}
+    {{- include "spilo.fill" (list (index $values $key) $default) }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,51 @@
+{{- include "spilo.defaults" . }}
+{{- $name := include "spilo.name" . }}
+{{- range $role, $login := include "spilo.logins" . | fromJson }}
+{{- if $login.generated }}
+{{- $old := lookup "v1" "Secret" $.Release.Namespace $login.secret }}
+{{- if and $old (ne (dig "metadata" "labels" "cluster-name" "" $old) $name) }}
+  {{- fail (printf "the Secret %s exists, and this release has not made it; to use its key `password` for the role %q, set the role's passwordSecret" $login.secret $role) }}
+{{- end }}
+{{- if and $.Values.passwordSecret (not (include "spilo.seesCluster" $)) }}
+  {{- fail (printf "`helm template` would give the role %q another password each time; set the role's passwordSecret" $role) }}
+{{- end }}
+
+{{- $password := dig "data" "password" "" $old }}
+{{- if and (not $password) (eq $role "app") }}{{/* applications may already use this password */}}
+  {{- $password = lookup "v1" "Secret" $.Release.Namespace (include "spilo.passwordSecret" $) | dig "data" "PGPASSWORD_APP" "" }}
+{{- end }}
+{{- $password = b64dec $password | trimSuffix "\n" | trimSuffix "\r" | default (randAlphaNum 32) }}
+
+{{- $owned := list }}
+{{- range $database, $values := $.Values.databases }}
+  {{- if eq (dig "owner" "" $values) $role }}
+    {{- $owned = append $owned $database }}
+  {{- end }}
+{{- end }}
+{{- $database := first $owned | default (eq $role "app" | ternary "app" "postgres") }}
+{{- $uri := printf "postgresql://%s:%s@" (include "spilo.escaped" $role) (include "spilo.escaped" $password) }}
+{{- $path := include "spilo.escaped" $database }}
+{{- $host := printf "%s.%s.svc" $name $.Release.Namespace }}
+{{- $texts := dict "host" $host "port" "5432" "user" $role "password" $password "dbname" $database
+      "uri" (printf "%s%s:5432/%s?sslmode=require" $uri $host $path) }}
+{{- if $.Values.router.enabled }}
+  {{- $_ := set $texts "router-uri" (printf "%s%s-router.%s.svc:6432/%s?sslmode=require" $uri $name $.Release.Namespace $path) }}
+{{- end }}
+{{- $data := dict }}
+{{- range $key, $text := $texts }}
+  {{- $_ := set $data $key (b64enc $text) }}
+{{- end }}
+
+{{- $more := dict "labels" (dict "cluster-name" $name) "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade") }}
+{{- $metadata := include "spilo.metadata" (list $ (trimPrefix $name $login.secret) $more) | fromJson }}
+{{- $stored := dig "metadata" dict $old }}
+{{- if or (ne (toJson $data) (toJson $old.data)) (ne (toJson $stored) (mergeOverwrite (deepCopy $stored) $metadata | toJson)) }}
+---
+# The user may change the password in this Secret. As a hook, the Secret is left alone by `helm rollback` and `helm uninstall`.
+apiVersion: v1
+kind: Secret
+metadata: {{ toJson $metadata }}
+data: {{ toJson $data }}
+{{- end }}
+{{- end }}
+{{- end }}
