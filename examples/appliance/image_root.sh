@@ -79,7 +79,7 @@ check_pgbackrest() (
 
 mkdir -p "$target"/{usr/{bin,lib,lib64,sbin,libexec},etc,dev,proc,sys,run,root,home/postgres/pgdata}
 for name in bin lib lib64 sbin; do ln -s "usr/$name" "$target/$name"; done
-ln -s dev/shm "$target/tmp" # writable, too, if the root is read-only
+mkdir -m 1777 "$target/tmp"
 
 for extension in "${extensions[@]}"; do
   mapfile -t packages < <(with_dependencies "$extension")

@@ -43,6 +43,7 @@ enter_root() {
   ln -s /proc/self/fd "$2/dev/fd"
   mkdir -m 1777 "$2/dev/shm"
   mount -t tmpfs -o mode=1777,size=64m tmpfs "$2/dev/shm"
+  mount -t tmpfs -o mode=1777,size=64m tmpfs "$2/tmp"
   [ -z "${3:-}" ] || mount --bind "$3" "$2/home/postgres/pgdata"
   [ -z "${BACKUPS:-}" ] || mount --bind "$BACKUPS" "$2/backups"
 }
