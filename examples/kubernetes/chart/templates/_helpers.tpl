@@ -126,16 +126,3 @@ track_commit_timestamp max_replication_slots max_worker_processes wal_log_hints
 {{- end }}
 ports: {{ toJson (last .) }}
 {{- end }}
-
-{{/* The command that deletes the cluster's state. It spares a ConfigMap with data: that one is an application's, and an agent has only labelled it. */}}
-{{- define "spilo.deleteState" -}}
-{{- $names := list }}
-{{- range list "leader" "config" "failover" "sync" }}
-  {{- $name := printf "%s-%s" (include "spilo.name" $) . }}
-  {{- $object := lookup "v1" "ConfigMap" $.Release.Namespace $name }}
-  {{- if not (or $object.data $object.binaryData) }}
-    {{- $names = append $names $name }}
-  {{- end }}
-{{- end -}}
-kubectl -n {{ .Release.Namespace }} delete configmap --ignore-not-found {{ join " " $names }}
-{{- end }}

@@ -1,7 +1,8 @@
 {{/* The variables of the image that the values `backups`, `clone` and `env` ask for, as JSON. */}}
 {{- define "spilo.variables" -}}
-{{- $backups := .Values.backups }}
-{{- $clone := .Values.clone }}
+{{- /* YAML reads the suffix -2 as a number. */}}
+{{- $backups := set (deepCopy .Values.backups) "suffix" (toString .Values.backups.suffix) }}
+{{- $clone := set (deepCopy .Values.clone) "suffix" (toString .Values.clone.suffix) }}
 {{- $name := include "spilo.name" . }}
 {{- $out := dict "SCOPE" $name "HELM_RELEASE" $name }}
 {{- $directory := printf "%s-%s%s" .Release.Namespace $name $backups.suffix }}

@@ -40,12 +40,14 @@
 
 {{- /* The agents would write into any ConfigMap that has one of their four names. */}}
 {{- $state := dict }}
+{{- $left := list }}
 {{- range list "leader" "config" "failover" "sync" }}
   {{- $object := lookup "v1" "ConfigMap" $namespace (printf "%s-%s" $name .) }}
   {{- if and $object (or (ne (dig "metadata" "labels" "app.kubernetes.io/name" "" $object) "spilo") $object.data $object.binaryData) (not $installed) }}
     {{- fail (printf "the ConfigMap %s-%s belongs to something else, but the cluster needs this name for its state; use another name for the release, or set fullnameOverride" $name .) }}
   {{- end }}
   {{- $_ := set $state . $object }}
+  {{- $left = dig "metadata" "name" "" $object | append $left | compact }}
 {{- end }}
 
 {{- $leader := dig "leader" "metadata" "annotations" "leader" "" $state }}
@@ -62,7 +64,7 @@
   {{- $hasBackups := or .Values.backups.repository .Values.backups.claim .Values.env .Values.envSecret }}
   {{- $hasPasswords := lookup "v1" "Secret" $namespace (include "spilo.passwordSecret" .) }}
   {{- if not (or $hasData (and $hasBackups $hasPasswords (not .Values.clone.release) (not .Values.clone.host))) }}
-    {{- fail (printf "the volumes of the cluster %s are gone, but its state is left; run `%s`, and install again. To restore its backups, add clone.release=%s" $name (include "spilo.deleteState" .) $name) }}
+    {{- fail (printf "the volumes of the cluster %s are gone, but its state is left; run `kubectl -n %s delete configmap %s`, and install again. To restore its backups, add clone.release=%s" $name $namespace (join " " $left) $name) }}
   {{- end }}
 {{- end }}
 
