@@ -133,7 +133,7 @@ make_volumes() {
   local name
   echo '{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "kubernetes.io/no-provisioner",
     "volumeBindingMode": "WaitForFirstConsumer", "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}}'
-  for name in $(seq -f 'n%g' "$NODES" | sed 's/.*/&-a &-b &-c &-d &-e/'); do
+  for name in $(seq -f 'n%g' "$NODES" | sed 's/.*/&-a &-b &-c &-d &-e &-f &-g &-h/'); do
     mkdir "$CLUSTER_DATA/$name"
     jq -n --arg name "$name" --arg path "$CLUSTER_DATA/$name" '{apiVersion: "v1", kind: "PersistentVolume", metadata: {$name},
       spec: {storageClassName: "local", capacity: {storage: "10Gi"}, accessModes: ["ReadWriteOnce"], local: {$path}, nodeAffinity: {required:

@@ -4,18 +4,42 @@ set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 hostile=$(realpath "$(dirname "$0")/hostile.yaml")
+usual=$(realpath "$(dirname "$0")/usual.yaml")
 in_cluster 0
 
 say "the policy restricted"
 # For a StatefulSet or a Job, the policy only warns.
 kubectl label namespace "$namespace" pod-security.kubernetes.io/warn=restricted
-dry_run() { k create --dry-run=server --validate=strict --warnings-as-errors -f -; }
+dry_run() { k create --dry-run=server --validate=strict --warnings-as-errors -f - "$@"; }
 h template db "$chart" | dry_run
 h template db "$chart" --set user=null,group=null,spread.machines=required,spread.zones=required,passwordSecret=own,envSecret=keys \
   --set 'imagePullSecrets={one},priorityClassName=high,nodeSelector.disk=fast,volume.storageClass=fast,backups.claim=shared' \
   --set clone.release=old,synchronousMode=true | dry_run
-said=$(h template db "$chart" | sed 's/drop: \[ALL\]//' | dry_run 2>&1) && die "the policy is not checked"
+said=$(h template db "$chart" | sed 's/"drop":\["ALL"\]//' | dry_run 2>&1) && die "the policy is not checked"
 [[ $said = *'violate PodSecurity "restricted'* ]] || die "$said"
+
+say "the usual values reach their objects, and each Pod follows them"
+h template db "$chart" --values "$usual" | dry_run -o json | jq -s '[.[] | .items[]? // .]' >"$CLUSTER/objects"
+holds() { jq -e "def the(\$kind; \$name): .[] | select(.kind == \$kind and .metadata.name == \$name); $1" "$CLUSTER/objects" >/dev/null || die "not true: $1"; }
+each_pod() { holds "[.[].spec.template | values] | length > 2 and all($1)"; }
+holds 'all(.metadata | .labels.team == "shop" and .annotations.owner == "a: b")'
+each_pod '.metadata.labels["cost-center"] == "42" and .metadata.labels.team == "shop"'
+each_pod '.metadata | .annotations.mesh == if .labels["app.kubernetes.io/name"] == "spilo-hook" then "off" else "on" end'
+each_pod '.spec | .affinity.nodeAffinity and .securityContext.supplementalGroups == [7] and .imagePullSecrets == [{name: "one"}, {name: "two"}]'
+each_pod '.spec.containers[0] | .resources.limits.cpu and .resources.requests["ephemeral-storage"] and .securityContext.readOnlyRootFilesystem == false'
+holds '[.[].spec.template.metadata.labels | select(.["app.kubernetes.io/name"] == "spilo")] | length == 1'
+holds 'the("Service"; "db").spec | .type == "LoadBalancer" and .ports[0].nodePort == 30432 and .loadBalancerSourceRanges == ["10.0.0.0/8"]'
+holds 'the("ServiceAccount"; "backups").metadata.annotations["eks.amazonaws.com/role-arn"]'
+holds 'the("RoleBinding"; "db").subjects[0].name == "backups"'
+holds 'the("StatefulSet"; "db").spec.template.spec | [(.initContainers + .containers)[].name] == ["first", "postgres", "exporter"]
+  and (.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution | length == 2)'
+holds 'the("NetworkPolicy"; "db").spec.ingress | map(select(.from[0].podSelector.matchLabels.app == "shop").ports[].port) == [5432]'
+
+say "Helm refuses to take what belongs to an application"
+k create configmap taken-config --from-literal HOST=db
+helm_refuses "the ConfigMap taken-config belongs to something else" install taken "$chart"
+k create secret generic mine-role-shop --from-literal password=word
+helm_refuses "the Secret mine-role-shop exists" install mine "$chart" --set roles.shop.login=true
 
 say "hostile values stay text"
 h install db "$chart" --values "$hostile" >/dev/null
@@ -37,6 +61,8 @@ h install db "$chart" >/dev/null
 same "after an uninstall" "$(passwords db)" "$first"
 h install other "$chart" >/dev/null
 same "different passwords" "$({ passwords db && passwords other; } | sort -u | wc -l)" 6
+
+helm_refuses "the cluster db can't be renamed to orders" upgrade db "$chart" --set fullnameOverride=orders
 
 say "a node has no rights beyond its own cluster"
 may() { k auth can-i --as "system:serviceaccount:$namespace:db" "$@" || true; }

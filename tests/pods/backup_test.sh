@@ -24,18 +24,12 @@ await 120 answers "SELECT count(*), pg_is_in_recovery() FROM precious" "1000|f" 
 
 say "a clone of the running server, with passwords of the user"
 k create secret generic source --from-literal CLONE_USER=standby \
-  --from-literal "CLONE_PASSWORD=$(field secret/db-passwords .data.PGPASSWORD_STANDBY | base64 -d)"
+  --from-literal "CLONE_PASSWORD=$(secret_of db-passwords PGPASSWORD_STANDBY)"
 k create secret generic own --from-literal PGPASSWORD_SUPERUSER=one --from-literal PGPASSWORD_STANDBY=two
 install copy "clone.host=db.$namespace.svc,envSecret=source,passwordSecret=own"
 copied() { [ "$(k exec db-0 -- env PGPASSWORD=one psql -h copy -XAtc "SELECT count(*) FROM precious")" = 10 ]; }
 await 120 copied
 h uninstall rescue copy --wait >/dev/null
-
-refused() { # refused TEXT HELM_ARGUMENT…
-  local said
-  said=$(h "${@:2}" 2>&1) && die "helm has accepted: ${*:2}"
-  [[ $said = *"$1"* ]] || die "$said"
-}
 
 say "fewer nodes must not remove the leader"
 upgrade --set nodes=2
@@ -43,7 +37,7 @@ await 300 is_whole 2
 lead() { await 120 k exec service/db -- spiloctl switchover --force --candidate "$1" && await 60 is_led_by "$1" && await 300 is_whole 2; }
 is_led_by() { [ "$(leader)" = "$1" ]; }
 lead db-1
-refused "nodes=1 would remove the leader db-1" upgrade db "$chart" --reuse-values --set nodes=1
+helm_refuses "nodes=1 would remove the leader db-1" upgrade db "$chart" --reuse-values --set nodes=1
 lead db-0
 upgrade --set nodes=1
 
@@ -51,7 +45,7 @@ say "old volumes need their passwords"
 h uninstall db --cascade foreground --wait >/dev/null
 k get secret db-passwords -o json | jq '.metadata = {name: "kept"}' | k create -f -
 k delete secret db-passwords
-refused "the volume data-db-0 exists, but the Secret db-passwords does not" install db "$chart"
+helm_refuses "the volume data-db-0 exists, but the Secret db-passwords does not" install db "$chart"
 
 say "an install over old state writes its settings"
 install db backups.claim=shared,passwordSecret=kept,settings.ttl=17

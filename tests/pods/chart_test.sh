@@ -8,7 +8,12 @@ source "$examples/../tests/support/install.sh"
 helm=$(kubernetes_program helm) || { echo "helm is missing; put it into the PATH, or install micromamba"; exit 77; }
 export KUBECONFIG=/dev/null
 
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+usual=$(dirname "$0")/usual.yaml
+
 "$helm" lint --strict --quiet "$chart"
+"$helm" lint --strict --quiet "$chart" --values "$usual"
 
 # refused VALUES TEXT [RELEASE]: Helm refuses these values with a message that has TEXT.
 refused() {
@@ -39,6 +44,16 @@ refused env.SCOPE=other "is set by the chart"
 refused env.AWS_SECRET_ACCESS_KEY=key envSecret
 refused env.PGPASSWORD_SUPERUSER=word passwordSecret
 refused nodes=3 "begin it with a letter" 1db
+refused fullnameOverride=a.b "use no dot"
+refused podLabels.role=database "has the label role"
+refused service.type=Public type
+refused router.settings.listen=all listen
+refused roles.postgres.login=true "can't be declared"
+refused roles.shop.password=word password
+refused roles.a_b.login=true,roles.a-b.login=true "would share the Secret db-role-a-b"
+refused passwordSecret=own,roles.shop.login=true "another password each time"
+refused databases.app.owner=app roles.app.login
+refused clone.suffix=-2 "without clone.release"
 
 # has VALUES LINE…: the variables of the image have these lines.
 has() {
@@ -51,3 +66,46 @@ has backups.repository=azure://c,clone.release=db,clone.namespace=old '"CLONE_WA
 has env.AWS_WEB_IDENTITY_TOKEN_FILE=/token '"AWS_WEB_IDENTITY_TOKEN_FILE": "/token"'
 has synchronousMode=false '\"synchronous_mode\":false'
 has nodes=3 '\"dcs\":{}'
+has backups.repository=s3://b,clone.release=db '"CLONE_IN_PLACE": "true"' '"CLONE_WALG_S3_PREFIX": "s3://b/shop-db"'
+has backups.repository=s3://b,backups.suffix=-3,clone.release=db,clone.suffix=-2 '"WALG_S3_PREFIX": "s3://b/shop-db-3"' \
+  '"CLONE_WALG_S3_PREFIX": "s3://b/shop-db-2"'
+has backups.claim=shared,backups.suffix=-2,clone.release=db '"WAL_BUCKET_SCOPE_SUFFIX": "-2"' '"CLONE_WAL_BUCKET_SCOPE_SUFFIX": ""'
+has nameOverride=pg '"SCOPE": "db-pg"'
+has fullnameOverride=orders '"SCOPE": "orders"' '\"scope_label\":\"cluster-name\"'
+
+# shows TEMPLATE VALUES TEXT…
+shows() {
+  local text objects
+  objects=$("$helm" template db "$chart" --set "$2" --show-only "templates/$1")
+  for text in "${@:3}"; do [[ $objects = *"$text"* ]] || die "$2 does not give $text: $objects"; done
+}
+shows nodes.yaml resources.limits.memory=1.5Gi 'sizeLimit: "384Mi"'
+shows nodes.yaml resources=null 'sizeLimit: "1024Mi"'
+shows files.yaml roles.readers.login=false,databases.shop.initialSql=SELECT '\"readers\":{\"login\":false}' '\"initial_sql\":\"SELECT\"'
+shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
+
+say "a change that needs no restart leaves the Pods alone"
+nodes() { "$helm" template db "$chart" --set "$1" --show-only templates/nodes.yaml | sed -n '/^  template:/,$p'; }
+same "the template of the Pods" "$(nodes router.enabled=true,roles.readers.login=false,databases.shop.owner=readers)" "$(nodes nodes=3)"
+
+say "--reuse-values knows only the defaults of chart 0.3"
+cp -r "$chart" "$work/reused"
+cat >"$work/reused/values.yaml" <<'END'
+{image: "spilo-appliance:latest", imagePullPolicy: IfNotPresent, imagePullSecrets: [], nodes: 3, synchronousMode: "", settings: {}, parameters: {},
+ volume: {size: 10Gi, storageClass: ""}, resources: {requests: {cpu: 250m, memory: 1Gi}, limits: {memory: 1Gi}},
+ spread: {machines: preferred, zones: preferred}, nodeSelector: {}, tolerations: [], priorityClassName: "", user: 101, group: 103, passwordSecret: "",
+ backups: {repository: "", claim: "", schedule: "0 1 * * *", retain: 5}, clone: {release: "", namespace: "", time: "", host: ""},
+ monitoring: {enabled: false, labels: {}, manualUrl: ""}, env: {}, envSecret: ""}
+END
+for values in nodes=3 router.enabled=true,walVolume.enabled=true,networkPolicy.enabled=true,serviceAccount.create=false,tls.secretName=own; do
+  render() { "$helm" template db "$1" --set "passwordSecret=own,backups.repository=s3://b,clone.release=db,$values"; }
+  diff <(render "$chart") <(render "$work/reused" || echo failed)
+done
+
+say "as a dependency, the chart leaves the release's name to its parent"
+make_parent "$work/shop"
+"$helm" lint --strict --quiet "$work/shop" --set spilo.enabled=true
+objects=$("$helm" template shop "$work/shop" --set spilo.enabled=true)
+[[ $objects = *'serviceName: shop-spilo-pods'* && $objects != *'"name":"shop"'* ]] || die "$objects"
+same "our objects if the chart is disabled" "$("$helm" template shop "$work/shop" --set spilo.enabled=false | grep -c charts/spilo)" 0
+chart=$work/shop refused spilo.passwordSecret=own "set fullnameOverride to db"

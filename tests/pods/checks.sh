@@ -21,3 +21,33 @@ in_cluster() {
   make_namespace
   trap '[ $? = 0 ] || show_trouble' EXIT
 }
+
+# make_parent DIRECTORY: `helm create`'s chart, with our chart as a dependency.
+make_parent() {
+  "${helm:-helm}" create "$1" >/dev/null
+  cp -r "$chart" "$1/charts/spilo"
+  echo 'dependencies: [{name: spilo, version: ">0.0.0", condition: spilo.enabled}]' >>"$1/Chart.yaml"
+}
+
+# released_chart DIRECTORY: unpacks chart 0.3 from the git history, or ends the test with status 77.
+released_chart() {
+  mkdir -p "$1"
+  git -c safe.directory='*' -C "$examples/.." archive b4a4e7db:examples/kubernetes/chart | tar -x -C "$1" ||
+    { echo "skipped: git can't read the release b4a4e7db here; use a full clone"; exit 77; }
+}
+
+# helm_refuses TEXT ARGUMENT…: Helm fails with a message that has TEXT.
+helm_refuses() {
+  local said
+  said=$(h "${@:2}" 2>&1) && die "helm has accepted: ${*:2}"
+  [[ $said = *"$1"* ]] || die "$said"
+}
+
+secret_of() { field "secret/$1" ".data.$2" | base64 -d; } # secret_of SECRET KEY
+
+# make_certificate NAME HOST…: writes NAME.crt and NAME.key. The certificate is its own authority.
+make_certificate() {
+  local hosts=("${@:2}")
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj "/CN=${1##*/}" -keyout "$1.key" -out "$1.crt" \
+    -addext "subjectAltName=$(IFS=,; echo "${hosts[*]/#/DNS:}")" 2>/dev/null
+}
