@@ -1,14 +1,18 @@
 # spilo-appliance runs as process 1 of the container. Most of its code is in a library, so that the tests can call it.
-#   settings/   converts environment variables to the node's configuration
-#   container/  checks the container, and runs its processes
+#   settings/      converts environment variables to the node's configuration
+#   container/     checks the container, runs its processes, and follows its files
+#   declarations/  creates the declared roles, databases and extensions
 add_library(spilo_appliance_core STATIC
-  container/image_check.cpp container/machine.cpp container/supervise.cpp
-  settings/access.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
-  settings/new_cluster.cpp settings/passed_on.cpp settings/shown.cpp settings/variables.cpp settings/written.cpp)
+  container/file_watch.cpp container/image_check.cpp container/machine.cpp container/node_file.cpp container/supervise.cpp
+  container/upkeep.cpp container/wal_volume.cpp
+  declarations/apply.cpp declarations/declarations.cpp declarations/keeper.cpp declarations/session.cpp
+  settings/certificates.cpp settings/configure.cpp settings/draft.cpp settings/engine.cpp settings/kubernetes.cpp
+  settings/new_cluster.cpp settings/passed_on.cpp settings/pg_hba.cpp settings/shown.cpp settings/variables.cpp
+  settings/wording.cpp settings/written.cpp)
 get_property(sections GLOBAL PROPERTY SPILO_SECTIONS) # of all stores, from backends/CMakeLists.txt
 list(JOIN sections "\", \"" sections)
 target_compile_definitions(spilo_appliance_core PRIVATE "SPILO_SECTIONS=\"${sections}\"")
-target_link_libraries(spilo_appliance_core PUBLIC spilo_examples_common PRIVATE spilo_warnings spilo_sanitizers)
+target_link_libraries(spilo_appliance_core PUBLIC spilo_examples_common PRIVATE OpenSSL::Crypto spilo_warnings spilo_sanitizers)
 add_executable(spilo_appliance main.cpp container/repository_check.cpp)
 set_target_properties(spilo_appliance PROPERTIES OUTPUT_NAME spilo-appliance)
 target_link_libraries(spilo_appliance PRIVATE spilo_appliance_core CLI11::CLI11 spilo_warnings spilo_sanitizers)

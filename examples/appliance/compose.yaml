@@ -32,6 +32,16 @@ x-environment: &environment
   PGPASSWORD_STANDBY: ${PGPASSWORD_STANDBY:-change-me-too}
   SPILO_ROUTER_PASSWORD: ${ROUTER_PASSWORD:-} # if set, the leader creates the router's role
   BACKUP_DIRECTORY: /backups # in production a directory on another machine, or an S3 bucket
+  # The leader creates what is missing, and drops nothing. With DECLARATIONS_FILE and password_file, changes need no restart.
+  DECLARATIONS: |
+    roles:
+      shop: {password_variable: SHOP_PASSWORD}
+    databases:
+      shop:
+        owner: shop
+        extensions: [pg_trgm]
+        initial_sql: CREATE TABLE orders (id bigint PRIMARY KEY)
+  SHOP_PASSWORD: ${SHOP_PASSWORD:-change-me-three}
 
 services:
   n1:
@@ -62,6 +72,7 @@ services:
     environment:
       <<: *environment
       SCOPE: rescue
+      DECLARATIONS: "" # the copy shows only what existed at that moment
       ETCD3_HOSTS: ""
       SPILO_SQLITE_PATH: /home/postgres/pgdata/store.db
       CLONE_METHOD: CLONE_WITH_PGBACKREST
@@ -107,8 +118,8 @@ services:
     image: docker.io/library/haproxy:2.8
     mem_limit: 256m
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
-    # Only this machine can connect, because the default passwords are public. To admit other machines, set PGPASSWORD_SUPERUSER and
-    # PGPASSWORD_STANDBY before the first start, and remove "127.0.0.1:" here.
+    # Only this machine can connect, because the default passwords are public. To admit other machines, set PGPASSWORD_SUPERUSER,
+    # PGPASSWORD_STANDBY and SHOP_PASSWORD before the first start, and remove "127.0.0.1:" here.
     ports: ["127.0.0.1:5000:5000", "127.0.0.1:5001:5001"]
     networks: {cluster: {ipv4_address: 10.77.0.3}}
 

@@ -77,7 +77,7 @@ check_pgbackrest() (
     "--lock-path=$trial" stanza-create || fail "$(pgbackrest version) can't back up PostgreSQL $1; install a newer package pgbackrest"
 )
 
-mkdir -p "$target"/{usr/{bin,lib,lib64,sbin,libexec},etc,dev,proc,sys,run,root,home/postgres/pgdata}
+mkdir -p "$target"/{usr/{bin,lib,lib64,sbin,libexec},etc,dev,proc,sys,run,root,home/postgres/{pgdata,pgwal}}
 for name in bin lib lib64 sbin; do ln -s "usr/$name" "$target/$name"; done
 mkdir -m 1777 "$target/tmp"
 
@@ -94,6 +94,8 @@ for major in $(printf '%s\n' "${majors[@]}" | sort -n); do
   add "/usr/lib/postgresql/$major" "/usr/share/postgresql/$major"
   # Leave out headers, manuals and PostgreSQL's JIT compiler. The compiler is larger than everything else in the image.
   rm -rf "$target/usr/lib/postgresql/$major"/lib/{bitcode,pgxs,llvmjit*} "$target/usr/share/postgresql/$major/man"
+  # initdb runs a server with this file. In a Pod that has not requested huge pages, `try` can end in a bus error.
+  sed -i 's/^#huge_pages = try/huge_pages = off/' "$target/usr/share/postgresql/$major/postgresql.conf.sample"
   # The PATH has the programs of the newest version, whose clients also work with older servers.
   (cd "$target/usr/bin" && ln -sf "../lib/postgresql/$major/bin/"* .)
 done
@@ -151,5 +153,5 @@ printf '%s\n' 'root:x:0:0::/root:/bin/sh' 'postgres:x:101:103::/home/postgres:/b
 printf '%s\n' 'root:x:0:' 'postgres:x:103:' >"$target/etc/group"
 printf '%s\n' 'passwd: files' 'group: files' 'hosts: files dns' >"$target/etc/nsswitch.conf"
 # The container can run as any user, and this user must be able to write to a new volume. A new volume gets the mode of this directory.
-chmod 777 "$target/home/postgres/pgdata" "$target/backups"
+chmod 777 "$target"/home/postgres/{pgdata,pgwal} "$target/backups"
 du -sm "$target" | sed 's/\t.*/ MB/'

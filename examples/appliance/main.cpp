@@ -15,7 +15,7 @@
 #include <ctime>
 #include <filesystem>
 #include <initializer_list>
-#include <map>
+#include <span>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -23,11 +23,14 @@
 
 #include "appliance/container/image_check.hpp"
 #include "appliance/container/machine.hpp"
+#include "appliance/container/node_file.hpp"
 #include "appliance/container/repository_check.hpp"
 #include "appliance/container/supervise.hpp"
+#include "appliance/container/wal_volume.hpp"
 #include "appliance/settings/configure.hpp"
 #include "appliance/settings/draft.hpp"
 #include "appliance/settings/variables.hpp"
+#include "appliance/settings/wording.hpp"
 #include "appliance/settings/written.hpp"
 #include "common/backup/backup_keeper.hpp"
 #include "common/backup/restore.hpp"
@@ -36,7 +39,6 @@
 #include "common/system/files.hpp"
 #include "common/system/log.hpp"
 #include "common/system/process.hpp"
-#include "spilo/config/yaml.hpp"
 #include "spilo/version.hpp"
 
 namespace {
@@ -127,14 +129,6 @@ bool logs_json(const Configuration& configuration) {
   return type != nullptr && type->scalar_text() == "json";
 }
 
-// Returns the name of the variable that asks for a standby cluster, or an empty text.
-std::string standby_variable(const Configuration& configuration) {
-  const std::string section = "bootstrap.dcs.standby_cluster.";
-  const auto found = configuration.sources.lower_bound(section);
-  return found != configuration.sources.end() && found->first.starts_with(section) ? found->second
-                                                                                   : "";
-}
-
 bool write_backup_files(const Configuration& configuration) {
   const auto& backups = configuration.backups;
   const auto& directory = configuration.run_dir;
@@ -149,9 +143,25 @@ bool write_backup_files(const Configuration& configuration) {
   return true;
 }
 
+// Returns an error message, or an empty text.
+std::string prepare_wal_volume(const std::string& wal_dir, const std::string& data_dir, bool json) {
+  const auto volume = fs::path(wal_dir).parent_path().string();
+  // A new copy of the data gets its WAL beside the old WAL, so the parent must be writable.
+  if (auto problem = make_directory(volume, "PGWAL", false); !problem.empty())
+    return problem + ", and name a directory below its mount point";
+  if (is_in_image(volume))
+    return fmt::format(
+        "PGWAL: {} is in no volume, so WAL would be lost with the container; mount a volume there",
+        volume);
+
+  if (const auto reason = move_wal(data_dir, wal_dir); !reason.empty())
+    write_log(json, "warning: PGWAL: the WAL stays in the data directory: " + reason);
+  return {};
+}
+
 int start(const Configuration& configuration,
           const spilo::config::Environment& environment,
-          const std::map<int, std::string>& engines) {
+          const Facts& facts) {
   const auto data_dir = configuration.document.find_path("postgresql.data_dir")->scalar_text();
   const auto parent = fs::path(data_dir).parent_path().string();
   const bool json = logs_json(configuration);
@@ -159,15 +169,18 @@ int start(const Configuration& configuration,
     write_log(json, "error: " + problem);
     return 1;
   };
-  auto problem = leave_root({parent, configuration.run_dir});
+  const auto& wal_dir = configuration.wal_dir;
+  auto problem = leave_root({parent,
+                             configuration.run_dir,
+                             wal_dir.empty() ? parent : fs::path(wal_dir).parent_path().string()});
   const auto& place = configuration.sources.at("postgresql.data_dir");
   if (problem.empty())
     problem = make_directory(parent, place == by_default ? "PGROOT" : place, false);
   if (problem.empty()) problem = make_directory(configuration.run_dir, "RW_DIR", true);
+  if (problem.empty() && !wal_dir.empty()) problem = prepare_wal_volume(wal_dir, data_dir, json);
   if (!problem.empty()) return refuse(problem);
   const auto file = configuration_file(configuration.run_dir);
-  if (!write_private(
-          file, spilo::config::dump_yaml(configuration.document, spilo::config::KeyOrder::as_is)) ||
+  if (!write_node_file(configuration) ||
       !write_private(roles_file(configuration.run_dir), configuration.roles_sql) ||
       !write_private(clone_file(configuration.run_dir), configuration.clone_script) ||
       !write_backup_files(configuration))
@@ -177,9 +190,8 @@ int start(const Configuration& configuration,
   // variables is most likely then.
   const bool empty = !fs::exists(data_dir + "/PG_VERSION");
   if (empty) {
-    problem = image_problem(configuration, engines);
-    if (problem.empty())
-      problem = repository_problem(configuration.backups, standby_variable(configuration), json);
+    problem = image_problem(configuration, facts.engines);
+    if (problem.empty()) problem = repository_problem(configuration, json);
   }
   if (!problem.empty()) return refuse(problem);
   if (refresh(configuration.tls, std::time(nullptr), problem) == Refreshed::failed)
@@ -194,19 +206,28 @@ int start(const Configuration& configuration,
   work.agent = {agent, file};
   work.logs = {data_dir + ".log", data_dir + ".guard.log"};
   work.jobs = configuration.jobs;
-  work.tls = configuration.tls;
   work.json = json;
   // The Pod's network ends with the container, but kube-proxy sends clients here for up to a second
   // more. Such a client must be refused, or it waits for its timeout before it tries the new leader.
   if (configuration.document.find("kubernetes") != nullptr) work.linger_seconds = 2;
-  return supervise(std::move(work));
+  Upkeep upkeep(environment, facts, configuration, json);
+  return supervise(std::move(work), upkeep);
+}
+
+// The agent runs `restore` without the container's variables, so an option tells the wording.
+int restore_with_wording(int count, char** arguments) {
+  constexpr std::string_view option = "--wording=";
+  std::string wording;
+  for (const std::string_view word : std::span(arguments, static_cast<std::size_t>(count)))
+    if (word.starts_with(option)) wording = word.substr(option.size());
+  return restore(count, arguments, wording_for(wording));
 }
 
 }  // namespace
 
 int main(int argc, char** argv) {
   const std::string_view command = argc > 1 ? argv[1] : "";
-  if (command == "restore") return restore(argc - 2, argv + 2);
+  if (command == "restore") return restore_with_wording(argc - 2, argv + 2);
   if (command == "get-wal" && argc >= 5)
     return get_wal({argv[2], argv[3], argv[4], argc > 5 ? argv[5] : ""});
   if (command == "get-walg-wal" && argc == 5) return get_walg_wal({argv[2], argv[3], argv[4], ""});
@@ -242,11 +263,15 @@ int main(int argc, char** argv) {
   const auto doubtful = clean_values(environment);
   const auto unreadable = read_secret_files(environment);
   auto facts = read_facts();
+  if (const auto file = environment.find("AGENT_CONFIGURATION_FILE"); file != environment.end())
+    facts.user_file = read_file(file->second);
   auto configuration = configure(environment, facts);
   // The configuration tells where the data directory is. If this directory has data, make the
   // configuration again, for the version of PostgreSQL to which the data belongs.
   if (const auto* data_dir = configuration.document.find_path("postgresql.data_dir")) {
     facts.data_major = data_major(data_dir->scalar_text());
+    facts.cluster_settings = saved_cluster_settings(data_dir->scalar_text());
+    facts.strict = print || facts.data_major == 0;
     if (facts.data_major != 0) configuration = configure(environment, facts);
   }
   if (print) std::printf("%s", shown(configuration).c_str());
@@ -263,5 +288,6 @@ int main(int argc, char** argv) {
   for (const auto* sentences : {&unreadable, &std::as_const(configuration.errors)})
     for (const auto& sentence : *sentences) say("error", sentence);
   if (!unreadable.empty() || !configuration.errors.empty()) return 1;
-  return print ? 0 : start(configuration, environment, facts.engines);
+  facts.strict = false;  // from now on, the log names the mistakes in the file
+  return print ? 0 : start(configuration, environment, facts);
 }

@@ -27,7 +27,7 @@ start_etcd() {
 }
 
 # enter_root IMAGE ROOT [VOLUME]: mounts a container's root directory at ROOT, in the caller's mount namespace. If the variable BACKUPS is set, it
-# names the directory that the container sees as /backups.
+# names the directory that the container sees as /backups. So does WAL_VOLUME for /home/postgres/pgwal, and CONFIGS for /run, which is read-only.
 enter_root() {
   local device
   mount --make-rprivate /
@@ -46,6 +46,8 @@ enter_root() {
   mount -t tmpfs -o mode=1777,size=64m tmpfs "$2/tmp"
   [ -z "${3:-}" ] || mount --bind "$3" "$2/home/postgres/pgdata"
   [ -z "${BACKUPS:-}" ] || mount --bind "$BACKUPS" "$2/backups"
+  [ -z "${WAL_VOLUME:-}" ] || mount --bind "$WAL_VOLUME" "$2/home/postgres/pgwal"
+  [ -z "${CONFIGS:-}" ] || mount --bind -o ro "$CONFIGS" "$2/run"
 }
 export -f enter_root
 

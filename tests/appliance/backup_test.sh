@@ -157,6 +157,12 @@ until_true 120 row n1 n2 'Replica.*streaming'
 until_true 150 logged n2 'the incremental backup is complete'
 
 say "another cluster does not get into the same repository"
+start_node x0 10.77.0.25 NAMESPACE=other WAL_BUCKET_SCOPE_PREFIX=
+until_true 30 ended x0
+logged x0 '^error: BACKUP_DIRECTORY: /backups/demo holds the backups .*CLONE_IN_PLACE=true' || die "no advice for an empty node"
+start_node x1 10.77.0.14 NAMESPACE=other BACKUP_DIRECTORY= # this cluster gets the repository after its creation
+until_true 90 row x1 x1 'Leader.*running'
+stop_container x1
 start_node x1 10.77.0.14 NAMESPACE=other WAL_BUCKET_SCOPE_PREFIX=
 until_true 90 logged x1 'backup: /backups/demo holds backups of another cluster'
 answers x1 "SELECT archived_count FROM pg_stat_archiver" 0 || die "WAL of another cluster was archived"

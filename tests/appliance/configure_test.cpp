@@ -410,6 +410,72 @@ TEST_CASE("appliance: access rules") {
   CHECK(tls.find("\"host all all all") == tls.npos);
 }
 
+TEST_CASE("appliance: the cluster's pg_hba gets those lines of the agent that it lacks") {
+  const auto rules = [](const spilo::json::Array& own, const Environment& more = {}) {
+    auto facts = machine();
+    facts.cluster_settings.set("postgresql", spilo::json::Value().set("pg_hba", own));
+    return at(configure(with(more), facts), "postgresql.pg_hba");
+  };
+  const auto has = [](const std::string& all, const char* rule) {
+    return all.find(rule) != all.npos;
+  };
+  const char* replication = R"(host replication \"standby\" all md5)";
+  const char* rewind = R"(host postgres \"postgres\" all md5)";
+
+  const auto narrow = rules({"host all all 127.0.0.1/32 trust", "host all all all reject"});
+  CHECK(narrow.starts_with(R"(["local all \"postgres\" trust",)"));
+  CHECK(narrow.ends_with(R"("host all all all reject"])"));
+  CHECK(has(narrow, replication));
+  CHECK(has(narrow, rewind));
+
+  const auto limited =
+      rules({"hostssl replication a,\"standby\" 10.0.0.0/8 md5", "host all all 10.0.0.0/8 md5"});
+  CHECK_FALSE(has(limited, replication));
+  CHECK_FALSE(has(limited, rewind));
+  CHECK_FALSE(has(rules({"host all postgres 0.0.0.0 0.0.0.0 reject"}), rewind));
+  CHECK(has(rules({"# host all all all md5", ""}), rewind));
+
+  CHECK(has(rules({"host a a all md5"}, {{"SPILO_ROUTER_PASSWORD", "x"}}), "host spilo_router "));
+  CHECK(has(rules({}), "host all all all md5"));
+  CHECK(rules({"host a a all md5"}, {{"SPILO_CONFIGURATION", "{postgresql: {pg_hba: [x]}}"}}) ==
+        R"(["x"])");
+}
+
+TEST_CASE("appliance: a restore in place continues the cluster's own archive") {
+  const auto restore = [](Environment more) {
+    more.merge(Environment{{"WAL_S3_BUCKET", "b-eu-west-1"},
+                           {"WAL_BUCKET_SCOPE_SUFFIX", "-2"},
+                           {"CLONE_METHOD", "CLONE_WITH_PGBACKREST"},
+                           {"CLONE_IN_PLACE", "true"}});
+    return configure(with(more), machine());
+  };
+  const auto plain = restore({});
+  CHECK(plain.errors.empty());
+  CHECK(plain.backups.source.address == plain.backups.own.address);
+  CHECK(at(plain, "bootstrap.clone.own") == "(none)");
+  CHECK(at(plain, "bootstrap.clone.unclear") == "(none)");
+
+  CHECK(restore({{"CLONE_SCOPE", "other"}}).errors.at(0).starts_with("CLONE_IN_PLACE: "));
+  const auto earlier =
+      restore({{"CLONE_TARGET_TIME", "2026-05-06 07:08:09+00"}, {"HELM_RELEASE", "db"}});
+  CHECK(earlier.errors.at(0).starts_with("clone.time: "));
+  CHECK(earlier.errors.at(0).find("another backups.suffix") != std::string::npos);
+
+  const auto whole_path =
+      restore({{"WALG_S3_PREFIX", "s3://b-eu-west-1/a"}, {"CLONE_TARGET_TIMELINE", "1"}});
+  CHECK(whole_path.errors.at(0).find("WALG_S3_PREFIX names the whole path") != std::string::npos);
+}
+
+TEST_CASE("appliance: a wrong file of declarations stops only a node without data") {
+  const auto given = with({{"DECLARATIONS_FILE", "/nonexistent/declarations"}});
+  auto facts = machine();
+  CHECK(configure(given, facts).errors.at(0).starts_with("DECLARATIONS_FILE: can't read"));
+
+  facts.strict = false;
+  CHECK(configure(given, facts).errors.empty());
+  CHECK(configure(with({{"DECLARATIONS", "roles: {standby: }"}}), facts).errors.size() == 1);
+}
+
 TEST_CASE("appliance: roles of a new cluster") {
   CHECK(configure(with(), machine()).roles_sql.empty());
   const auto result =

@@ -59,6 +59,9 @@ say "the compose file can be left running"
 is 256MB primary 'SHOW shared_buffers' || die "the nodes have no limit of memory"
 shown etcd '{{.Config.Cmd}}' | grep >/dev/null auto-compaction-retention || die "etcd does not compact"
 
+say "the declarations of the compose file"
+until_true 60 env PGPASSWORD=change-me-three psql -h localhost -p 5000 -U shop -Xc 'TABLE orders'
+
 say "the router"
 COMPOSE_PROFILES=router docker compose -f "$appliance/compose.yaml" up -d router
 primary "CREATE ROLE app LOGIN PASSWORD '$PGPASSWORD'"
@@ -100,7 +103,7 @@ run 'logs -f rescue' >"$work/rescue.log" 2>&1 </dev/null &
 variables() { eval "printf -- '--env=%s\n' $(line "$1" | sed "s/…/x/g; s/2026-05-06 07:08:00+00/$moment/")"; }
 node=(-e SCOPE=demo -e SPILO_SQLITE_PATH=/home/postgres/pgdata/store.db -e PGPASSWORD_SUPERUSER=a -e PGPASSWORD_STANDBY=b --shm-size 256m -m 512m)
 mapfile -t backups < <(variables '^BACKUP_DIRECTORY=')
-mapfile -t lost < <(variables '^CLONE_METHOD=')
+mapfile -t lost < <(variables '^CLONE_METHOD=.*SUFFIX')
 jobs=$(sed -n 's/^| `CRONTAB` .*`\(\["\)0 3\( .*"\]\)`.*/\1* *\2/p' "$page")
 podman run -d --name lost --network spilo_cluster -v spilo_backups:/backups "${node[@]}" "${backups[@]}" "${lost[@]}" -e "CRONTAB=$jobs" spilo-appliance
 

@@ -1,9 +1,11 @@
 #include "appliance/container/machine.hpp"
 
 #include <arpa/inet.h>
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <ifaddrs.h>
 #include <net/if.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -70,6 +72,14 @@ Facts read_facts() {
         (shared.f_blocks * shared.f_frsize + 1048575) >> 20);  // rounded up: 0 means "not known"
   out.engines = installed_engines();
   return out;
+}
+
+bool is_in_image(const std::string& directory) {
+  struct statx place {};
+  struct statx root {};
+  return ::statx(AT_FDCWD, directory.c_str(), 0, STATX_MNT_ID, &place) == 0 &&
+         ::statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) == 0 &&
+         (place.stx_mask & STATX_MNT_ID) != 0 && place.stx_mnt_id == root.stx_mnt_id;
 }
 
 std::vector<std::string> read_secret_files(spilo::config::Environment& environment) {

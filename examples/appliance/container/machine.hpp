@@ -15,4 +15,7 @@ Facts read_facts();
 // NAME gets the first line of that file. Returns one message for each problem.
 std::vector<std::string> read_secret_files(spilo::config::Environment& environment);
 
+// Returns true if the directory is part of the image and not of a volume.
+bool is_in_image(const std::string& directory);
+
 }  // namespace appliance

@@ -1,15 +1,13 @@
 #include "appliance/container/repository_check.hpp"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <chrono>
 #include <filesystem>
 #include <system_error>
 
-#include "appliance/settings/configure.hpp"
+#include "appliance/container/machine.hpp"
 #include "common/backup/tools.hpp"
 #include "common/system/log.hpp"
 
@@ -19,15 +17,6 @@ namespace {
 namespace fs = std::filesystem;
 using namespace std::chrono_literals;
 
-// Returns true if the directory is part of the image and not of a volume.
-bool is_in_image(const std::string& directory) {
-  struct statx place {};
-  struct statx root {};
-  return ::statx(AT_FDCWD, directory.c_str(), 0, STATX_MNT_ID, &place) == 0 &&
-         ::statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) == 0 &&
-         (place.stx_mask & STATX_MNT_ID) != 0 && place.stx_mnt_id == root.stx_mnt_id;
-}
-
 // Writes to the repository, and then lists its backups. Errors are those of read_catalog().
 spilo::Result<Catalog> write_and_list(const std::string& conf) {
   const auto written = run(pgbackrest(conf, {"--io-timeout=10", "repo-put", "check"}), 60s, "ok\n");
@@ -36,9 +25,34 @@ spilo::Result<Catalog> write_and_list(const std::string& conf) {
   return read_catalog(conf);
 }
 
+// Returns the name of the variable that asks for a standby cluster, or an empty text.
+std::string standby_variable(const Configuration& configuration) {
+  const std::string section = "bootstrap.dcs.standby_cluster.";
+  const auto found = configuration.sources.lower_bound(section);
+  return found != configuration.sources.end() && found->first.starts_with(section) ? found->second
+                                                                                   : "";
+}
+
+std::string refusal_of_empty_cluster(const Configuration& configuration) {
+  const auto& plan = configuration.backups;
+  const auto& release = configuration.helm_release;
+  const auto restore = release.empty() ? "CLONE_METHOD=CLONE_WITH_PGBACKREST CLONE_IN_PLACE=true"
+                                       : "clone.release=" + release;
+  return fmt::format(
+      "{}: {} holds the backups of a cluster that the store does not know, so this node creates no "
+      "empty cluster. If a node still has the data, start it first. To restore the backups, set "
+      "{}. {}",
+      plan.own.variable,
+      plan.own.address,
+      restore,
+      plan.reword(
+          "To begin empty and keep the backups, set another WAL_BUCKET_SCOPE_SUFFIX, such as -2"));
+}
+
 }  // namespace
 
-std::string repository_problem(const Backups& plan, const std::string& standby, bool json) {
+std::string repository_problem(const Configuration& configuration, bool json) {
+  const auto& plan = configuration.backups;
   const auto& own = plan.own;
   if (own.variable.empty()) return {};
   if (own.address.starts_with('/')) {
@@ -59,7 +73,11 @@ std::string repository_problem(const Backups& plan, const std::string& standby, 
   }
   const auto& run_dir = plan.server.run_dir;
   const auto catalog = write_and_list(own_conf(run_dir));
-  if (catalog && (standby.empty() || catalog->system_id.empty())) return {};
+  const auto standby = standby_variable(configuration);
+  // A clone checks its repository itself, and a method of the user may restore from it.
+  const auto* method = configuration.document.find_path("bootstrap.method");
+  const bool restores = standby.empty() && method != nullptr && method->scalar_text() != "initdb";
+  if (catalog && (catalog->system_id.empty() || restores)) return {};
   // The cluster exists if the store has its configuration.
   const auto asked = run({"spiloctl", "-c", configuration_file(run_dir), "show-config"}, 20s);
   if (!catalog) {
@@ -71,12 +89,13 @@ std::string repository_problem(const Backups& plan, const std::string& standby, 
   if (asked.ok()) return {};
   if (asked.output.find("has no configuration") == std::string::npos)
     return "the store does not tell whether this cluster exists: " + asked.words();
-  return fmt::format(
+  if (standby.empty()) return refusal_of_empty_cluster(configuration);
+  return plan.reword(fmt::format(
       "{}: asks for a standby cluster, but {} already holds the backups of a cluster, and both "
       "would archive into it after `spiloctl promote-cluster`. Set another SCOPE, or "
       "WAL_BUCKET_SCOPE_SUFFIX=-2, on each node of the standby cluster",
       standby,
-      own.address);
+      own.address));
 }
 
 }  // namespace appliance

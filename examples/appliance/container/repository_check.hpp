@@ -4,7 +4,7 @@
 
 #include <string>
 
-#include "common/backup/plan.hpp"
+#include "appliance/settings/configure.hpp"
 
 namespace appliance {
 
@@ -13,9 +13,9 @@ namespace appliance {
 // exists, a repository that fails gives only a warning in the log, whose format `json` selects: the
 // node can copy the leader.
 //
-// `standby` is the name of the variable that asks for a standby cluster, or empty. A new standby
-// cluster must not share the repository of another cluster: it has the same system identifier as
-// its source, so pgBackRest would accept the WAL of both clusters.
-std::string repository_problem(const Backups& plan, const std::string& standby, bool json);
+// A new cluster must not begin in the repository of another one. An empty cluster could archive
+// nothing there. A standby cluster has the same system identifier as its source, so pgBackRest
+// would accept the WAL of both clusters.
+std::string repository_problem(const Configuration& configuration, bool json);
 
 }  // namespace appliance

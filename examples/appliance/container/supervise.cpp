@@ -10,6 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <chrono>
@@ -117,7 +118,7 @@ void linger(int seconds) {
 
 }  // namespace
 
-int supervise(Work work) {
+int supervise(Work work, Upkeep& upkeep) {
   using Clock = std::chrono::steady_clock;
   constexpr auto long_life = std::chrono::seconds(10);
 
@@ -138,36 +139,23 @@ int supervise(Work work) {
   Scheduler scheduler(std::move(work.jobs), std::time(nullptr), work.json);
   auto agent = start_process(work.agent);
   auto started = Clock::now();
-  auto refreshed_at = started;
-  std::string last_problem;
-  // Returns true if the files have changed, so that PostgreSQL must reload them.
-  const auto renew_certificates = [&] {
-    refreshed_at = Clock::now();
-    std::string problem;
-    const auto result = refresh(work.tls, std::time(nullptr), problem);
-    if (!problem.empty() && problem != last_problem) write_log(work.json, "warning: " + problem);
-    last_problem = problem;
-    if (result == Refreshed::changed) write_log(work.json, "PostgreSQL gets new files for TLS");
-    return result == Refreshed::changed;
-  };
   bool told_to_stop = false;
   bool more = true;
   while (agent > 0) {
-    std::array<pollfd, 3> waiting{
-        {{signals, POLLIN, 0}, {changes, POLLIN, 0}, {more ? STDOUT_FILENO : -1, POLLOUT, 0}}};
-    int pause = scheduler.start_due(std::time(nullptr));
-    if (!work.tls.certificate.empty()) {
-      constexpr auto often = std::chrono::minutes(1);
-      if (Clock::now() - refreshed_at >= often && renew_certificates()) ::kill(agent, SIGHUP);
-      if (pause < 0) pause = 60'000;
-    }
+    std::array<pollfd, 4> waiting{{{signals, POLLIN, 0},
+                                   {changes, POLLIN, 0},
+                                   {more ? STDOUT_FILENO : -1, POLLOUT, 0},
+                                   {upkeep.descriptor(), POLLIN, 0}}};
+    if (upkeep.work() && !told_to_stop) ::kill(agent, SIGHUP);
+    const int until_job = scheduler.start_due(std::time(nullptr));
+    const int pause = until_job < 0 ? upkeep.pause() : std::min(until_job, upkeep.pause());
     if (::poll(waiting.data(), waiting.size(), pause) < 0 && errno != EINTR) break;
 
     signalfd_siginfo signal{};
     while (::read(signals, &signal, sizeof signal) == sizeof signal) {
       const int number = static_cast<int>(signal.ssi_signo);
       if (number == SIGCHLD) continue;
-      if (number == SIGHUP) renew_certificates();
+      if (number == SIGHUP) upkeep.check_all();
       told_to_stop = told_to_stop || number == SIGTERM || number == SIGINT || number == SIGQUIT;
       ::kill(agent, number == SIGQUIT ? SIGTERM : number);
       if (told_to_stop) scheduler.stop();
@@ -175,6 +163,7 @@ int supervise(Work work) {
     int status = 0;
     for (pid_t ended = 0; (ended = ::waitpid(-1, &status, WNOHANG)) > 0;) {
       scheduler.ended(ended, status, std::time(nullptr));
+      upkeep.ended(ended, status);
       if (ended != agent) continue;
       // If the agent was killed, PostgreSQL keeps running until the leader's lease expires. Start a
       // new agent now, so that it can take over the running server before that.

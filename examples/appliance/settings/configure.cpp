@@ -11,6 +11,7 @@
 
 #include "appliance/settings/steps.hpp"
 #include "appliance/settings/variables.hpp"
+#include "appliance/settings/wording.hpp"
 #include "common/postgres/data_directory.hpp"
 #include "spilo/config/yaml.hpp"
 #include "spilo/model/spelling.hpp"
@@ -212,7 +213,14 @@ void set_backups(Draft& draft) {
   for (auto& row : made.rows)
     if (row.key.ends_with("archive_mode") || draft.find(row.key) == nullptr)
       draft.set(row.key, std::move(row.value), row.source);
-  std::ranges::move(made.errors, std::back_inserter(draft.out.errors));
+
+  draft.out.helm_release = draft.value("HELM_RELEASE");
+  draft.out.wording = draft.out.helm_release.empty() ? own : "HELM_RELEASE";
+  draft.out.backups.reword = wording_for(draft.out.wording);
+  if (!own.empty() && !draft.out.backups.source.variable.empty())
+    draft.set("bootstrap.clone.wording", draft.out.wording, "CLONE_METHOD");
+  std::ranges::transform(
+      made.errors, std::back_inserter(draft.out.errors), draft.out.backups.reword);
   std::ranges::move(made.warnings, std::back_inserter(draft.out.warnings));
 }
 
@@ -355,10 +363,12 @@ Configuration configure(const config::Environment& environment, const Facts& fac
   check_shared_memory(draft);
   set_backups(draft);
   set_archiving(draft);
+  set_wal_directory(draft);
   complete_initdb(draft);
   set_clone(draft);
   set_standby_cluster(draft);
   set_roles(draft);
+  set_declarations(draft);
   set_tls(draft);
   set_access(draft);
   set_jobs(draft);

@@ -154,4 +154,13 @@ std::string quoted_text(std::string_view text) {
   return out + '\'';
 }
 
+std::string connection_setting(std::string_view name, std::string_view value) {
+  std::string out = fmt::format("{}='", name);
+  for (const char letter : value) {
+    if (letter == '\'' || letter == '\\') out += '\\';
+    out += letter;
+  }
+  return out + "' ";
+}
+
 }  // namespace appliance

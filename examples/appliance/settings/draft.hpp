@@ -76,5 +76,7 @@ bool switched_on(const spilo::json::Value* value);
 // quoted_name() quotes a name for pg_hba.conf or SQL, and quoted_text() quotes a text for SQL.
 std::string quoted_name(std::string_view name);
 std::string quoted_text(std::string_view text);
+// Returns one setting for a connection string of libpq, with the necessary quotes.
+std::string connection_setting(std::string_view name, std::string_view value);
 
 }  // namespace appliance

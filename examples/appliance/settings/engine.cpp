@@ -41,8 +41,9 @@ void set_engine_defaults(Draft& draft) {
       {"postgresql.parameters.wal_level", "replica"},
       {"postgresql.parameters.wal_log_hints", "on"},
       {"postgresql.parameters.wal_compression", "on"},
-      {"postgresql.parameters.max_wal_senders", 10},
-      {"postgresql.parameters.max_replication_slots", 10},
+      // Enough for 15 nodes: a replica needs two of each while it copies the leader.
+      {"postgresql.parameters.max_wal_senders", 32},
+      {"postgresql.parameters.max_replication_slots", 32},
       {"postgresql.parameters.tcp_keepalives_idle", 900},
       {"postgresql.parameters.tcp_keepalives_interval", 100},
       {"postgresql.parameters.autovacuum_max_workers", 5},
@@ -122,6 +123,8 @@ void set_memory(Draft& draft) {
   const bool kubernetes = draft.given("KUBERNETES_SERVICE_HOST") != nullptr;
   derive(parameters_for_memory(draft.facts.memory_mib, kubernetes ? 5 : 4), by_memory);
   derive(parameters_for_processors(draft.facts.processors), by_processors);
+  // A Pod sees the huge pages of its machine, but gets a bus error if it uses them without a request.
+  draft.derive("bootstrap.dcs.postgresql", "huge_pages", kubernetes ? "off" : "try", by_default);
 }
 
 // Reports a /dev/shm that is too small. Docker and Kubernetes give a container only 64 MB of shared
@@ -149,6 +152,30 @@ void set_archiving(Draft& draft) {
   if (switched_on(draft.parameter("archive_mode")))
     draft.warning("SPILO_CONFIGURATION", "archive_mode has no effect without archive_command");
   draft.set("postgresql.parameters.archive_mode", "off", "no archive_command");
+}
+
+// complete_initdb() and set_clone() pass the directory on, too.
+void set_wal_directory(Draft& draft) {
+  if (draft.given("PGWAL") == nullptr) return;
+  const auto& wal_dir = draft.out.wal_dir = draft.path("PGWAL");
+  const auto data_dir = draft.text("postgresql.data_dir");
+  if ((wal_dir + "/").starts_with(data_dir + "/") || data_dir.starts_with(wal_dir + "/"))
+    return draft.error("PGWAL", "must be outside of the data directory, and not above it");
+
+  // The user's options for pg_basebackup can be a list, or keys with values.
+  const auto* own = draft.find("postgresql.basebackup");
+  if (own == nullptr || own->is_object()) {
+    draft.set("postgresql.basebackup.waldir", wal_dir, "PGWAL");
+  } else if (own->is_array()) {
+    auto options = *own;
+    options.push(json::Value::object().set("waldir", wal_dir));
+    draft.set("postgresql.basebackup", std::move(options), "PGWAL");
+  }
+
+  if (!draft.out.backups.own.variable.empty())
+    draft.set("postgresql.backup.waldir", wal_dir, "PGWAL");
+  if (!draft.out.backups.source.variable.empty())
+    draft.set("bootstrap.clone.waldir", wal_dir, "PGWAL");
 }
 
 }  // namespace appliance

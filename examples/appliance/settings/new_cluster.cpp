@@ -14,16 +14,6 @@ using namespace spilo;
 
 namespace {
 
-// Returns one setting for a connection string of libpq, with the necessary quotes.
-std::string connection_setting(std::string_view name, std::string_view value) {
-  std::string out = fmt::format("{}='", name);
-  for (const char letter : value) {
-    if (letter == '\'' || letter == '\\') out += '\\';
-    out += letter;
-  }
-  return out + "' ";
-}
-
 // Returns SQL that creates the role if it does not exist, and sets its attributes. The role can
 // exist already if the cluster is a copy of another one.
 std::string create_role(const std::string& name, std::string_view attributes) {
@@ -32,6 +22,10 @@ std::string create_role(const std::string& name, std::string_view attributes) {
       "rolname = {0})\\gexec\n{1}",
       quoted_text(name),
       attributes.empty() ? "" : fmt::format("ALTER ROLE {} {};\n", quoted_name(name), attributes));
+}
+
+std::string app_database(const Draft& draft) {
+  return draft.value(draft.given("PGDATABASE_APP") != nullptr ? "PGDATABASE_APP" : "PGUSER_APP");
 }
 
 }  // namespace
@@ -60,6 +54,7 @@ void complete_initdb(Draft& draft) {
     add("locale", locale);
   }
   if (!has("data-checksums") && !has("no-data-checksums") && !has("k")) add("data-checksums", "");
+  if (!draft.out.wal_dir.empty() && !has("waldir") && !has("X")) add("waldir", draft.out.wal_dir);
   draft.set("bootstrap.initdb",
             std::move(all),
             own != nullptr ? draft.source_of("bootstrap.initdb", by_default)
@@ -92,15 +87,22 @@ void set_clone(Draft& draft) {
   // identifier as its source, so pgBackRest would not notice if both clusters archived their WAL in
   // one repository.
   if (!draft.out.backups.own.variable.empty())
-    draft.out.clone_script = fmt::format("spilo-appliance restore --role=new --own={} || exit 1\n",
-                                         spilo::shell_word(own_conf(draft.out.run_dir)));
+    draft.out.clone_script =
+        fmt::format("spilo-appliance restore --role=new --own={} --wording={} || exit 1\n",
+                    spilo::shell_word(own_conf(draft.out.run_dir)),
+                    draft.out.wording);
+  const auto& wal_dir = draft.out.wal_dir;
+  const auto wal_option =
+      wal_dir.empty() ? ""
+                      : fmt::format(" --waldir=\"$(mktemp -d {}.XXXXXX)\"", shell_word(wal_dir));
   draft.out.clone_script += fmt::format(
       "export PGPASSWORD={}\n"
       "for word; do case $word in --datadir=*) directory=${{word#*=}} ;; esac; done\n"
-      "exec {}/pg_basebackup -D \"$directory\" -X stream -c fast --no-password -d {}\n",
+      "exec {}/pg_basebackup -D \"$directory\" -X stream -c fast --no-password -d {}{}\n",
       spilo::shell_word(draft.value("CLONE_PASSWORD")),
       spilo::shell_word(programs),
-      spilo::shell_word(connection));
+      spilo::shell_word(connection),
+      wal_option);
   draft.set("bootstrap.method", "clone", "CLONE_METHOD");
   draft.set("bootstrap.clone.command",
             fmt::format("/bin/sh {}", spilo::shell_word(clone_file(draft.out.run_dir))),
@@ -151,8 +153,7 @@ void set_roles(Draft& draft) {
     sql += fmt::format(
         "SELECT 'CREATE DATABASE ' || quote_ident({0}) || ' OWNER ' || quote_ident({1}) WHERE "
         "NOT EXISTS (SELECT FROM pg_database WHERE datname = {0})\\gexec\n",
-        quoted_text(draft.given("PGDATABASE_APP") != nullptr ? draft.value("PGDATABASE_APP")
-                                                             : user),
+        quoted_text(app_database(draft)),
         quoted_text(user));
     if (wanted_by.empty()) wanted_by = "PGPASSWORD_APP";
   } else {
@@ -174,6 +175,41 @@ void set_roles(Draft& draft) {
                         draft.text("postgresql.bin_dir"),
                         roles_file(draft.out.run_dir)),
             std::string(wanted_by));
+}
+
+void set_declarations(Draft& draft) {
+  const auto* text = draft.given("DECLARATIONS");
+  const auto* file = draft.given("DECLARATIONS_FILE");
+  if (text == nullptr && file == nullptr) return;
+  if (text != nullptr && file != nullptr)
+    return draft.error("DECLARATIONS_FILE", "stands beside DECLARATIONS; keep one of them");
+
+  auto& source = draft.out.declarations;
+  source.variable = file != nullptr ? "DECLARATIONS_FILE" : "DECLARATIONS";
+  if (file != nullptr) source.file = draft.path("DECLARATIONS_FILE");
+  if (text != nullptr) source.text = *text;
+  source.environment = draft.environment;
+  source.own_roles = {"spilo_router"};
+  for (const char* account : {"superuser", "replication", "rewind", "router"})
+    source.own_roles.insert(
+        draft.text(fmt::format("postgresql.authentication.{}.username", account)));
+
+  // The file can change at any time, and its mistakes must not keep a database from starting.
+  const auto declarations = read_declarations(source);
+  if (!declarations) {
+    if (file == nullptr || draft.facts.strict)
+      draft.error(source.variable, declarations.error().detail());
+    return;
+  }
+
+  draft.lookup.used.insert(declarations->variables.begin(), declarations->variables.end());
+  for (const auto& database : declarations->databases)
+    if (draft.given("PGPASSWORD_APP") != nullptr && database.name == app_database(draft) &&
+        (!database.initial_sql.empty() || !database.initial_sql_file.empty()))
+      draft.warning("PGPASSWORD_APP",
+                    fmt::format("creates the database {}, so its initial SQL does not run; declare "
+                                "the role in place of this variable",
+                                quoted_name(database.name)));
 }
 
 }  // namespace appliance

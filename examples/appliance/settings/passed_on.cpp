@@ -68,6 +68,14 @@ std::string host_list(const std::string& text) {
   return out + "]";
 }
 
+void add_document(Draft& draft, const std::string& name, const std::string& text) {
+  const auto parsed = config::parse_yaml(text);
+  if (!parsed) return draft.error(name, "is not YAML: " + parsed.error().detail());
+  if (parsed->value.is_null()) return;
+  if (!parsed->value.is_object()) return draft.error(name, "must hold keys and values");
+  draft.merge(parsed->value, [&](const std::string&) { return name; });
+}
+
 }  // namespace
 
 std::span<const std::string_view> store_sections() noexcept {
@@ -118,13 +126,15 @@ void set_agent_variables(Draft& draft) {
 void set_free_configuration(Draft& draft) {
   const std::string name = draft.given("SPILO_CONFIGURATION") != nullptr ? "SPILO_CONFIGURATION"
                                                                          : "PATRONI_CONFIGURATION";
-  const auto* text = draft.given(name);
-  if (text == nullptr) return;
-  const auto parsed = config::parse_yaml(*text);
-  if (!parsed) return draft.error(name, "is not YAML: " + parsed.error().detail());
-  if (parsed->value.is_null()) return;
-  if (!parsed->value.is_object()) return draft.error(name, "must hold keys and values");
-  draft.merge(parsed->value, [&](const std::string&) { return name; });
+  if (const auto* text = draft.given(name)) add_document(draft, name, *text);
+
+  const std::string file = "AGENT_CONFIGURATION_FILE";
+  if (draft.given(file) == nullptr) return;
+  draft.out.user_file = draft.path(file);
+  if (const auto& text = draft.facts.user_file)
+    add_document(draft, file, *text);
+  else
+    draft.error(file, text.error().detail());
 }
 
 }  // namespace appliance

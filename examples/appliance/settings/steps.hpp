@@ -30,15 +30,19 @@ void choose_copy_program(Draft& draft);
 void set_memory(Draft& draft);
 void check_shared_memory(Draft& draft);
 void set_archiving(Draft& draft);
+void set_wal_directory(Draft& draft);
 
 // new_cluster.cpp: options of initdb, data source and roles of a new cluster
 void complete_initdb(Draft& draft);
 void set_clone(Draft& draft);
 void set_standby_cluster(Draft& draft);
 void set_roles(Draft& draft);
+void set_declarations(Draft& draft);
 
-// access.cpp: TLS, and the rules for client connections
+// certificates.cpp: TLS
 void set_tls(Draft& draft);
+
+// pg_hba.cpp: the rules for client connections
 void set_access(Draft& draft);
 
 }  // namespace appliance

@@ -155,38 +155,18 @@ class Keeper {
       refused_since_ = Clock::now();
     } else if (Clock::now() >= refused_since_ + login_patience) {
       refused_since_ = Clock::now();
-      refusal_ = leads()
+      refusal_ = leads(server_)
                      ? "no backup can be made, because PostgreSQL refuses the superuser: " + answer_
                      : "";
     }
-  }
-
-  // Returns the members as `spiloctl list` prints them, or null if they cannot be read.
-  json::Value members() const {
-    const auto listed = run(spiloctl(server_.node_file, {"--compat", "list", "-f", "json"}), 20s);
-    auto out = json::parse(listed.output);
-    return listed.ok() && out.has_value() && out->as_array() != nullptr ? std::move(*out)
-                                                                        : json::Value();
-  }
-
-  // During an upgrade no node counts as the leader, because the cluster can still go back to its old
-  // data. The replicas have the state `upgrading` for so long.
-  bool leads() const {
-    const auto all = members();
-    if (all.as_array() == nullptr) return false;
-    bool out = false;
-    for (const auto& member : *all.as_array()) {
-      if (member.get_string("State") == "upgrading") return false;
-      if (member.get_string("Member") == server_.name) out = member.get_string("Role") == "Leader";
-    }
-    return out;
   }
 
   // Creates the stanza, but not before this node is the leader. Until then the creation of a new
   // cluster can still fail, and the stanza would belong to data that is deleted. If the repository
   // has backups of another cluster, pgBackRest refuses to create the stanza and to archive WAL.
   void prepare_repository() {
-    if (prepared_for_ == system_id_ || backup_ != 0 || Clock::now() < prepare_at_ || !leads())
+    if (prepared_for_ == system_id_ || backup_ != 0 || Clock::now() < prepare_at_ ||
+        !leads(server_))
       return;
     prepare_at_ = Clock::now() + catalog_age;
     auto made = run(own({"stanza-create"}), 5min);
@@ -310,7 +290,7 @@ class Keeper {
   // name is empty if no replica is streaming: then the leader makes the backups. Returns nullopt if
   // the members cannot be read.
   std::optional<std::string> chosen_replica() const {
-    const auto all = members();
+    const auto all = members(server_);
     if (all.as_array() == nullptr) return {};
     std::string out;
     for (const auto& member : *all.as_array())

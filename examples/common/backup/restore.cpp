@@ -15,6 +15,7 @@
 
 #include "common/backup/tools.hpp"
 #include "common/backup/wal.hpp"
+#include "common/postgres/data_directory.hpp"
 #include "config/archiving.hpp"
 #include "spilo/core/ids.hpp"
 #include "spilo/model/codec.hpp"
@@ -57,9 +58,10 @@ class Restorer {
   }
 
   Words restore_from(const Backup& backup) const {
-    return pgbackrest(option("config"),
-                      {"--pg1-path=" + option("datadir"), "--set=" + backup.label},
-                      option("beside").empty());
+    Words more{"--pg1-path=" + option("datadir"), "--set=" + backup.label};
+    if (const auto wal_dir = option("waldir"); !wal_dir.empty())
+      more.push_back("--link-map=pg_wal=" + free_wal_place(wal_dir));
+    return pgbackrest(option("config"), more, option("beside").empty());
   }
 
   // ---- the data directory of a replica

@@ -252,7 +252,8 @@ class Reader {
     const auto* method = find("CLONE_METHOD");
     if (method == nullptr) {
       for (const auto& [name, text] : environment_)
-        if (name.starts_with("CLONE_") && !text.empty())
+        if (name.starts_with("CLONE_") && !text.empty() &&
+            (name != "CLONE_IN_PLACE" || flag_of(text) == true))
           return error(name, "describes the source of a clone, but CLONE_METHOD is not set");
       return;
     }
@@ -264,9 +265,14 @@ class Reader {
                    fmt::format("must be CLONE_WITH_PGBACKREST, CLONE_WITH_WALG or "
                                "CLONE_WITH_BASEBACKUP, but is \"{}\"",
                                *method));
-    RepositoryReader reader(lookup_, true, out_.errors);
-    const auto* place = reader.find_place();
+    const auto* switch_text = find("CLONE_IN_PLACE");
+    const bool in_place = switch_text != nullptr && flag_of(*switch_text) == true;
+    const auto* place = RepositoryReader(lookup_, true, out_.errors).find_place();
     const bool has_own = place != nullptr;
+    // A restore in place needs no variable that describes its source.
+    const bool described = !in_place || has_own || scope != nullptr;
+    if (!described) scope = &server_.scope;
+    RepositoryReader reader(lookup_, described, out_.errors);
     if (!has_own) place = RepositoryReader(lookup_, false, out_.errors).find_place();
     if (place == nullptr)
       return error("CLONE_METHOD",
@@ -277,11 +283,14 @@ class Reader {
       return error("CLONE_SCOPE", "is not set; it is the name of the cluster to clone");
     auto& source = out_.backups.source;
     source = reader.read(*place, variable, scope == nullptr ? std::string() : *scope);
-    if (source.address == out_.backups.own.address)
+    if (in_place)
+      check_in_place();
+    else if (source.address == out_.backups.own.address)
       return error(scope == nullptr ? variable : "CLONE_SCOPE",
                    fmt::format("names {}, into which this cluster would archive, too; give this "
                                "cluster another SCOPE or another WAL_BUCKET_SCOPE_SUFFIX, such as "
-                               "-2, on each of its nodes",
+                               "-2, on each of its nodes. If that cluster is lost and this one "
+                               "takes its place, set CLONE_IN_PLACE=true",
                                source.address));
     source.conf = whole_conf(source.conf);
     auto variables = reader.tool_variables();
@@ -290,6 +299,26 @@ class Reader {
           *place, variable, reader.walg_directory(scope == nullptr ? std::string() : *scope)));
     out_.backups.source_variables = as_shell_commands(variables);
     add_clone_rows(*place, walg);
+  }
+
+  // A cluster can continue its own archive only at the end. After a recovery to an earlier point,
+  // the newest backups would belong to an abandoned timeline, and later restores would use them.
+  void check_in_place() {
+    const auto& own = out_.backups.own.address;
+    if (const auto& source = out_.backups.source.address; source != own)
+      return error(
+          "CLONE_IN_PLACE",
+          fmt::format("needs the cluster's own repository as the source, but the source is "
+                      "{}; correct CLONE_SCOPE and CLONE_WAL_BUCKET_SCOPE_SUFFIX",
+                      source));
+    for (const char* name : {"CLONE_TARGET_TIME", "CLONE_TARGET_TIMELINE"})
+      if (find(name) != nullptr)
+        error(
+            name,
+            fmt::format("can't be used with CLONE_IN_PLACE, because the later backups in {} would "
+                        "not fit the cluster; set another WAL_BUCKET_SCOPE_SUFFIX, such as -2, in "
+                        "place of CLONE_IN_PLACE",
+                        own));
   }
 
   // Sets the arguments of `spilo-appliance restore`.
@@ -309,12 +338,14 @@ class Reader {
           "CLONE_METHOD");
     // After the loss of a cluster, its nodes get a new WAL_BUCKET_SCOPE_SUFFIX. So this cluster's
     // suffix does not tell which suffix the source had. An older source would lack changes.
-    if (find("WAL_BUCKET_SCOPE_SUFFIX") != nullptr && !place.variable.ends_with("PREFIX") &&
+    const bool in_place = source.address == out_.backups.own.address;
+    if (!in_place && find("WAL_BUCKET_SCOPE_SUFFIX") != nullptr &&
+        !place.variable.ends_with("PREFIX") &&
         !environment_.contains("CLONE_WAL_BUCKET_SCOPE_SUFFIX"))
       add("bootstrap.clone.unclear", "yes", "CLONE_METHOD");
     if (out_.backups.own.variable.empty()) {
       warning("CLONE_METHOD", "the clone has no backups of its own; name a repository for them");
-    } else {
+    } else if (!in_place) {
       add("bootstrap.clone.own", own_conf(server_.run_dir), "CLONE_METHOD");
     }
     if (walg)

@@ -49,6 +49,25 @@ Words spiloctl(const std::string& node_file, const Words& more) {
   return out;
 }
 
+spilo::json::Value members(const Server& server) {
+  const auto listed =
+      run(spiloctl(server.node_file, {"--compat", "list", "-f", "json"}), std::chrono::seconds(20));
+  auto out = spilo::json::parse(listed.output);
+  return listed.ok() && out.has_value() && out->is_array() ? std::move(*out) : spilo::json::Value();
+}
+
+bool leads(const Server& server) {
+  const auto all = members(server);
+  if (all.as_array() == nullptr) return false;
+
+  bool out = false;
+  for (const auto& member : *all.as_array()) {
+    if (member.get_string("State") == "upgrading") return false;
+    if (member.get_string("Member") == server.name) out = member.get_string("Role") == "Leader";
+  }
+  return out;
+}
+
 void set_login(const Server& server) {
   // The rules in pg_hba can require a password on the socket, too.
   if (!server.password.empty()) ::setenv("PGPASSWORD", server.password.c_str(), 1);

@@ -5,6 +5,7 @@
 
 #include "common/backup/catalog.hpp"
 #include "common/system/process.hpp"
+#include "spilo/core/json.hpp"
 
 namespace appliance {
 
@@ -21,6 +22,12 @@ spilo::Result<Catalog> read_catalog(const std::string& config);
 
 // Returns a spiloctl command whose output has no warnings.
 Words spiloctl(const std::string& node_file, const Words& more);
+
+// Returns the members as `spiloctl list` prints them, or null if they cannot be read.
+spilo::json::Value members(const Server& server);
+// During an upgrade no node counts as the leader, because the cluster can still go back to its old
+// data. The replicas have the state `upgrading` for so long.
+bool leads(const Server& server);
 
 // Sets the variables of this process with which psql and pgBackRest log in as the superuser.
 void set_login(const Server& server);

@@ -4,6 +4,8 @@
 #include <unistd.h>
 
 #include <cstdio>
+#include <filesystem>
+#include <system_error>
 
 #include "common/system/files.hpp"
 
@@ -32,6 +34,16 @@ bool had_system_id(const std::string& data_dir, const std::string& system_id) {
   return !system_id.empty() &&
          ("\n" + read_text(data_dir + system_ids)).find("\n" + system_id + "\n") !=
              std::string::npos;
+}
+
+std::string free_wal_place(const std::string& wal_dir) {
+  std::error_code failure;
+  auto out = wal_dir;
+  for (int number = 2;
+       std::filesystem::exists(out, failure) && !std::filesystem::is_empty(out, failure);
+       ++number)
+    out = wal_dir + "." + std::to_string(number);
+  return out;
 }
 
 }  // namespace appliance

@@ -1,4 +1,5 @@
-// Reads the version of a data directory, and records its system identifiers.
+// Reads the version of a data directory, records its system identifiers, and finds a place for
+// its WAL.
 #pragma once
 
 #include <string>
@@ -12,5 +13,9 @@ int data_major(const std::string& data_dir);
 // this file, and each copy of the data has it.
 void note_system_id(const std::string& data_dir, const std::string& system_id);
 bool had_system_id(const std::string& data_dir, const std::string& system_id);
+
+// Returns `wal_dir` if it is empty or missing, and otherwise a new name beside it. The WAL in
+// `wal_dir` then belongs to other data, such as those that a new copy will replace.
+std::string free_wal_place(const std::string& wal_dir);
 
 }  // namespace appliance

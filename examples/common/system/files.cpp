@@ -3,18 +3,33 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <array>
 #include <cerrno>
 #include <charconv>
 #include <cstdio>
 #include <cstring>
 #include <fstream>
-#include <iterator>
+#include <utility>
 
 namespace appliance {
 
+spilo::Result<std::string> read_file(const std::string& path) {
+  const int fd = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  std::string out;
+  std::array<char, 4096> block{};
+  ssize_t count = -1;
+  while (fd >= 0 && (count = ::read(fd, block.data(), block.size())) > 0)
+    out.append(block.data(), static_cast<std::size_t>(count));
+
+  const int failure = errno;
+  if (fd >= 0) ::close(fd);
+  if (count == 0) return out;
+  return spilo::Error(spilo::errc::not_found, "can't read " + path + ": " + std::strerror(failure));
+}
+
 std::string read_text(const std::string& path) {
-  std::ifstream file(path, std::ios::binary);
-  return std::string(std::istreambuf_iterator<char>(file), {});
+  auto text = read_file(path);
+  return text ? std::move(*text) : std::string();
 }
 
 bool write_private(const std::string& path, std::string_view text) {

@@ -5,8 +5,12 @@
 #include <string>
 #include <string_view>
 
+#include "spilo/core/error.hpp"
+
 namespace appliance {
 
+// The detail of an error names the file and the reason.
+spilo::Result<std::string> read_file(const std::string& path);
 // Returns the content of the file, or an empty text if the file can't be read.
 std::string read_text(const std::string& path);
 // Replaces the file in one step. Only the owner can read the new file. Prints a message if this

@@ -1,12 +1,8 @@
 #include <fmt/format.h>
 
-#include <utility>
-
 #include "appliance/settings/steps.hpp"
 
 namespace appliance {
-
-using namespace spilo;
 
 // PostgreSQL refuses a key that other users can read, and mounted files often have such a mode. So
 // PostgreSQL reads copies of the user's certificates and key. The copies are in run_dir, by default
@@ -55,29 +51,6 @@ void set_tls(Draft& draft) {
   draft.derive("postgresql", "ssl", "on", by_default);
   draft.derive("postgresql", "ssl_cert_file", draft.out.tls.certificate, "made at the start");
   draft.derive("postgresql", "ssl_key_file", draft.out.tls.key, "made at the start");
-}
-
-void set_access(Draft& draft) {
-  const bool plain = draft.flag("ALLOW_NOSSL");
-  if (draft.find("postgresql.pg_hba") != nullptr ||
-      draft.find("bootstrap.dcs.postgresql.pg_hba") != nullptr)
-    return;
-  const bool tls = switched_on(draft.parameter("ssl"));
-  if (!plain && !tls)
-    return draft.error("ALLOW_NOSSL",
-                       "is not true, and SPILO_CONFIGURATION switches ssl off, so no client could "
-                       "connect");
-  const auto replica = quoted_name(draft.text("postgresql.authentication.replication.username"));
-  const std::string host = plain ? "host" : "hostssl";
-  // The method md5 also accepts passwords that are stored as SCRAM. A data directory that comes
-  // from the Spilo image can contain both md5 and SCRAM passwords.
-  json::Array rules{"local all all trust",
-                    fmt::format("local replication {} trust", replica),
-                    "host all all 127.0.0.1/32 md5",
-                    "host all all ::1/128 md5",
-                    fmt::format("{} replication {} all md5", host, replica),
-                    fmt::format("{} all all all md5", host)};
-  draft.set("postgresql.pg_hba", std::move(rules), draft.source("ALLOW_NOSSL"));
 }
 
 }  // namespace appliance

@@ -1,0 +1,127 @@
+// The rules of pg_hba.conf: the image's own, or those in the cluster's settings.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "appliance/settings/steps.hpp"
+
+namespace appliance {
+
+using namespace spilo;
+
+namespace {
+
+// A connection that another node or a router must be able to make.
+struct Need {
+  std::string database;  // or `replication`
+  std::string role;
+};
+
+// Splits a rule into its fields, and each field at its commas. Removes quotes and the comment.
+std::vector<std::vector<std::string>> fields_of(std::string_view rule) {
+  std::vector<std::vector<std::string>> out;
+  bool quoted = false;
+  bool in_field = false;
+  for (const char letter : rule) {
+    if (!quoted && letter == '#') break;
+    if (!quoted && (letter == ' ' || letter == '\t')) {
+      in_field = in_field && out.back().back().empty();  // a list continues after "a, "
+      continue;
+    }
+
+    if (!std::exchange(in_field, true)) out.push_back({""});
+    if (letter == '"')
+      quoted = !quoted;
+    else if (letter == ',' && !quoted)
+      out.back().emplace_back();
+    else
+      out.back().back() += letter;
+  }
+  return out;
+}
+
+// Returns true if the user has decided from where this connection may come: the rule admits it from
+// another machine, or rejects its role by name.
+bool decides(std::string_view rule, const Need& need) {
+  const auto fields = fields_of(rule);
+  if (fields.size() < 5 || !fields[0][0].starts_with("host")) return false;
+  const auto has = [&](std::size_t field, std::string_view word) {
+    return field < fields.size() && std::ranges::count(fields[field], word) != 0;
+  };
+  if (!has(1, need.database) && (need.database == "replication" || !has(1, "all"))) return false;
+
+  const auto& address = fields[3][0];
+  if (address.starts_with("127.") || address.starts_with("::1/") || address == "::1" ||
+      address == "localhost" || address == "samehost")
+    return false;
+
+  const bool rejects = has(4, "reject") || has(5, "reject");
+  return has(2, need.role) || (has(2, "all") && !rejects);
+}
+
+std::vector<Need> needs_of(const Draft& draft) {
+  const std::string accounts = "postgresql.authentication.";
+  const auto rewind = draft.text(accounts + "rewind.username");
+  std::vector<Need> out{
+      {"replication", draft.text(accounts + "replication.username")},
+      {"postgres", rewind.empty() ? draft.text(accounts + "superuser.username") : rewind}};
+
+  if (const auto* router = draft.find(accounts + "router"))
+    out.push_back({"spilo_router", router->get_string("username", "spilo_router")});
+  return out;
+}
+
+// Returns the list in the cluster's settings, or null. Until the agent has read the store, the list
+// for a new cluster counts.
+const json::Array* rules_of_cluster(const Draft& draft) {
+  const auto& settings = draft.facts.cluster_settings;
+  const auto* value = settings.is_null() ? draft.find("bootstrap.dcs.postgresql.pg_hba")
+                                         : settings.find_path("postgresql.pg_hba");
+  const auto* rules = value == nullptr ? nullptr : value->as_array();
+  return rules == nullptr || rules->empty() ? nullptr : rules;
+}
+
+}  // namespace
+
+void set_access(Draft& draft) {
+  if (draft.find("postgresql.pg_hba") != nullptr) return;
+
+  const bool plain = draft.flag("ALLOW_NOSSL");
+  const bool tls = switched_on(draft.parameter("ssl"));
+  const auto* own = rules_of_cluster(draft);
+  if (!plain && !tls && draft.find("bootstrap.dcs.postgresql.pg_hba") == nullptr)
+    return draft.error("ALLOW_NOSSL",
+                       "is not true, and SPILO_CONFIGURATION switches ssl off, so no client could "
+                       "connect");
+
+  const auto replica = quoted_name(draft.text("postgresql.authentication.replication.username"));
+  const std::string host = plain || !tls ? "host" : "hostssl";
+  // The method md5 also accepts passwords that are stored as SCRAM. A data directory that comes
+  // from the Spilo image can contain both md5 and SCRAM passwords.
+  if (own == nullptr)
+    return draft.set("postgresql.pg_hba",
+                     json::Array{"local all all trust",
+                                 fmt::format("local replication {} trust", replica),
+                                 "host all all 127.0.0.1/32 md5",
+                                 "host all all ::1/128 md5",
+                                 fmt::format("{} replication {} all md5", host, replica),
+                                 fmt::format("{} all all all md5", host)},
+                     draft.source("ALLOW_NOSSL"));
+
+  const auto superuser = quoted_name(draft.text("postgresql.authentication.superuser.username"));
+  json::Array rules{fmt::format("local all {} trust", superuser),
+                    fmt::format("local replication {} trust", replica)};
+  for (const auto& need : needs_of(draft))
+    if (std::ranges::none_of(*own,
+                             [&](const auto& rule) { return decides(rule.scalar_text(), need); }))
+      rules.emplace_back(
+          fmt::format("{} {} {} all md5", host, need.database, quoted_name(need.role)));
+
+  for (const auto& rule : *own)
+    if (rule.is_string()) rules.push_back(rule);
+  draft.set("postgresql.pg_hba", std::move(rules), "settings of the cluster");
+}
+
+}  // namespace appliance
