@@ -88,7 +88,7 @@ endif()
 # Builds everything that `cmake --install` copies. Tests are not part of it.
 add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program)
 if(SPILO_BUILD_PROGRAMS)
-  add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router)
+  add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_rollout)
 endif()
 
 install(TARGETS ${components} EXPORT spilo-targets

@@ -75,7 +75,6 @@ scale() {
 }
 
 settle() { await 600 is_whole "$1" && await 120 goes_on "$(rows)"; }
-timeline() { query "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"; }
 row() { printf '%-40s %10s %10s %12s\n' "$@"; }
 lost=0
 event() { # event TITLE COMMAND…
@@ -106,7 +105,7 @@ row event outage "lost rows" promotions
 event "no event" settle 3
 event "switchover" switchover
 event "leading Pod deleted" delete_leader
-event "helm upgrade that restarts all Pods" upgrade --set parameters.work_mem=8MB
+event "helm upgrade that restarts all Pods" upgrade --set-string podAnnotations.restart=1
 if [ "$mode" = --in-own-cluster ]; then
   lead_away_from_client
   event "leader's node drained" drain_leader

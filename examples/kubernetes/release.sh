@@ -12,6 +12,7 @@ query() { timeout 60 kubectl --namespace "$namespace" exec "service/${2:-db}" --
 answers() { [ "$(query "$1" "${3:-db}")" = "$2" ]; }                                                  # answers SQL TEXT [SERVICE]
 leader() { k get pods -l app.kubernetes.io/instance=db,role=primary -o 'jsonpath={.items[*].metadata.name}'; }
 leader_is_not() { [[ $(leader) =~ ^db-[0-9]+$ ]] && [ "${BASH_REMATCH[0]}" != "$1" ]; }
+timeline() { query "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int"; }
 upgrade() { h upgrade db "$chart" --reuse-values --wait --timeout 10m "$@" >/dev/null; }
 
 make_namespace() {
@@ -32,11 +33,8 @@ show_trouble() {
   for pod in $(k get pods -o name); do echo "-- $pod" && k logs --tail=40 "$pod"; done
 } >&2
 
-# Starts a Pod that inserts 20 rows a second through the Service, and prints the id of each confirmed row. Its timeouts end a connection to a dead
-# machine after a second or two. It connects only five times a second: Linux refuses six connections to a Service without a Pod, and then
-# drops further ones silently.
-start_client() {
-  query "CREATE TABLE demo (id uuid PRIMARY KEY DEFAULT gen_random_uuid())"
+# run_client KEY <SCRIPT: starts the Pod `client`, which runs the script with the password of this key.
+run_client() {
   k create -f - >/dev/null <<END
 apiVersion: v1
 kind: Pod
@@ -50,12 +48,22 @@ spec:
       imagePullPolicy: IfNotPresent
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       resources: {requests: {cpu: 250m}} # without a request, a Pod that starts nearby can take all its processor time
-      env: [{name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db-passwords, key: PGPASSWORD_SUPERUSER}}}]
+      env: [{name: PGPASSWORD, valueFrom: {secretKeyRef: {name: db-passwords, key: $1}}}]
       command: [sh, -c]
       args:
         - |
-          server="host=$(field service/db .spec.clusterIP) connect_timeout=5 tcp_user_timeout=1000 keepalives_idle=1 keepalives_interval=1"
-          while sleep 0.2; do printf '%s\n' 'INSERT INTO demo DEFAULT VALUES RETURNING id \watch 0.05' | psql -XAtq "\$server" 2>/dev/null; done
+$(sed 's/^/          /')
+END
+}
+
+# Starts a Pod that inserts 20 rows a second through the Service, and prints the id of each confirmed row. Its timeouts end a connection to a dead
+# machine after a second or two. It connects only five times a second: Linux refuses six connections to a Service without a Pod, and then
+# drops further ones silently.
+start_client() {
+  query "CREATE TABLE demo (id uuid PRIMARY KEY DEFAULT gen_random_uuid())"
+  run_client PGPASSWORD_SUPERUSER <<END
+server="host=$(field service/db .spec.clusterIP) connect_timeout=5 tcp_user_timeout=1000 keepalives_idle=1 keepalives_interval=1"
+while sleep 0.2; do printf '%s\n' 'INSERT INTO demo DEFAULT VALUES RETURNING id \watch 0.05' | psql -XAtq "\$server" 2>/dev/null; done
 END
   await 120 goes_on 0
 }

@@ -42,32 +42,40 @@ k create secret generic mine-role-shop --from-literal password=word
 helm_refuses "the Secret mine-role-shop exists" install mine "$chart" --set roles.shop.login=true
 
 say "hostile values stay text"
-h install db "$chart" --values "$hostile" >/dev/null
+h install db "$chart" --values "$hostile" --no-hooks >/dev/null
 variables=$(k get configmap db-env -o json | jq .data)
 text='a: b" '\'' # {{ fail 1 }} $(SCOPE) $$ `id` \ <é> %p '
 same "a variable" "$(jq -r .NO <<<"$variables")" "$text"
-same "a parameter" "$(jq -r '.SPILO_CONFIGURATION | fromjson | .postgresql.parameters.log_line_prefix' <<<"$variables")" "$text"
+same "a parameter" "$(field configmap/db-files '.data.agent\.json' | jq -r .postgresql.parameters.log_line_prefix)" "$text"
 jq -e '.NOTE == "first\n---\nkind: Secret\t\u001b" and .LARGE == "10000000"' <<<"$variables" >/dev/null || die "$variables"
 
 say "passwords survive an upgrade and an uninstall, and differ between releases"
 passwords() { field "secret/$1-passwords" .data | jq -r '.[]'; }
 first=$(passwords db)
-h upgrade db "$chart" --reset-values >/dev/null
+h upgrade db "$chart" --reset-values --no-hooks >/dev/null
 same "after an upgrade" "$(passwords db)" "$first"
 said=$(h template db "$chart" --show-only templates/passwords.yaml | k apply -f - 2>&1) && die "helm template has replaced the passwords"
 [[ $said = *immutable* ]] || die "$said"
 h uninstall db >/dev/null
-h install db "$chart" >/dev/null
+h install db "$chart" --no-hooks >/dev/null
 same "after an uninstall" "$(passwords db)" "$first"
-h install other "$chart" >/dev/null
+h install other "$chart" --no-hooks >/dev/null
 same "different passwords" "$({ passwords db && passwords other; } | sort -u | wc -l)" 6
 
 helm_refuses "the cluster db can't be renamed to orders" upgrade db "$chart" --set fullnameOverride=orders
 
 say "a node has no rights beyond its own cluster"
-may() { k auth can-i --as "system:serviceaccount:$namespace:db" "$@" || true; }
+account=db
+may() { k auth can-i --as "system:serviceaccount:$namespace:$account" "$@" || true; }
 same "own lock" "$(may patch configmap/db-leader)" yes
 same "own Pod" "$(may patch pod/db-0)" yes
 for wish in "patch configmap/other-leader" "patch configmap/db-env" "delete configmap/db-leader" "patch pod/other-0" "delete pod/db-0" "get secrets"; do
+  same "$wish" "$(may "${wish% *}" "${wish#* }")" no
+done
+
+say "the rollout can replace only the nodes of its own cluster"
+account=db-rollout
+same "own Pod" "$(may delete pod/db-0)" yes
+for wish in "delete pod/other-0" "create pods" "patch statefulset/db" "delete pvc/data-db-0" "patch pvc/data-other-0" "patch configmap/db-env" "get secrets"; do
   same "$wish" "$(may "${wish% *}" "${wish#* }")" no
 done

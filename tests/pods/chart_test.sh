@@ -86,7 +86,8 @@ shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user
 
 say "a change that needs no restart leaves the Pods alone"
 nodes() { "$helm" template db "$chart" --set "$1" --show-only templates/nodes.yaml | sed -n '/^  template:/,$p'; }
-same "the template of the Pods" "$(nodes router.enabled=true,roles.readers.login=false,databases.shop.owner=readers)" "$(nodes nodes=3)"
+same "the template of the Pods" "$(nodes router.enabled=true,roles.readers.login=false,databases.shop.owner=readers,parameters.work_mem=8MB,settings.ttl=20)" \
+  "$(nodes nodes=3)"
 
 say "--reuse-values knows only the defaults of chart 0.3"
 cp -r "$chart" "$work/reused"
@@ -98,7 +99,9 @@ cat >"$work/reused/values.yaml" <<'END'
  monitoring: {enabled: false, labels: {}, manualUrl: ""}, env: {}, envSecret: ""}
 END
 for values in nodes=3 router.enabled=true,walVolume.enabled=true,networkPolicy.enabled=true,serviceAccount.create=false,tls.secretName=own; do
-  render() { "$helm" template db "$1" --set "passwordSecret=own,backups.repository=s3://b,clone.release=db,$values"; }
+  render() { # without the checksum of the values
+    "$helm" template db "$1" --set "passwordSecret=own,backups.repository=s3://b,clone.release=db,$values" | sed -E 's/\b[0-9a-f]{10}\b//g'
+  }
   diff <(render "$chart") <(render "$work/reused" || echo failed)
 done
 

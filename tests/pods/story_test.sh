@@ -9,7 +9,7 @@ in_cluster 3
 say "install without values"
 notes=$(h install db "$chart" --wait --timeout 10m)
 await 300 is_whole 3
-same "machines" "$(field pods '.items[*].spec.nodeName' | xargs -n 1 | sort | xargs)" "n1 n2 n3"
+same "machines" "$(for pod in db-0 db-1 db-2; do node_of "$pod" && echo; done | sort | xargs)" "n1 n2 n3"
 same "psql of the notes" "$(eval "$(grep -e '-- psql$' <<<"$notes") -At" <<<'SELECT pg_is_in_recovery()')" f
 password=$(eval "$(grep PGPASSWORD_APP <<<"$notes")")
 # recovers SERVICE ANSWER: an application asks the server behind this name whether it is a replica.

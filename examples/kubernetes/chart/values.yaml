@@ -15,10 +15,10 @@ nodes: 3
 synchronousMode: "" # quorum, true or false
 settings: {} # further keys of `spiloctl edit-config`, such as {ttl: 20, synchronous_mode_strict: true}
 
-# Parameters of PostgreSQL, such as {work_mem: 16MB, max_connections: 200}. A change restarts the Pods one by one.
+# Parameters of PostgreSQL, such as {work_mem: 16MB, max_connections: 200}. The servers restart only for a parameter that needs it.
 parameters: {}
 
-# The volume of each node. Kubernetes refuses an upgrade that changes these values: enlarge the claims themselves.
+# The volume of each node. A larger size expands the claims. The class is fixed after the install.
 volume:
   size: 10Gi
   storageClass: "" # empty: the default class
@@ -100,6 +100,7 @@ router:
 
 # The Pods of the Jobs that run during an install, upgrade or rollback.
 hooks:
+  timeoutSeconds: 3600 # a rollout begins no further step after this time, and goes on until then even if Helm stops waiting
   resources: {} # empty: small amounts of each kind that `resources` has
   podLabels: {} # these win over the values for all Pods, such as {sidecar.istio.io/inject: "false"}
   podAnnotations: {}

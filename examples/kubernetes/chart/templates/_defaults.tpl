@@ -9,7 +9,7 @@ clone: {suffix: ""}
 commonAnnotations: {}
 commonLabels: {}
 databases: {}
-hooks: {}
+hooks: {timeoutSeconds: 3600}
 networkPolicy: {}
 podAnnotations: {}
 podLabels: {}

@@ -95,6 +95,9 @@ track_commit_timestamp max_replication_slots max_worker_processes wal_log_hints
 {{- with (include "spilo.parameters" . | fromJson).cluster }}
   {{- $out = mergeOverwrite $out (dict "postgresql" (dict "parameters" .)) }}
 {{- end }}
+{{- if gt (int .Values.nodes) 8 }}{{/* a cluster that an older image has created allows only 10 */}}
+  {{- $out = mergeOverwrite (dict "postgresql" (dict "parameters" (dict "max_wal_senders" 32 "max_replication_slots" 32))) $out }}
+{{- end }}
 {{- toJson $out }}
 {{- end }}
 

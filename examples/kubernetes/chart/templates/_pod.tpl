@@ -7,7 +7,7 @@
 {{- $component := index . 1 }}
 {{- $labels := include "spilo.selectorOf" (list $root $component) | fromJson }}
 {{- if eq $component "node" }}
-  {{- $labels = set (include "spilo.selector" $root | fromJson) "cluster-name" (include "spilo.name" $root) }}
+  {{- $labels = merge (include "spilo.selector" $root | fromJson) (dict "cluster-name" (include "spilo.name" $root) "libspilo/control" (include "spilo.name" $root)) }}
 {{- end }}
 {{- $own := get (dict "node" dict "router" $values.router "hook" $values.hooks) $component }}
 {{- $labels = merge $labels ($own.podLabels | default dict) $values.podLabels $values.commonLabels }}

@@ -2,7 +2,7 @@
 {{- $configuration := dict
       "kubernetes" (include "spilo.store" . | fromJson)
       "bootstrap" (dict "dcs" (include "spilo.settings" . | fromJson))
-      "postgresql" (dict "parameters" (include "spilo.parameters" . | fromJson).node) }}
+      "restapi" (dict "allowlist" (list "127.0.0.1" "::1" (printf "%s-control.%s.svc" (include "spilo.name" .) .Release.Namespace))) }}
 # The variables of the image. In the Pod's own `env`, Kubernetes would replace $(NAME) in their values.
 apiVersion: v1
 kind: ConfigMap

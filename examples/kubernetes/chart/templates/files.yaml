@@ -3,6 +3,9 @@
 {{- if .Values.router.enabled }}
   {{- $agent = dict "postgresql" (dict "authentication" (dict "router" (dict "password_file" "/etc/spilo/files/router"))) }}
 {{- end }}
+{{- with (include "spilo.parameters" . | fromJson).node }}
+  {{- $agent = merge $agent (dict "postgresql" (dict "parameters" .) "tags" (dict "parameters" (include "spilo.parametersTag" $))) }}
+{{- end }}
 # What a running node applies without a restart.
 apiVersion: v1
 kind: ConfigMap

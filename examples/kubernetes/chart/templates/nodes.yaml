@@ -18,17 +18,17 @@
 {{- /* Files in /dev/shm count as the container's memory, and outlive a server that is killed for them. */}}
 {{- $memory := dig "limits" "memory" "4Gi" (.Values.resources | default dict) | include "spilo.bytes" }}
 {{- $sharedMemory := .Values.sharedMemory | default (printf "%dMi" (div $memory (mul 4 1024 1024) | max 16)) }}
-{{- $checksum := print (include "spilo.variables" .) (toJson .Values.parameters) | sha256sum }}
+{{- $checksum := include "spilo.variables" . | sha256sum }}
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {{ include "spilo.metadata" (list . "" (dict "annotations" (dict "libspilo/chart" .Chart.Name))) }}
+metadata: {{ include "spilo.metadata" (list . "" (dict "annotations" (dict "libspilo/chart" .Chart.Name "libspilo/rollout" (include "spilo.rolloutId" .)))) }}
 spec:
   serviceName: {{ $name }}-pods
   replicas: {{ int .Values.nodes }}
   # After a stop of all Pods, the first one may have to wait for a later one that has newer data.
   podManagementPolicy: Parallel
-  # Gives the leader time to make a restarted replica synchronous again, before an upgrade stops the next Pod.
-  minReadySeconds: 5
+  # Kubernetes would replace the Pods by their numbers, whatever their roles are. The Job in rollout.yaml replaces them.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector: {{ toJson $selector }}
   template:
     metadata: {{ include "spilo.podMetadata" (list . "node" (dict "checksum/variables" $checksum "kubectl.kubernetes.io/default-container" "postgres")) }}

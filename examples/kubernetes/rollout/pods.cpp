@@ -1,0 +1,72 @@
+#include "rollout/pods.hpp"
+
+#include <algorithm>
+#include <utility>
+
+namespace rollout {
+namespace {
+
+using Member = spilo::Client::Member;
+
+const Member* find_member(const spilo::Client::State& cluster, const std::string& name) {
+  const auto found = std::ranges::find(cluster.members, name, &Member::name);
+  return found != cluster.members.end() ? &*found : nullptr;
+}
+
+// A server that starts, recovers or is being restored counts, too.
+bool has_server(const Member* member) {
+  return member != nullptr && member->state != "stopped" && member->state != "crashed" &&
+         !member->state.ends_with(" failed");
+}
+
+std::string parameters_of(const Member& member) {
+  const auto found = member.tags.find("parameters");
+  return found != member.tags.end() ? found->second : std::string();
+}
+
+}  // namespace
+
+Pod pod_in(std::string name, const json::Value& object, const std::string& revision) {
+  if (object.is_null()) return {std::move(name)};
+
+  const auto is_ready = [](const json::Value& condition) {
+    return condition.get_string("type") == "Ready" && condition.get_string("status") == "True";
+  };
+  return {.name = std::move(name),
+          .uid = text_at(object, "metadata.uid"),
+          .outdated = label_of(object, "controller-revision-hash") != revision,
+          .ready = std::ranges::any_of(list_at(object, "status.conditions"), is_ready),
+          .terminating = !text_at(object, "metadata.deletionTimestamp").empty(),
+          .admits_job = !label_of(object, control_key).empty()};
+}
+
+std::vector<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster) {
+  // In a pause, the operator may have stopped the servers, or may run them without the agents.
+  if (cluster.paused || has_server(find_member(cluster, cluster.leader))) return {};
+
+  auto out = pods;
+  std::erase_if(out, [&](const Pod& pod) {
+    return !pod.outdated || pod.ready || pod.terminating ||
+           has_server(find_member(cluster, pod.name));
+  });
+  return out;
+}
+
+std::string obstacle(const std::vector<Pod>& pods,
+                     const spilo::Client::State& cluster,
+                     const Plan& plan) {
+  if (cluster.leader.empty()) return "no member leads";
+
+  for (const auto& pod : pods) {
+    // Its member looks healthy until the agent gets the signal.
+    if (pod.terminating) return pod.name + " is terminating";
+
+    // A member knows its pending restart only after it has loaded the parameters.
+    const auto* member = find_member(cluster, pod.name);
+    if (!pod.outdated && member != nullptr && parameters_of(*member) != plan.parameters)
+      return pod.name + " has not loaded the new parameters";
+  }
+  return {};
+}
+
+}  // namespace rollout

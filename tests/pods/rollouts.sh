@@ -1,0 +1,25 @@
+# Sourced by the tests of the rollout, after checks.sh.
+nodes() { k get pods -l app.kubernetes.io/name=spilo,app.kubernetes.io/instance=db "$@"; }
+uids() { nodes -o 'jsonpath={range .items[*]}{.metadata.uid}{"\n"}{end}' | sort; }
+replaced_since() { comm -23 <(echo "$1") <(uids) | wc -l; } # replaced_since UIDS
+has_replaced() { [ "$(replaced_since "$1")" = "$2" ]; }     # has_replaced UIDS NUMBER
+on_each() { for pod in $(nodes -o name); do k exec "$pod" -- psql -XAtqc "$1"; done | xargs; }
+setting() { k exec service/db -- spiloctl show-config -f json | jq -r ".$1"; }
+job_pod() { k get pods -l app.kubernetes.io/name=spilo-hook --field-selector status.phase=Running -o name | grep db-rollout; }
+job_says() { k logs "$(job_pod)" | grep -F "$1"; }
+
+leads() { [ "$(leader)" = "$1" ]; }
+lead() { # lead POD NODES
+  leads "$1" || await 90 k exec service/db -- spiloctl switchover --force --candidate "$1"
+  await 60 leads "$1" && await 300 is_whole "$2"
+}
+
+# rolls_in_order COMMAND…: the command replaces all Pods, the leader's last, with one promotion.
+rolls_in_order() {
+  local before old first
+  before=$(uids) old=$(leader) first=$(timeline)
+  "$@"
+  same "replaced Pods" "$(replaced_since "$before")" "$(wc -l <<<"$before")"
+  same "the youngest Pod" "$(nodes --sort-by .metadata.creationTimestamp -o name | tail -n 1)" "pod/$old"
+  same "promotions" $(($(timeline) - first)) 1
+}
