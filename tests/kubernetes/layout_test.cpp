@@ -156,6 +156,31 @@ TEST_CASE("kubernetes: objects that exist without our labels are used") {
   CHECK(w.annotations("-config").get_string("config") == "{}");
 }
 
+TEST_CASE("kubernetes: a ConfigMap with the data of an application is left alone") {
+  KubeWorld w;
+  const auto create = [&](const char* end) {
+    const auto body = fmt::format(
+        R"({{"metadata":{{"name":"{}{}"}},"data":{{"HOST":"db"}}}})", w.options.scope.str(), end);
+    return json::dump(w.server.ask("POST", "/api/v1/namespaces/default/configmaps", body));
+  };
+  auto& store = w.client();
+
+  SUBCASE("in the place of a copy, the cluster works without that copy") {
+    const auto before = create("-config");
+    REQUIRE(w.put(store, "config", "{}").has_value());
+    CHECK(w.value(store, "config") == "{}");
+    CHECK(json::dump(w.server.ask("GET", w.path("-config"))) == before);
+    CHECK(w.log.find("another application") != std::string::npos);
+  }
+  SUBCASE("in the place of the lock, the store refuses") {
+    const auto before = create("-leader");
+    const auto written = w.put(store, "config", "{}");
+    REQUIRE(written.has_error());
+    CHECK(written.error().detail().find("another application") != std::string::npos);
+    CHECK(json::dump(w.server.ask("GET", w.path("-leader"))) == before);
+  }
+}
+
 TEST_CASE("kubernetes: the Endpoints have the leader's address only while it is a primary") {
   KubeWorld w;
   w.options.use_endpoints = true;

@@ -32,6 +32,27 @@ Error before_any_write(const Error& error) {
   return unsure ? Error(errc::unavailable, error.detail()) : error;
 }
 
+// An answer has only the metadata of an object, but these name the fields that each client has set.
+bool has_data(const json::Value& object) {
+  const auto* managers = object.find_path("metadata.managedFields");
+  if (managers == nullptr || !managers->is_array()) return false;
+
+  return std::ranges::any_of(*managers->as_array(), [](const json::Value& manager) {
+    return manager.find_path("fieldsV1.f:data") != nullptr ||
+           manager.find_path("fieldsV1.f:binaryData") != nullptr;
+  });
+}
+
+// libspilo and Patroni write only annotations, so a ConfigMap with data is an application's. With
+// our labels, it would be deleted together with the cluster.
+Result<void> check_adoptable(const json::Value& object) {
+  if (!has_data(object)) return {};
+  return Error(errc::invalid_argument,
+               fmt::format("kubernetes: the ConfigMap {} has the data of another application; "
+                           "give that ConfigMap or the cluster another name",
+                           object_in(object).name));
+}
+
 }  // namespace
 
 std::string KubernetesStore::Impl::path_of(std::string_view resource) const {
@@ -95,6 +116,9 @@ Async<Known> KubernetesStore::Impl::list(TimePoint deadline) {
       if (by_name) found.push_back(object_in(*by_name));
       // The object was created after the list, so the list may lack its copies, too.
       if (by_name && std::ranges::includes(found.back().labels, labels)) continue;
+      // An object that has already served as the lock remains the lock.
+      if (by_name && !found.back().annotations.contains("renewTime"))
+        if (const auto usable = check_adoptable(*by_name); !usable) co_return usable.error();
     }
     for (const auto place : {lock_place, config_place, failover_place, sync_place}) {
       const auto object = std::ranges::find(
@@ -173,6 +197,10 @@ Async<Known> KubernetesStore::Impl::write(
     co_return Error(object.exists() ? errc::conflict : errc::unavailable, error.detail());
   if (error.is(errc::conflict) && !object.exists() && place != lock_place) {
     // The object may exist without our labels. With them, the next list shows it.
+    const auto existing = co_await api.get(path + "/" + name, deadline);
+    if (!existing) co_return existing.error();
+    if (const auto usable = check_adoptable(*existing); !usable) co_return usable.error();
+
     const auto labelled = co_await api.call("PATCH", path + "/" + name, only_labels, deadline);
     if (!labelled) co_return labelled.error();
   }
