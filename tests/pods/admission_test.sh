@@ -19,7 +19,7 @@ said=$(h template db "$chart" | sed 's/"drop":\["ALL"\]//' | dry_run 2>&1) && di
 [[ $said = *'violate PodSecurity "restricted'* ]] || die "$said"
 
 say "the usual values reach their objects, and each Pod follows them"
-h template db "$chart" --values "$usual" | dry_run -o json | jq -s '[.[] | .items[]? // .]' >"$CLUSTER/objects"
+h template db "$chart" --values "$usual" | dry_run -o json | jq -s '[.[] | .items[]? // .]' >"${CLUSTER:?}/objects"
 holds() { jq -e "def the(\$kind; \$name): .[] | select(.kind == \$kind and .metadata.name == \$name); $1" "$CLUSTER/objects" >/dev/null || die "not true: $1"; }
 each_pod() { holds "[.[].spec.template | values] | length > 2 and all($1)"; }
 holds 'all(.metadata | .labels.team == "shop" and .annotations.owner == "a: b")'

@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 in_cluster 1
-cd "$CLUSTER"
+cd "${CLUSTER:?}"
 released_chart old
 identity() { field pvc '.items[*].metadata.uid' && field secret/db-passwords .data && query "SELECT system_identifier FROM pg_control_system()"; }
 

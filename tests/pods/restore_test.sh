@@ -9,7 +9,7 @@ source "$examples/../tests/support/install.sh"
 [ -d "$s3_root" ] || { echo "skipped: there is no S3 server in $s3_root; run.sh --full says why it could not fetch one"; exit 77; }
 namespace=shop
 in_cluster 1
-cd "$CLUSTER"
+cd "${CLUSTER:?}"
 ln -s "$examples" examples
 
 make_certificate s3 10.77.0.1

@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=checks.sh
 source "$(dirname "$0")/checks.sh"
 in_cluster 1
-cd "$CLUSTER"
+cd "${CLUSTER:?}"
 
 # The kubelet updates mounted files at once when a Pod changes, and otherwise after a minute or two.
 refresh_files() { k annotate pods --all --overwrite "refreshed=$RANDOM" >/dev/null; }
