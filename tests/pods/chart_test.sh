@@ -82,6 +82,7 @@ shows() {
 shows nodes.yaml resources.limits.memory=1.5Gi 'sizeLimit: "384Mi"'
 shows nodes.yaml resources=null 'sizeLimit: "1024Mi"'
 shows files.yaml roles.readers.login=false,databases.shop.initialSql=SELECT '\"readers\":{\"login\":false}' '\"initial_sql\":\"SELECT\"'
+shows files.yaml roles.gone=null '\"roles\":{}'
 shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
 
 say "a change that needs no restart leaves the Pods alone"

@@ -110,7 +110,7 @@ hooks:
 # Empty: the chart generates them. `helm template` can't read the old passwords, so tools that use it need this value.
 passwordSecret: ""
 
-# Roles and databases that the leader creates and keeps as declared. Removing a declaration drops nothing.
+# Roles and databases that the leader creates and keeps as declared. Removing a declaration drops nothing; null removes one.
 # A role that can log in gets the Secret NAME-role-ROLE, unless `passwordSecret` names your own with the key `password`.
 roles: {}
 #  shop: {memberOf: [readers], connectionLimit: 50} # also: superuser, createdb, createrole, replication, bypassrls, inherit

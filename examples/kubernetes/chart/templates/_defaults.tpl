@@ -24,6 +24,15 @@ tls: {}
 walVolume: {size: 10Gi}
 ` }}
 {{- include "spilo.fill" (list .Values (fromYaml $defaults)) }}
+
+{{- /* null removes a value. Helm itself does that only for the keys of values.yaml. */}}
+{{- range $declared := list .Values.roles .Values.databases }}
+  {{- range $name, $values := $declared }}
+    {{- if kindIs "invalid" $values }}
+      {{- $_ := unset $declared $name }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
 {{/* (list VALUES DEFAULTS). Sprig's `merge` would also replace `false`. */}}

@@ -96,6 +96,7 @@ spec:
         # One volume, so that a file and the password that it names appear together. A missing Secret must not stop a node.
         - name: files
           projected:
+            defaultMode: {{ kindIs "invalid" .Values.group | ternary 0o444 0o440 }} # without fsGroup the files belong to root
             sources:
               - configMap: {name: {{ $name }}-files}
               - secret: {name: {{ include "spilo.routerSecret" . | quote }}, optional: true, items: [{key: SPILO_ROUTER_PASSWORD, path: router}]}
