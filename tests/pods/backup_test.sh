@@ -51,3 +51,13 @@ say "an install over old state writes its settings"
 install db backups.claim=shared,passwordSecret=kept,settings.ttl=17
 same "the ttl" "$(k exec db-0 -- spiloctl show-config -f json | jq .ttl)" 17
 await 120 answers "SELECT count(*) FROM precious" 10
+
+say "a release that has lost everything but the claim comes back under its name"
+query "CREATE TABLE newest ()" # without new WAL, there is no file to wait for
+last=$(query "SELECT pg_walfile_name(pg_switch_wal())")
+await 120 answers "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver" t
+commands=$(h get notes db | grep ' delete ')
+h uninstall db --cascade foreground --wait >/dev/null
+eval "$commands"
+install db backups.claim=shared,clone.release=db
+await 120 answers "SELECT count(*) FROM precious" 10
