@@ -42,15 +42,16 @@ for node in n2 n3 n4; do wal_is_apart "$node"; done
 lose n4
 
 say "a replica is copied again, and another one loses its WAL volume"
-in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null
+in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
 until_true 120 row n1 n3 'Replica.*streaming'
 wal_is_apart n3
 stop_container n3 || true
 until_true 30 ended n3
-rm -rf "$work/n3.wal"
+rm -rf "$work"/n3.{wal,log}
 start_node 3
 until_true 60 logged n3 'pg_wal'
-in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null
+until_true 60 row n1 n3 Replica
+in_container n1 spiloctl reinit demo n3 --force --wait >/dev/null || die "n3 was not copied again"
 until_true 120 answers n3 'SELECT status FROM pg_stat_wal_receiver' streaming
 wal_is_apart n3
 lose n3
