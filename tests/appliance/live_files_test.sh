@@ -26,6 +26,11 @@ start_node() {
     DECLARATIONS_FILE=/run/declarations AGENT_CONFIGURATION_FILE=/run/agent SSL_CERTIFICATE_FILE=/run/tls.crt SSL_PRIVATE_KEY_FILE=/run/tls.key \
     PGPASSWORD_ODD=$'secret \u2168 \'"\\' # a client sends this numeral as "IX"
 }
+stop_node() {
+  kill -TERM "$(first_process "$1")"
+  until_true 120 ended "$1"
+  wait "$(cat "$work/$1.pid")" || die "$1 has ended with status $?"
+}
 leader=10.77.0.11
 login() { PGUSER=$1 PGPASSWORD=$2 PGDATABASE=$3 psql -h "$leader" -XAtqc "${4:-SELECT}"; } # login ROLE PASSWORD DATABASE [QUERY]
 refused() { ! login "$@"; }
@@ -48,6 +53,8 @@ databases:
     initial_sql: |
       CREATE TABLE orders AS SELECT 'é' AS name, similarity('a', 'a');
       ALTER DATABASE shop SET work_mem = '7MB';
+      RESET ROLE;
+      CREATE ROLE from_script PASSWORD 'secret-in-script';
   'Odd "one"; --''\ :x': {owner: 'Odd "one"; --''\ :x'}
   late: {owner: shop, initial_sql_file: /run/late.sql}
 YAML
@@ -92,13 +99,14 @@ until_true 120 row n1 n2 'Replica.*streaming'
 started=$(query n1 'SELECT pg_postmaster_start_time()')
 sed -i 's/ pageinspect,//' "$files/declarations"
 echo secret-second >"$files/shop"
-echo '{postgresql: {parameters: {log_statement: all, effective_cache_size: 77MB}}}' >"$files/agent"
+echo '{tags: {values: two}, postgresql: {parameters: {log_statement: all, effective_cache_size: 77MB}}}' >"$files/agent"
 make_certificate
 publish
 soon login shop secret-second shop
 for node in 1 2; do
   soon env PGPASSWORD=a PGSSLMODE=verify-ca PGSSLROOTCERT="$files/tls.crt" psql -h "10.77.0.1$node" -U postgres -Xc SELECT
   soon answers "n$node" 'SHOW effective_cache_size' 77MB
+  soon row n1 "n$node" 'values.*two'
 done
 
 say "the cluster's pg_hba applies at once, and keeps the agent's lines"
@@ -118,13 +126,13 @@ soon logged n2 '^error: the node keeps its last configuration: AGENT_CONFIGURATI
 cp "$work/agent" "$files"
 echo secret-third >"$files/shop"
 publish
-stop_container n2 || true
+stop_node n2
 start_node 2
 until_true 120 answers n2 "SELECT status FROM pg_stat_wal_receiver" streaming
 
 say "a new leader sets the password that the old one has missed, and a removed declaration drops nothing"
 until_true 60 row n1 n2 'Replica.*streaming'
-stop_container n1 || true
+stop_node n1
 echo 'roles: {shop: {password_file: /run/shop}}' >"$files/declarations"
 publish
 leader=10.77.0.12

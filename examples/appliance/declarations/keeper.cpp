@@ -34,14 +34,19 @@ std::string versions_of(const std::vector<std::string>& files) {
 }  // namespace
 
 DeclarationKeeper::DeclarationKeeper(DeclarationSource source, Server server, bool json)
-    : source_(std::move(source)), server_(std::move(server)), json_(json) {}
+    : source_(std::move(source)),
+      server_(std::move(server)),
+      json_(json),
+      pid_file_(server_.data_dir + "/postmaster.pid"),
+      stale_pid_file_(versions_of({pid_file_})) {}
 
 bool DeclarationKeeper::is_primary() const {
   const auto has = [&](const char* name) {
     return ::access((server_.data_dir + name).c_str(), F_OK) == 0;
   };
-  return read_text(server_.data_dir + "/postmaster.pid").find("\nready") != std::string::npos &&
-         !has("/standby.signal") && !has("/recovery.signal");
+  return versions_of({pid_file_}) != stale_pid_file_ &&
+         read_text(pid_file_).find("\nready") != std::string::npos && !has("/standby.signal") &&
+         !has("/recovery.signal");
 }
 
 void DeclarationKeeper::look() {
@@ -50,7 +55,7 @@ void DeclarationKeeper::look() {
   if (due) retry_at_ = Clock::time_point::max();
 
   // PostgreSQL writes postmaster.pid at each start, and again at the end of a promotion.
-  files_ = {server_.data_dir + "/postmaster.pid"};
+  files_ = {pid_file_};
   if (!source_.file.empty()) files_.push_back(source_.file);
   auto versions = versions_of(files_);
 

@@ -39,6 +39,8 @@ class DeclarationKeeper {
   DeclarationSource source_;
   Server server_;
   bool json_;
+  std::string pid_file_;
+  std::string stale_pid_file_;  // the version that a killed container has left behind
 
   std::vector<std::string> files_;
   std::string problem_;    // of the declarations, as last logged
