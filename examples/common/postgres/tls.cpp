@@ -53,13 +53,31 @@ std::string text_of(BIO* memory) {
   return {data, static_cast<std::size_t>(size)};
 }
 
-void add_extension(X509* certificate, int id, const std::string& value) {
+void add_extension(X509* certificate, X509* issuer, int id, const std::string& value) {
   X509V3_CTX context;
   X509V3_set_ctx_nodb(&context);
-  X509V3_set_ctx(&context, certificate, certificate, nullptr, nullptr, 0);
+  X509V3_set_ctx(&context, issuer, certificate, nullptr, nullptr, 0);
   const std::unique_ptr<X509_EXTENSION, End<X509_EXTENSION_free>> extension(
       ::X509V3_EXT_conf_nid(nullptr, &context, id, value.c_str()));
   if (extension) ::X509_add_ext(certificate, extension.get(), -1);
+}
+
+void add_extensions(X509* certificate, X509* issuer, const std::string& hosts) {
+  const auto add = [&](int id, const std::string& value) {
+    add_extension(certificate, issuer, id, value);
+  };
+  if (!hosts.empty()) add(NID_subject_alt_name, hosts);
+  add(NID_subject_key_identifier, "hash");
+  if (issuer == certificate) {
+    add(NID_basic_constraints, "critical,CA:TRUE");
+    if (hosts.empty()) add(NID_key_usage, "critical,keyCertSign,cRLSign");
+    return;
+  }
+
+  add(NID_authority_key_identifier, "keyid");
+  add(NID_basic_constraints, "critical,CA:FALSE");
+  add(NID_key_usage, "critical,digitalSignature");
+  add(NID_ext_key_usage, "serverAuth,clientAuth");
 }
 
 bool expires_soon(const std::string& text, std::time_t now) {
@@ -70,7 +88,8 @@ bool expires_soon(const std::string& text, std::time_t now) {
 
 }  // namespace
 
-std::pair<std::string, std::string> make_certificate(const SelfSigned& about, std::time_t now) {
+std::pair<std::string, std::string> make_certificate(const CertificateOrder& about,
+                                                     std::time_t now) {
   const Key key(::EVP_EC_gen("P-256"));
   const Certificate certificate(::X509_new());
   std::uint64_t serial = 0;
@@ -78,6 +97,14 @@ std::pair<std::string, std::string> make_certificate(const SelfSigned& about, st
       ::RAND_bytes(reinterpret_cast<unsigned char*>(&serial), sizeof serial) != 1)
     return {};
   auto* x509 = certificate.get();
+
+  const auto ca = certificate_in(about.issuer);
+  const auto ca_key = key_in(about.issuer);
+  const bool self_signed = about.issuer.empty();
+  if (!self_signed && (!ca || !ca_key || ::X509_check_private_key(ca.get(), ca_key.get()) != 1))
+    return {};
+  auto* issuer = self_signed ? x509 : ca.get();
+
   ::X509_set_version(x509, X509_VERSION_3);
   ::ASN1_INTEGER_set_uint64(::X509_get_serialNumber(x509), serial >> 1);
   // The certificate is valid since yesterday, so that clients whose clock is behind accept it, too.
@@ -89,13 +116,13 @@ std::pair<std::string, std::string> make_certificate(const SelfSigned& about, st
   const auto common = about.name.substr(0, 64);
   ::X509_NAME_add_entry_by_txt(
       name, "CN", MBSTRING_UTF8, reinterpret_cast<const unsigned char*>(common.c_str()), -1, -1, 0);
-  ::X509_set_issuer_name(x509, name);
+  ::X509_set_issuer_name(x509, ::X509_get_subject_name(issuer));
   ::X509_set_pubkey(x509, key.get());
-  add_extension(x509, NID_subject_alt_name, about.hosts);
-  add_extension(x509, NID_basic_constraints, "critical,CA:TRUE");
+  add_extensions(x509, issuer, about.hosts);
+
   const Memory written(::BIO_new(::BIO_s_mem()));
   const Memory secret(::BIO_new(::BIO_s_mem()));
-  if (::X509_sign(x509, key.get(), ::EVP_sha256()) == 0 ||
+  if (::X509_sign(x509, (self_signed ? key : ca_key).get(), ::EVP_sha256()) == 0 ||
       ::PEM_write_bio_X509(written.get(), x509) != 1 ||
       ::PEM_write_bio_PrivateKey(secret.get(), key.get(), nullptr, nullptr, 0, nullptr, nullptr) !=
           1)
@@ -135,7 +162,7 @@ Refreshed refresh(const Tls& tls, std::time_t now, std::string& problem) {
       return Refreshed::failed;
     }
   } else if (expires_soon(read_text(tls.certificate), now) || read_text(tls.key).empty()) {
-    SelfSigned about{tls.host_name, "DNS:" + tls.host_name};
+    CertificateOrder about{tls.host_name, "DNS:" + tls.host_name};
     if (!tls.address.empty()) about.hosts += ",IP:" + tls.address;
     auto [made, secret] = make_certificate(about, now);
     if (made.empty()) {

@@ -24,14 +24,19 @@ struct Tls {
   std::string address;
 };
 
-// Describes a self-signed certificate that is to be made.
-struct SelfSigned {
+// Describes a certificate that is to be made.
+struct CertificateOrder {
   std::string name;
-  std::string hosts;  // as OpenSSL reads them, such as "DNS:n1,IP:10.0.0.1"
+  std::string hosts;  // as OpenSSL reads them, such as "DNS:n1,IP:10.0.0.1"; empty for a mere CA
   int days = 365;
+  // The certificate and the key of a CA, in PEM format. The new certificate is then valid for
+  // servers and clients. Empty: it is self-signed, and can sign others.
+  std::string issuer;
 };
-// Returns a new certificate and its key in PEM format. Both are empty if OpenSSL failed.
-std::pair<std::string, std::string> make_certificate(const SelfSigned& about, std::time_t now);
+// Returns a new certificate and its key in PEM format. Both are empty if OpenSSL failed, or if the
+// issuer's key does not belong to its certificate.
+std::pair<std::string, std::string> make_certificate(const CertificateOrder& about,
+                                                     std::time_t now);
 
 enum class Refreshed { unchanged, changed, failed };
 
