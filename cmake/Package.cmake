@@ -11,7 +11,7 @@ set_target_properties(${components} PROPERTIES INSTALL_RPATH "$ORIGIN")
 if(BUILD_SHARED_LIBS)
   set_target_properties(spilo_c PROPERTIES INSTALL_RPATH "$ORIGIN")
 endif()
-foreach(program IN ITEMS spiloctl spilod spilo_appliance spilo_backup spilo_router)
+foreach(program IN ITEMS spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_setup)
   if(TARGET ${program})
     set_target_properties(${program} PROPERTIES INSTALL_RPATH "$ORIGIN/${spilo_lib_from_bin}")
     install(TARGETS ${program} RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT programs)
@@ -76,6 +76,7 @@ if(SPILO_BUILD_PROGRAMS AND NOT CMAKE_CROSSCOMPILING)  # the programs must run h
   spilo_manual_page(spilo_backup "make and restore the backups of a PostgreSQL cluster")
   spilo_manual_page(spiloctl "show and operate a highly available PostgreSQL cluster")
   spilo_manual_page(spilo_router "give a highly available PostgreSQL cluster one address")
+  spilo_manual_page(spilo_setup "set up a secure, highly available PostgreSQL cluster")
   spilo_manual_page(spilo_appliance "run a PostgreSQL node that environment variables configure")
 endif()
 
@@ -88,7 +89,7 @@ endif()
 # Builds everything that `cmake --install` copies. Tests are not part of it.
 add_custom_target(installed DEPENDS ${components} spilo_c spilo_guard_program)
 if(SPILO_BUILD_PROGRAMS)
-  add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_rollout)
+  add_dependencies(installed spiloctl spilod spilo_appliance spilo_backup spilo_router spilo_rollout spilo_setup)
 endif()
 
 install(TARGETS ${components} EXPORT spilo-targets

@@ -74,7 +74,7 @@ make_package() {
   [ "$(id -u)" != 0 ] || [ "$owner" != "${SUDO_USER:-root}" ] || [ "$owner" = root ] || as_user=(sudo -u "$owner")
   # An earlier build as root may have left files of root.
   [ ${#as_user[@]} = 0 ] || [ ! -d "$top/build" ] || chown -R "$owner:" "$top/build"
-  "${as_user[@]}" bash -ec 'cd "$1"; cmake --preset default; cmake --build --preset default --target spilod spiloctl spilo_appliance spilo_backup spilo_router spilo_rollout
+  "${as_user[@]}" bash -ec 'cd "$1"; cmake --preset default; cmake --build --preset default --target spilod spiloctl spilo_appliance spilo_backup spilo_router spilo_rollout spilo_setup
     cd build; cpack -G DEB -D CPACK_COMPONENTS_ALL=programs' _ "$top"
   package=$(find "$top/build/packages" -name 'spilo_*.deb' -printf '%T@ %p\n' | sort -n | tail -1 | cut -d ' ' -f 2-)
 } >&2

@@ -43,7 +43,7 @@ logged build 'E: .*postgresql-99' || die "the missing package is not named"
 say "a missing compiler is installed, and only the programs of the image are compiled"
 SUDO_USER="" PATH=$work/fresh:$PATH "$appliance/build.sh" --root "$work/none" >"$work/build.log" 2>&1 || true
 logged calls '^apt-get .*install .*g\+\+' || die "g++ is not installed"
-logged calls '^cmake --build .* --target spilod spiloctl spilo_appliance spilo_backup spilo_router spilo_rollout$' || die "other targets are compiled"
+logged calls '^cmake --build .* --target spilod spiloctl spilo_appliance spilo_backup spilo_router spilo_rollout spilo_setup$' || die "other targets are compiled"
 
 say "the image, with an extension" # PL/Lua needs a library that PostgreSQL does not need
 # Like Docker from snap, this engine can't read the temporary directories of its caller.

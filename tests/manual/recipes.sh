@@ -64,6 +64,7 @@ shows() { soon answers "$@"; } # shows N QUERY RESULT
 application() { on 9 "$(block 9 connecting target_session_attrs) -XAtq -v ON_ERROR_STOP=1" <<<"$1"; }
 
 installation() {
+  for text in 'apt install ./spilo_' 'spilo-setup create' 'spilo-setup install' passfile=; do block 1 install "$text" >/dev/null; done # see tests/setup
   each run install /etc/default/etcd
   block 1 install 'cmake --install' >/dev/null # see tests/packaging
   each run install --generate-sample-config

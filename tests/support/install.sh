@@ -13,7 +13,7 @@ basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-j
 full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
   black flake8 eslint python3-pip "${wheel_packages[@]}"
-  mmdebstrap less nano "${pod_packages[@]}")
+  mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived)
 

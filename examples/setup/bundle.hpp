@@ -1,0 +1,32 @@
+// A bundle is a directory with the files of one machine under their paths, and with bundle.yml,
+// which lists their owners and modes, the services, and the machine's place in the cluster.
+#pragma once
+
+#include "setup/cluster.hpp"
+#include "setup/managed_files.hpp"
+
+namespace setup {
+
+struct Bundle {
+  std::string cluster;
+  std::string authority;  // checksum of the CA's certificate: tells clusters of one name apart
+  std::int64_t revision = 0;
+  Machine machine;
+  Words nodes;    // addresses of the database machines
+  Words members;  // addresses of the etcd machines; empty with the user's own store
+  Words retired;
+  std::string connection;
+  Words units;  // in the order of their start
+  Files files;
+};
+
+// Returns the content of the bundle's directory.
+Files bundle_files(const Bundle& bundle);
+// Fails if a file is missing or damaged.
+Bundle read_bundle(const std::string& directory);
+
+std::string agent_unit(const Machine& machine);
+std::string router_unit(const Machine& machine);
+std::string backup_unit(const Machine& machine);
+
+}  // namespace setup

@@ -1,0 +1,316 @@
+#include "setup/directory.hpp"
+
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+
+#include <algorithm>
+#include <ctime>
+#include <filesystem>
+#include <set>
+
+#include "common/postgres/tls.hpp"
+#include "setup/etcd_files.hpp"
+#include "setup/node_file.hpp"
+
+namespace setup {
+namespace {
+
+constexpr const char* cluster_source = "/cluster.yml";
+constexpr const char* settings_source = "/settings.yml";
+constexpr const char* passwords_source = "/passwords.yml";
+constexpr const char* ca_source = "/ca.crt";
+constexpr const char* ca_key_source = "/ca.key";
+constexpr const char* checksums_source = "/checksums.yml";
+constexpr int ca_days = 30 * 365;
+
+constexpr const char* empty_settings =
+    R"(# Your own settings for all nodes, with the keys of a node's file. Those for one machine go into
+# settings.NAME.yml. After a change, run `spilo-setup update`, and install the bundles again.
+#
+# postgresql:
+#   parameters: {work_mem: 16MB}
+# backup: {keep: 7}
+)";
+
+std::string machine_settings_source(const std::string& machine) {
+  return "/settings." + machine + ".yml";
+}
+
+std::string certificate_source(const std::string& machine) {
+  return "/certificates/" + machine + ".pem";
+}
+
+std::string certificate_hosts(const Cluster& cluster, const Machine& machine) {
+  auto out = "IP:" + machine.address;
+  if (machine.postgres)
+    for (const auto& name : cluster.names) out += (ip_address(name) ? ",IP:" : ",DNS:") + name;
+  return out;
+}
+
+std::string with_backslashes(std::string_view text, std::string_view special) {
+  std::string out;
+  for (const char c : text) {
+    if (c == '\\' || special.find(c) != special.npos) out += '\\';
+    out += c;
+  }
+  return out;
+}
+
+std::string day_after(int days) {
+  const std::time_t end = std::time(nullptr) + std::time_t{days} * 86400;
+  const auto* day = std::gmtime(&end);
+  return fmt::format("{}-{:02}-{:02}", day->tm_year + 1900, day->tm_mon + 1, day->tm_mday);
+}
+
+void refuse_edits(const std::string& root, const FilePlan& plan) {
+  Objections out;
+  auto paths = plan.edited;
+  paths.insert(paths.end(), plan.foreign.begin(), plan.foreign.end());
+  for (const auto& file : plan.conflicts) paths.push_back(file.path);
+  for (const auto& path : paths)
+    out.add("{}{} was edited. Move your change to settings.yml, and delete the file", root, path);
+  out.fail_if_any();
+}
+
+void warn_of_unused_settings(const std::string& root, const Cluster& cluster) {
+  std::set<std::string> used = {settings_source};
+  for (const auto& machine : cluster.machines)
+    if (machine.postgres) used.insert(machine_settings_source(machine.name));
+
+  std::error_code absent;
+  for (const auto& entry : std::filesystem::directory_iterator(root, absent))
+    if (const auto name = '/' + entry.path().filename().string();
+        name.starts_with("/settings.") && !used.contains(name))
+      fmt::print(stderr,
+                 "warning: {}{} is not used. Name it settings.NAME.yml after a database machine\n",
+                 root,
+                 name);
+}
+
+// A bundle's files are summed up in one line.
+void print_changes(const std::string& root, const FilePlan& plan) {
+  std::set<std::string> shown;
+  const auto show = [&](const char* verb, std::string path) {
+    constexpr std::string_view bundles = "/bundles/";
+    if (path.starts_with(bundles)) path.resize(path.find('/', bundles.size()) + 1);
+    if (shown.insert(path).second) fmt::print("{:<8}{}{}\n", verb, root, path);
+  };
+  for (const auto& file : plan.writes) show("write", file.path);
+  for (const auto& path : plan.deletions) show("delete", path);
+}
+
+}  // namespace
+
+Directory::Directory(std::string path) : path_(std::move(path)) {
+  if (path_.empty()) fail("the name of the directory is empty");
+  while (path_.size() > 1 && path_.ends_with('/')) path_.pop_back();
+}
+
+Directory Directory::open(const std::string& path) {
+  Directory out(path);
+  // The lock lasts as long as this process.
+  ::flock(::open(path.c_str(), O_RDONLY | O_CLOEXEC), LOCK_EX);
+
+  const auto text = out.source(cluster_source);
+  if (!text)
+    fail("{}{} does not exist. Name the directory that `spilo-setup create` has written",
+         out.path_,
+         cluster_source);
+  out.cluster = parse_cluster(*text, out.path_ + cluster_source);
+  return out;
+}
+
+Directory Directory::create(const std::string& path,
+                            Cluster cluster,
+                            const std::string& settings_file) {
+  const auto settings = settings_file.empty() ? empty_settings : read_file(settings_file);
+  cluster.store = store_in(parse_mapping(settings, settings_file));
+  place_etcd(cluster);
+  check_cluster(cluster);
+
+  Directory out(path);
+  if (out.source(cluster_source)) {
+    out = open(path);
+    cluster.revision = out.cluster.revision;
+    if (cluster != out.cluster ||
+        (!settings_file.empty() && out.source(settings_source) != settings))
+      fail(
+          "{} has a cluster with other machines or options. Change that cluster with `add`, "
+          "`replace`, `remove` or `update`, or choose another --directory",
+          path);
+    return out;
+  }
+  if (has_entries(path)) fail("{} is not empty. Choose another --directory", path);
+
+  const auto [ca, key] = appliance::make_certificate(
+      {.name = "CA of " + cluster.name, .days = ca_days}, std::time(nullptr));
+  if (ca.empty()) fail("OpenSSL can't make a certificate");
+  out.cluster = std::move(cluster);
+  out.is_new_ = true;
+  out.new_sources_ = {{ca_source, ca},
+                      {ca_key_source, key},
+                      {passwords_source, new_passwords_text()},
+                      {settings_source, settings}};
+  return out;
+}
+
+void Directory::renew(const std::string& machine) {
+  renewals_.push_back(machine);
+}
+
+void Directory::save(bool dry_run) {
+  check_cluster(cluster);
+  warn_of_unused_settings(path_, cluster);
+  issue_certificates();
+  std::vector<Bundle> bundles;
+  for (const auto& machine : cluster.machines) bundles.push_back(bundle_of(machine));
+
+  const auto last = parse_mapping(source(checksums_source).value_or(""), path_ + checksums_source);
+  const auto written = checksums_in(&last);
+  if (checksums_of(generate(bundles)) != written) ++cluster.revision;
+  const auto files = generate(bundles);
+  auto plan = plan_files(path_, files, written);
+  refuse_edits(path_, plan);
+
+  // The sources come first, so that `update` can complete an interrupted command.
+  new_sources_[cluster_source] = cluster_text(cluster);
+  Files sources;
+  for (const auto& [name, text] : new_sources_)
+    if (read_if_present(path_ + name) != text) sources.push_back({name, text});
+  plan.writes.insert(plan.writes.begin(), sources.begin(), sources.end());
+
+  print_changes(path_, plan);
+  if (dry_run) return fmt::print("This was a dry run: nothing was changed.\n");
+
+  ::umask(077);
+  apply_plan(path_, plan);
+  put_file(path_,
+           {checksums_source,
+            yaml_text("By these checksums, spilo-setup recognises edited files.",
+                      checksums_document(checksums_of(files)))});
+  if (plan.writes.empty()) fmt::print("The bundles were up to date.\n");
+  print_next_steps();
+}
+
+std::optional<std::string> Directory::source(const std::string& name) const {
+  const auto found = new_sources_.find(name);
+  return found != new_sources_.end() ? found->second : read_if_present(path_ + name);
+}
+
+std::string Directory::required_source(const std::string& name) const {
+  auto text = source(name);
+  if (!text) fail("this command needs {}{}. Restore it from your copy", path_, name);
+  return std::move(*text);
+}
+
+void Directory::issue_certificates() {
+  for (const auto& machine : cluster.machines) {
+    const auto name = certificate_source(machine.name);
+    if (source(name) && std::ranges::count(renewals_, machine.name) == 0) continue;
+
+    const auto [certificate, key] = appliance::make_certificate(
+        {.name = machine.name,
+         .hosts = certificate_hosts(cluster, machine),
+         .days = certificate_days,
+         .issuer = required_source(ca_source) + required_source(ca_key_source)},
+        std::time(nullptr));
+    if (certificate.empty())
+      fail("{}{} must be the key of ca.crt, without a passphrase. Restore both from your copy",
+           path_,
+           ca_key_source);
+    new_sources_[name] = certificate + key;
+    renew(machine.name);
+  }
+}
+
+Value Directory::settings_in(const std::string& name) const {
+  auto settings = parse_mapping(source(name).value_or(""), path_ + name);
+  const auto store = store_in(settings);
+  if (store != cluster.store && (!store.empty() || name == settings_source))
+    fail("{}{}: a cluster keeps the store that it was created with. {}",
+         path_,
+         name,
+         store.empty() ? "Put the section " + cluster.store + " back"
+                       : "Remove the section " + store);
+  return settings;
+}
+
+Bundle Directory::bundle_of(const Machine& machine) const {
+  const auto ca = required_source(ca_source);
+  const auto pem = required_source(certificate_source(machine.name));
+  Bundle out{.cluster = cluster.name,
+             .authority = sha256_text(ca),
+             .machine = machine,
+             .nodes = cluster.addresses(&Machine::postgres),
+             .members = cluster.addresses(&Machine::etcd),
+             .retired = cluster.retired,
+             .connection = connection_string(cluster)};
+  if (machine.etcd) {
+    out.files = etcd_files(cluster, machine, ca, pem);
+    out.units.emplace_back(etcd_unit);
+  }
+  if (!machine.postgres) return out;
+
+  const auto passwords =
+      parse_passwords(required_source(passwords_source), path_ + passwords_source);
+  auto node = node_document(cluster, machine, passwords);
+  for (const auto& name : Words{settings_source, machine_settings_source(machine.name)})
+    apply_settings(node, settings_in(name), path_ + name);
+  for (const auto& warning : check_node_document(node))
+    fmt::print(stderr, "warning: the settings of {}: {}\n", machine.name, warning);
+
+  out.files.insert(out.files.end(),
+                   {{node_ca, ca, "root", 0644},
+                    {node_certificate, pem, "postgres"},
+                    {application_script, application_sql(cluster, passwords), "postgres"},
+                    {node_path(machine.name), node_text(node), "postgres"}});
+  if (node.find("backup") != nullptr) out.units.push_back(backup_unit(machine));
+  out.units.insert(out.units.end(), {agent_unit(machine), router_unit(machine)});
+  return out;
+}
+
+Files Directory::generate(const std::vector<Bundle>& bundles) const {
+  Files out;
+  for (auto bundle : bundles) {
+    bundle.revision = cluster.revision;
+    for (const auto& file : bundle_files(bundle))
+      out.push_back({"/bundles/" + bundle.machine.name + file.path, file.content});
+  }
+
+  const auto passwords =
+      parse_passwords(required_source(passwords_source), path_ + passwords_source);
+  const auto password = with_backslashes(passwords.application, ":");
+  out.push_back({"/client/ca.crt", required_source(ca_source)});
+  out.push_back({"/client/pgpass", fmt::format("*:*:*:{}:{}\n", cluster.role, password)});
+  return out;
+}
+
+void Directory::print_next_steps() const {
+  if (!renewals_.empty())
+    fmt::print("The new certificates expire on {}. Run `spilo-setup renew` before that day.\n",
+               day_after(certificate_days));
+  if (is_new_)
+    fmt::print("Keep {} secret, and keep a copy: it has the CA's key and all passwords.\n", path_);
+
+  fmt::print("\nCopy each bundle to its machine, and install it there:\n");
+  auto machines = cluster.machines;
+  // The other machines must admit a new one first.
+  std::ranges::stable_partition(machines, [&](const Machine& machine) {
+    return std::ranges::count(renewals_, machine.name) == 0;
+  });
+  for (const auto& machine : machines)
+    fmt::print("  {} -> {}: sudo spilo-setup install {}\n",
+               shell_word(path_ + "/bundles/" + machine.name),
+               machine.address,
+               machine.name);
+
+  const auto client = with_backslashes(path_ + "/client", " '");
+  fmt::print(
+      "\nThen connect, from these machines or from {}:\n  psql {}\n",
+      fmt::join(cluster.clients, ", "),
+      shell_word(fmt::format(
+          "{0} sslrootcert={1}/ca.crt passfile={1}/pgpass", connection_string(cluster), client)));
+}
+
+}  // namespace setup

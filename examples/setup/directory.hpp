@@ -1,0 +1,49 @@
+// The directory of a cluster on the operator's machine. It has the sources (description, settings,
+// passwords, CA and certificates), and the bundles and client files that are generated from them.
+#pragma once
+
+#include <map>
+
+#include "setup/bundle.hpp"
+
+namespace setup {
+
+constexpr int default_certificate_days = 5 * 365;
+
+// A command changes `cluster`, orders certificates, and then calls save().
+class Directory {
+ public:
+  // Waits until no other command uses the directory.
+  static Directory open(const std::string& path);
+  // `settings_file` may be empty. If the directory has the same cluster already, opens it.
+  static Directory create(const std::string& path,
+                          Cluster cluster,
+                          const std::string& settings_file);
+
+  // The machine gets a new key and certificate.
+  void renew(const std::string& machine);
+  // Checks everything, and prints the changes and the next steps. Then makes the changes, unless
+  // this is a dry run.
+  void save(bool dry_run);
+
+  Cluster cluster;
+  int certificate_days = default_certificate_days;
+
+ private:
+  explicit Directory(std::string path);
+
+  std::optional<std::string> source(const std::string& name) const;
+  std::string required_source(const std::string& name) const;
+  void issue_certificates();
+  Value settings_in(const std::string& name) const;
+  Bundle bundle_of(const Machine& machine) const;
+  Files generate(const std::vector<Bundle>& bundles) const;
+  void print_next_steps() const;
+
+  std::string path_;
+  bool is_new_ = false;
+  Words renewals_;
+  std::map<std::string, std::string> new_sources_;  // by their path in the directory
+};
+
+}  // namespace setup

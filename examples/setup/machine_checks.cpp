@@ -1,0 +1,194 @@
+#include "setup/machine_checks.hpp"
+
+#include <pwd.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+
+#include "config/client_certificate.hpp"
+#include "runtime/host_programs.hpp"
+#include "setup/etcd_files.hpp"
+#include "setup/node_file.hpp"
+#include "setup/services.hpp"
+
+namespace setup {
+namespace {
+
+bool has_unit(const Bundle& bundle, const std::string& unit) {
+  return std::ranges::count(bundle.units, unit) > 0;
+}
+
+appliance::Outcome run_as_postgres(Words command) {
+  command.insert(
+      command.begin(),
+      {"setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "env", "--chdir=/"});
+  return appliance::run(command, 120s);
+}
+
+void check_packages(Objections& out, const Bundle& bundle) {
+  const auto& machine = bundle.machine;
+  const auto has = [](const char* program) {
+    return !spilo::find_executable(program, spilo::own_search_path()).empty();
+  };
+  Words missing;
+  const auto require = [&](bool is_needed, bool is_present, const char* package) {
+    if (is_needed && !is_present) missing.emplace_back(package);
+  };
+  require(machine.etcd, has("etcd") && ::getpwnam("etcd") != nullptr, "etcd-server");
+  require(machine.etcd, has("etcdctl"), "etcd-client");
+  require(machine.postgres, has("psql") && ::getpwnam("postgres") != nullptr, "postgresql");
+  require(machine.postgres, has("pgbouncer"), "pgbouncer");
+  require(has_unit(bundle, backup_unit(machine)), has("pgbackrest"), "pgbackrest");
+  if (!missing.empty())
+    out.add("packages are missing. Run `apt install {}`", fmt::join(missing, " "));
+
+  for (const auto& unit : bundle.units)
+    if (unit != etcd_unit && !unit_exists(unit))
+      out.add("systemd lacks {}. Install the package spilo, or unmask the unit", unit);
+}
+
+void check_ports(Objections& out, const Bundle& bundle) {
+  const auto& machine = bundle.machine;
+  const auto check = [&](const std::string& unit,
+                         const std::string& address,
+                         std::initializer_list<int> ports,
+                         const char* usual_owner) {
+    if (!has_unit(bundle, unit) || unit_runs(unit)) return;
+    for (const int port : ports)
+      if (listen_error(address, port) == EADDRINUSE)
+        out.add("another program uses port {0}; `ss -ltnp 'sport = {0}'` names it{1}",
+                port,
+                usual_owner == nullptr
+                    ? ""
+                    : fmt::format(". If it is the distribution's service, and you do not need it, "
+                                  "run `systemctl disable --now {}`",
+                                  usual_owner));
+  };
+
+  check(etcd_unit, machine.address, {etcd_client_port, etcd_peer_port}, "etcd");
+  // A server on any address also has the Unix socket of this port.
+  check(agent_unit(machine),
+        is_ipv6(machine.address) ? "::" : "0.0.0.0",
+        {postgres_port},
+        "postgresql");
+  check(agent_unit(machine), machine.address, {rest_port}, nullptr);
+  check(router_unit(machine), machine.address, {router_write_port}, "pgbouncer");
+  check(router_unit(machine), machine.address, {router_read_port, router_session_port}, nullptr);
+  check(router_unit(machine), "127.0.0.1", {router_status_port}, nullptr);
+}
+
+// A temporary copy of a node's files, which refer to each other.
+class Rehearsal {
+ public:
+  explicit Rehearsal(const Bundle& bundle) {
+    if (::mkdtemp(root_.data()) == nullptr || ::chmod(root_.c_str(), 0711) != 0)
+      fail("can't create a directory in /run: {}", std::strerror(errno));
+
+    for (auto file : bundle.files) {
+      if (!file.path.starts_with(std::string(node_directory) + '/')) continue;
+      for (const std::string path : {node_ca, node_certificate})
+        for (auto at = file.content.find(path); at != std::string::npos;
+             at = file.content.find(path, at + root_.size() + 1))
+          file.content.insert(at, root_);
+      put_file(root_, file);
+    }
+  }
+  ~Rehearsal() {
+    std::error_code ignored;
+    std::filesystem::remove_all(root_, ignored);
+  }
+  Rehearsal(const Rehearsal&) = delete;
+  Rehearsal& operator=(const Rehearsal&) = delete;
+
+  std::string path_of(const std::string& path) const { return root_ + path; }
+  // Returns the output of a program with the final paths.
+  std::string words_of(const appliance::Outcome& outcome) const {
+    auto text = outcome.words();
+    for (auto at = text.find(root_); at != text.npos; at = text.find(root_))
+      text.erase(at, root_.size());
+    return text;
+  }
+
+ private:
+  std::string root_ = "/run/spilo-setup.XXXXXX";
+};
+
+void check_users_store(Objections& out, const Bundle& bundle, const std::string& file) {
+  std::string problem;
+  const auto members = listed_members(file, problem);
+  if (!members) return out.add("your store does not work from this machine: {}", problem);
+
+  const auto is_ours = [&](const Value& row) {
+    const auto host = row.get_string("Host");
+    return std::ranges::any_of(bundle.nodes, [&](const std::string& address) {
+      return host == address || host == '[' + address + ']';
+    });
+  };
+  if (!members->empty() && std::ranges::none_of(*members, is_ours))
+    out.add("your store has another cluster named {}, with a member at {}. Choose another name",
+            bundle.cluster,
+            members->front().get_string("Host"));
+}
+
+}  // namespace
+
+void check_machine(Objections& out, const Bundle& bundle, const std::string& directory) {
+  const auto& machine = bundle.machine;
+  if (listen_error(machine.address, 0) != 0)
+    return out.add(
+        "the bundle of {} is for the address {}, which this machine lacks. Install "
+        "this machine's own bundle",
+        machine.name,
+        machine.address);
+  if (::access("/run/systemd/system", F_OK) != 0)
+    return out.add("systemd does not run here. With --root DIRECTORY, you get only the files");
+
+  const auto flaw = spilo::config::why_not_for_clients(
+      directory + (machine.etcd ? etcd_certificate : node_certificate),
+      directory + (machine.etcd ? etcd_ca : node_ca));
+  if (!flaw.empty())
+    out.add(
+        "the bundle's certificate is not valid ({}). Correct this machine's clock, or run "
+        "`spilo-setup renew`",
+        flaw);
+  check_packages(out, bundle);
+  check_ports(out, bundle);
+}
+
+void check_node(Objections& out, const Bundle& bundle, bool is_first_installation) {
+  const Rehearsal rehearsal(bundle);
+  const auto file = rehearsal.path_of(node_path(bundle.machine.name));
+  const auto passes = [&](const Words& command) {
+    const auto outcome = run_as_postgres(command);
+    if (!outcome.ok()) out.add("{} objects: {}", command.front(), rehearsal.words_of(outcome));
+    return outcome.ok();
+  };
+  if (!passes({"spilod", "--validate-config", "--ignore-listen-port", file})) return;
+  passes({"spilo-router", "--validate-config", file});
+
+  // A renewal must also work while the repository or the store is unavailable.
+  const auto backups = backup_unit(bundle.machine);
+  if (has_unit(bundle, backups) && !unit_runs(backups)) {
+    const auto repository = text_at(parse_mapping(read_file(file), file), "backup.repository");
+    if (passes({"spilo-backup", "-c", file, "list"}) && repository.starts_with('/') &&
+        !run_as_postgres({"test", "-w", repository}).ok())
+      out.add("postgres can't write to the repository. Run `chown postgres: {}`",
+              shell_word(repository));
+  }
+  if (is_first_installation && bundle.members.empty()) check_users_store(out, bundle, file);
+}
+
+std::optional<spilo::json::Array> listed_members(const std::string& file, std::string& problem) {
+  const auto outcome = run_as_postgres({"spiloctl", "-c", file, "list", "-f", "json"});
+  const auto rows = spilo::json::parse(outcome.last_line());
+  if (rows && rows->is_array()) return *rows->as_array();
+
+  problem = outcome.words();
+  return {};
+}
+
+}  // namespace setup

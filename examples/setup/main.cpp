@@ -1,0 +1,197 @@
+// spilo-setup: from empty machines to a cluster with TLS, etcd, routers and backups.
+#include <CLI/CLI.hpp>
+#include <cstdio>
+
+#include "setup/directory.hpp"
+#include "setup/install.hpp"
+#include "spilo/version.hpp"
+
+namespace {
+
+using namespace setup;
+
+constexpr int not_ready_status = 3;
+
+struct Arguments {
+  bool dry_run = false;
+  std::string directory;
+  Cluster cluster;  // its name, and the values of the options
+  Words machines;
+  Words etcd_only;
+  bool etcd = false;
+  std::string machine;
+  std::string settings;
+  int days = default_certificate_days;
+  InstallOptions install;
+};
+
+void describe_changeable(CLI::App& command, Cluster& cluster) {
+  command
+      .add_option("--clients",
+                  cluster.clients,
+                  "Networks of the applications, with commas; at first all private networks")
+      ->delimiter(',')
+      ->allow_extra_args(false);
+  command
+      .add_option("--names",
+                  cluster.names,
+                  "Further DNS names or addresses for the certificates, with commas")
+      ->delimiter(',')
+      ->allow_extra_args(false);
+  command.add_option("--repository",
+                     cluster.repository,
+                     "Make backups there: a shared directory, s3://, gs:// or azure://");
+}
+
+void describe_machines(CLI::App& command, Arguments& arguments) {
+  command.add_option("machines", arguments.machines, "Database machines, as NAME=ADDRESS");
+  command
+      .add_option("--etcd-only", arguments.etcd_only, "A machine with etcd alone, as NAME=ADDRESS")
+      ->allow_extra_args(false);
+}
+
+void describe_install(CLI::App& command, InstallOptions& options) {
+  command.add_option("bundle", options.bundle, "The copy of this machine's bundle")->required();
+  command.add_flag("--keep-edited",
+                   options.keep_edited,
+                   "Keep an edited file, and write its new version beside it as FILE.new");
+  command
+      .add_option(
+          "--wait", options.wait_seconds, "Seconds to wait for the services; default: 120, 0: none")
+      ->check(CLI::Range(0, 1'000'000).description(""));
+  command.add_option("--root", options.root, "Only write the files, below this directory")
+      ->check(CLI::Validator(CLI::ExistingDirectory).description(""));
+}
+
+void describe(CLI::App& app, Arguments& arguments) {
+  app.set_version_flag("--version", "spilo-setup " SPILO_VERSION);
+  app.require_subcommand(1);
+  const auto command = [&](const char* name, const char* help) -> CLI::App& {
+    auto& out = *app.add_subcommand(name, help);
+    out.add_flag("--dry-run", arguments.dry_run, "Check, and show the changes, but make none");
+    return out;
+  };
+  const auto change = [&](const char* name, const char* help) -> CLI::App& {
+    auto& out = command(name, help);
+    out.add_option("directory", arguments.directory, "The directory that `create` has written")
+        ->required();
+    return out;
+  };
+
+  auto& cluster = arguments.cluster;
+  auto& create = command("create", "Write a CA, passwords, and one bundle for each machine");
+  create.add_option("name", cluster.name, "The name of the cluster")->required();
+  describe_machines(create, arguments);
+  describe_changeable(create, cluster);
+  create.add_option("--role", cluster.role, "The application's role; default: app");
+  create.add_option("--database", cluster.database, "The application's database; default: app");
+  create.add_option(
+      "--settings", arguments.settings, "YAML for each node's file, such as your own store");
+  create.add_option("--directory", arguments.directory, "Where to write; default: ./NAME");
+
+  describe_install(command("install", "Install a bundle on this machine, and start its services"),
+                   arguments.install);
+
+  auto& add = change("add", "Add machines");
+  describe_machines(add, arguments);
+  add.add_flag("--etcd", arguments.etcd, "The database machines also become members of etcd");
+  auto& replace = change("replace", "Give the place of a lost machine to a new one");
+  replace.add_option("machine", arguments.machine, "NAME, or NAME=ADDRESS for another address")
+      ->required();
+  change("remove", "Remove a machine").add_option("name", arguments.machine)->required();
+  auto& renew = change("renew", "Give each machine a new key and certificate");
+  auto& update = change("update", "Write the bundles again, after a change of settings.yml");
+  describe_changeable(update, cluster);
+
+  for (auto* issuing : {&create, &add, &replace, &renew, &update})
+    issuing->add_option("--days", arguments.days, "Lifetime of new certificates; default: 1825")
+        ->check(CLI::Range(1, 3650).description(""));
+
+  app.footer(
+      "Example:\n"
+      "  spilo-setup create demo n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --repository /mnt/backups\n"
+      "  sudo spilo-setup install n1    # on each machine, with its copy of demo/bundles/NAME\n\n"
+      "Exit codes:\n"
+      "  0  done\n"
+      "  1  refused or failed, and the output says why\n"
+      "  2  wrong arguments\n"
+      "  3  installed, but a service is not ready yet");
+}
+
+std::vector<Machine> given_machines(const Arguments& arguments) {
+  std::vector<Machine> out;
+  for (const auto& text : arguments.machines)
+    out.emplace_back(parse_machine(text)).etcd = arguments.etcd;
+  for (const auto& text : arguments.etcd_only) {
+    auto& machine = out.emplace_back(parse_machine(text));
+    machine.postgres = false;
+    machine.etcd = true;
+  }
+  if (out.empty()) fail("name the machines as NAME=ADDRESS, such as n1=10.0.0.1");
+  return out;
+}
+
+Directory new_directory(const Arguments& arguments) {
+  auto cluster = arguments.cluster;
+  cluster.machines = given_machines(arguments);
+  if (cluster.clients.empty())
+    cluster.clients = {"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"};
+  return Directory::create(arguments.directory.empty() ? cluster.name : arguments.directory,
+                           cluster,
+                           arguments.settings);
+}
+
+Directory changed_directory(const CLI::App& command, const Arguments& arguments) {
+  auto directory = Directory::open(arguments.directory);
+  auto& cluster = directory.cluster;
+  const auto before = cluster;
+
+  const auto& name = command.get_name();
+  if (name == "add")
+    for (const auto& machine : given_machines(arguments))
+      if (add_machine(cluster, machine)) directory.renew(machine.name);
+  if (name == "replace") directory.renew(replace_machine(cluster, arguments.machine));
+  if (name == "remove") remove_machine(cluster, arguments.machine);
+  if (name == "update") {
+    if (command.count("--clients") > 0) cluster.clients = arguments.cluster.clients;
+    if (command.count("--names") > 0) cluster.names = arguments.cluster.names;
+    if (command.count("--repository") > 0) cluster.repository = arguments.cluster.repository;
+  }
+
+  if (name == "renew" || cluster.names != before.names)
+    for (const auto& machine : cluster.machines) directory.renew(machine.name);
+  return directory;
+}
+
+int perform(const CLI::App& command, const Arguments& arguments) {
+  if (command.get_name() == "install")
+    return install(arguments.install, arguments.dry_run) ? 0 : not_ready_status;
+
+  auto directory = command.get_name() == "create" ? new_directory(arguments)
+                                                  : changed_directory(command, arguments);
+  directory.certificate_days = arguments.days;
+  directory.save(arguments.dry_run);
+  return 0;
+}
+
+}  // namespace
+
+int main(int argc, char** argv) {
+  ::setvbuf(stdout, nullptr, _IOLBF, 0);
+  CLI::App app(
+      "Sets up a highly available PostgreSQL cluster with TLS, etcd, routers and backups.\n"
+      "It writes ordinary files, and does not log in to other machines.",
+      "spilo-setup");
+  Arguments arguments;
+  describe(app, arguments);
+
+  try {
+    app.parse(argc, argv);
+    return perform(*app.get_subcommands().front(), arguments);
+  } catch (const CLI::ParseError& problem) {
+    return app.exit(problem) == 0 ? 0 : 2;
+  } catch (const std::exception& problem) {
+    fmt::print(stderr, "spilo-setup: {}\n", problem.what());
+    return 1;
+  }
+}

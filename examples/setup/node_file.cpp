@@ -1,0 +1,267 @@
+#include "setup/node_file.hpp"
+
+#include <fmt/args.h>
+#include <unistd.h>
+
+#include <algorithm>
+
+#include "common/postgres/sizing.hpp"
+#include "common/system/files.hpp"
+#include "common/system/lookup.hpp"
+#include "common/system/resources.hpp"
+#include "spilo/config/installed_postgres.hpp"
+#include "spilo/config/load.hpp"
+
+namespace setup {
+namespace {
+
+// Each {name} becomes JSON, which is also YAML. The agent uses the socket, so that it can manage its
+// server even with an expired certificate. With verify-full, the router would use only one replica.
+constexpr const char* node_template = R"(
+scope: {scope}
+name: {name}
+restapi:
+  listen: {rest_address}
+  connect_address: {rest_address}
+  authentication: {{username: spilo, password: {rest}}}
+  certfile: {pem}
+  keyfile: {pem}
+  cafile: {ca}
+  verify_client: optional
+ctl: {{cacert: {ca}, certfile: {pem}, keyfile: {pem}}}
+bootstrap:
+  dcs: {{synchronous_mode: quorum, synchronous_mode_strict: {strict}}}
+  initdb: [{{encoding: UTF8}}, {{locale: C.UTF-8}}, data-checksums]
+  post_bootstrap: psql -Xq -v ON_ERROR_STOP=1 -f {script}
+postgresql:
+  listen: {postgres_address}
+  connect_address: {postgres_address}
+  data_dir: {data_dir}
+  use_unix_socket: true
+  use_unix_socket_repl: true
+  authentication:
+    superuser: {{username: postgres, password: {superuser}, sslmode: verify-full, sslrootcert: {ca}}}
+    replication: {{username: replicator, password: {replication}, sslmode: verify-full, sslrootcert: {ca}}}
+    router: {{username: spilo_router, password: {router}, sslmode: verify-ca, sslrootcert: {ca}}}
+  parameters:
+    unix_socket_directories: /var/run/postgresql
+    password_encryption: scram-sha-256
+    ssl: 'on'
+    ssl_cert_file: {pem}
+    ssl_key_file: {pem}
+  pg_hba: {hba}
+router:
+  listen: {address}
+  certfile: {pem}
+  access: {access}
+)";
+
+// Three routers can open 180 connections to the primary.
+constexpr std::int64_t least_connections = 200;
+
+Words own_networks(const Words& addresses) {
+  Words out;
+  for (const auto& address : addresses)
+    out.push_back(address + (is_ipv6(address) ? "/128" : "/32"));
+  return out;
+}
+
+Words application_rules(const Cluster& cluster) {
+  Words out;
+  for (const auto& networks :
+       {own_networks(cluster.addresses(&Machine::postgres)), cluster.clients})
+    for (const auto& network : networks)
+      out.push_back(fmt::format("hostssl all all {} scram-sha-256", network));
+  return out;
+}
+
+Words hba_rules(const Cluster& cluster) {
+  Words out = {"local all postgres peer", "local all,replication all scram-sha-256"};
+  for (const auto& network : own_networks(cluster.addresses(&Machine::postgres)))
+    out.push_back(fmt::format(
+        "hostssl all,replication postgres,replicator,spilo_router {} scram-sha-256", network));
+  out.emplace_back("hostssl all postgres,replicator,spilo_router all reject");
+
+  for (auto& rule : application_rules(cluster)) out.push_back(std::move(rule));
+  return out;
+}
+
+Value etcd_section(const Cluster& cluster) {
+  Words hosts;
+  for (const auto& address : cluster.addresses(&Machine::etcd))
+    hosts.push_back(with_port(address, etcd_client_port));
+  return Value()
+      .set("hosts", list_of(hosts))
+      .set("protocol", "https")
+      .set("cacert", node_ca)
+      .set("cert", node_certificate)
+      .set("key", node_certificate);
+}
+
+// Returns a document that has only this value, at a path such as "a.b".
+Value nested(std::string_view path, const Value& value) {
+  const auto dot = path.find('.');
+  return Value().set(std::string(path.substr(0, dot)),
+                     dot == path.npos ? value : nested(path.substr(dot + 1), value));
+}
+
+// The files with secrets exist only on the machines, so give each such secret a value.
+Value without_secret_files(const Value& document) {
+  if (!document.is_object()) return document;
+
+  auto out = Value::object();
+  for (const auto& [key, value] : *document.as_object())
+    if (key.ends_with("password_file") || key == "token_file")
+      out.set(key.substr(0, key.rfind('_')), "in a file");
+    else
+      out.set(key, without_secret_files(value));
+  return out;
+}
+
+// Data keep their version when a newer one is installed beside it.
+std::string postgres_binaries(const std::string& data_dir) {
+  const auto version = appliance::first_line(data_dir + "/PG_VERSION");
+  const auto fitting = "/usr/lib/postgresql/" + version + "/bin";
+  return ::access(fitting.c_str(), X_OK) == 0 ? fitting
+                                              : spilo::config::newest_installed_postgres();
+}
+
+}  // namespace
+
+std::string node_path(const std::string& machine) {
+  return fmt::format("{}/{}.yml", node_directory, machine);
+}
+
+std::string node_text(const Value& document) {
+  return yaml_text(
+      "From spilo-setup. To change it, edit settings.yml and run `spilo-setup update`.", document);
+}
+
+std::string store_in(const Value& settings) {
+  for (const char* section : {"etcd3", "etcd", "consul", "zookeeper"})
+    if (settings.find(section) != nullptr) return section;
+  return {};
+}
+
+Value node_document(const Cluster& cluster, const Machine& machine, const Passwords& passwords) {
+  const auto json = [](const char* name, const Value& value) {
+    return std::pair(name, spilo::json::dump(value));
+  };
+  // With two database machines, strict mode would stop all commits when one of them fails.
+  const bool strict = cluster.addresses(&Machine::postgres).size() > 2;
+
+  fmt::dynamic_format_arg_store<fmt::format_context> values;
+  for (const auto& [name, text] :
+       {json("scope", cluster.name),
+        json("name", machine.name),
+        json("address", machine.address),
+        json("rest_address", with_port(machine.address, rest_port)),
+        json("postgres_address", with_port(machine.address, postgres_port)),
+        json("data_dir", "/var/lib/postgresql/" + cluster.name),
+        json("strict", strict),
+        json("rest", passwords.rest),
+        json("superuser", passwords.superuser),
+        json("replication", passwords.replication),
+        json("router", passwords.router),
+        json("hba", list_of(hba_rules(cluster))),
+        json("access", list_of(application_rules(cluster))),
+        json("ca", node_ca),
+        json("pem", node_certificate),
+        std::pair("script", std::string(application_script))})
+    values.push_back(fmt::arg(name, text));
+
+  auto document = parse_mapping(fmt::vformat(node_template, values), "the template of a node");
+  if (cluster.store.empty()) document.set("etcd3", etcd_section(cluster));
+  if (!cluster.repository.empty()) document.set("backup", nested("repository", cluster.repository));
+  return document;
+}
+
+void apply_settings(Value& document, const Value& settings, const std::string& path) {
+  auto merged = document;
+  spilo::json::merge_patch(merged, settings);
+
+  // Certificates, access rules and the checks of `install` rely on these values.
+  for (const char* key : {"scope",
+                          "name",
+                          "restapi.connect_address",
+                          "postgresql.connect_address",
+                          "postgresql.authentication.superuser.username",
+                          "postgresql.authentication.replication.username",
+                          "postgresql.authentication.router.username"})
+    if (text_at(merged, key) != text_at(document, key))
+      fail("{}: spilo-setup chooses {} itself. Remove it from this file", path, key);
+
+  // The user's rules follow ours, so that they can't lock out the members.
+  for (const char* key : {"postgresql.pg_hba", "router.access"}) {
+    auto rules = words_at(document, key);
+    for (auto& rule : words_at(settings, key)) rules.push_back(std::move(rule));
+    spilo::json::merge_patch(merged, nested(key, list_of(rules)));
+  }
+  document = std::move(merged);
+}
+
+Words check_node_document(const Value& document) {
+  const auto loaded =
+      spilo::config::load({}, {{"SPILO_CONFIGURATION", node_text(without_secret_files(document))}});
+  Objections errors;
+  Words warnings;
+  for (const auto& problem : loaded.problems)
+    if (problem.severity == spilo::config::Problem::Severity::error)
+      errors.add("your settings: {}: {}", problem.path, problem.message);
+    else
+      warnings.push_back(fmt::format("{}: {}", problem.path, problem.message));
+
+  // `install` lets spilo-backup check the rest of the section.
+  const auto repository = text_at(document, "backup.repository");
+  if (document.find("backup") != nullptr &&
+      !appliance::starts_with_any(repository, {"/", "s3://", "gs://", "azure://"}))
+    errors.add(
+        "the repository '{}' must be an absolute path, s3://BUCKET, gs://BUCKET or "
+        "azure://CONTAINER",
+        repository);
+  errors.fail_if_any();
+  return warnings;
+}
+
+Value fit_to_machine(const Value& document, const std::string& root) {
+  auto out = document;
+  const auto suggest = [&](const std::string& path, const Value& value) {
+    if (document.find_path(path) == nullptr) spilo::json::merge_patch(out, nested(path, value));
+  };
+
+  const auto binaries = postgres_binaries(root + text_at(document, "postgresql.data_dir"));
+  if (!binaries.empty()) suggest("postgresql.bin_dir", binaries);
+
+  // The size of the memory differs a little between kernels. That must not ask for a restart.
+  constexpr std::int64_t step = 256;
+  const auto mib = std::max(step, (appliance::memory_mib() + step / 2) / step * step);
+  for (const auto& parameters : {appliance::parameters_for_memory(mib, 4),
+                                 appliance::parameters_for_processors(appliance::processors())})
+    for (const auto& [section, name, value] : parameters)
+      suggest(section + ".parameters." + name,
+              name == "max_connections" ? std::max(*value.as_int(), least_connections) : value);
+  return out;
+}
+
+std::string application_sql(const Cluster& cluster, const Passwords& passwords) {
+  return fmt::format(
+      "-- Runs once, when the cluster is created.\n"
+      "CREATE ROLE \"{0}\" LOGIN PASSWORD '{2}';\n"
+      "CREATE DATABASE \"{1}\" OWNER \"{0}\";\n"
+      "REVOKE ALL ON DATABASE \"{1}\" FROM PUBLIC;\n",
+      cluster.role,
+      cluster.database,
+      scram_secret(passwords.application, passwords.superuser));
+}
+
+std::string connection_string(const Cluster& cluster) {
+  return fmt::format(
+      "host={} port={} user={} dbname={} sslmode=verify-full connect_timeout=3 "
+      "tcp_user_timeout=7000 keepalives_idle=2 keepalives_interval=1",
+      fmt::join(cluster.addresses(&Machine::postgres), ","),
+      router_write_port,
+      cluster.role,
+      cluster.database);
+}
+
+}  // namespace setup

@@ -1,0 +1,32 @@
+// Generates the file that a node's agent, router and backup service read.
+#pragma once
+
+#include "setup/cluster.hpp"
+#include "setup/secrets.hpp"
+
+namespace setup {
+
+constexpr const char* node_directory = "/etc/spilo";
+constexpr const char* node_ca = "/etc/spilo/ca.crt";
+// Certificate and key are one file, so that a renewal replaces both in one step.
+constexpr const char* node_certificate = "/etc/spilo/node.pem";
+constexpr const char* application_script = "/etc/spilo/application.sql";
+
+std::string node_path(const std::string& machine);
+std::string node_text(const Value& document);
+
+// Returns the name of the store's section in the user's settings, or an empty text.
+std::string store_in(const Value& settings);
+Value node_document(const Cluster& cluster, const Machine& machine, const Passwords& passwords);
+// Merges the user's settings from the file `path` into a node's document.
+void apply_settings(Value& document, const Value& settings, const std::string& path);
+// Fails if spilod would refuse the document on any machine. Returns the warnings.
+Words check_node_document(const Value& document);
+// Adds the settings that depend on this machine, unless the document has them.
+Value fit_to_machine(const Value& document, const std::string& root);
+
+std::string application_sql(const Cluster& cluster, const Passwords& passwords);
+// The string for libpq, without the paths of the client's files.
+std::string connection_string(const Cluster& cluster);
+
+}  // namespace setup

@@ -1,0 +1,101 @@
+#include "setup/secrets.hpp"
+
+#include <openssl/evp.h>
+#include <openssl/hmac.h>
+#include <openssl/sha.h>
+
+#include <algorithm>
+#include <array>
+
+#include "spilo/config/sample.hpp"
+#include "spilo/core/base64.hpp"
+
+namespace setup {
+namespace {
+
+using Digest = std::array<unsigned char, SHA256_DIGEST_LENGTH>;
+
+constexpr std::pair<const char*, std::string Passwords::*> password_keys[] = {
+    {"superuser", &Passwords::superuser},
+    {"replication", &Passwords::replication},
+    {"router", &Passwords::router},
+    {"rest", &Passwords::rest},
+    {"application", &Passwords::application}};
+
+const unsigned char* bytes_of(std::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+
+std::string raw(const Digest& digest) {
+  return {digest.begin(), digest.end()};
+}
+
+Digest sha256(std::string_view data) {
+  Digest out{};
+  ::SHA256(bytes_of(data), data.size(), out.data());
+  return out;
+}
+
+std::string hmac(const Digest& key, std::string_view data) {
+  Digest out{};
+  if (::HMAC(::EVP_sha256(),
+             key.data(),
+             SHA256_DIGEST_LENGTH,
+             bytes_of(data),
+             data.size(),
+             out.data(),
+             nullptr) == nullptr)
+    fail("OpenSSL can't compute an HMAC");
+  return raw(out);
+}
+
+}  // namespace
+
+std::string new_passwords_text() {
+  Value document;
+  for (const auto& [key, member] : password_keys)
+    document.set(key, spilo::config::random_password());
+  return yaml_text("The passwords of this cluster. Keep this file secret.", document);
+}
+
+Passwords parse_passwords(const std::string& text, const std::string& path) {
+  const auto document = parse_mapping(text, path);
+  Passwords out;
+  for (const auto& [key, member] : password_keys) {
+    out.*member = text_at(document, key);
+    // SCRAM normalizes other characters before it hashes them.
+    const auto is_printable = [](char c) { return c >= ' ' && c <= '~'; };
+    if ((out.*member).empty() || !std::ranges::all_of(out.*member, is_printable))
+      fail("{}: {} needs a password of printable ASCII characters, in quotes", path, key);
+  }
+  return out;
+}
+
+// RFC 5802 defines the keys, and RFC 5803 the format.
+std::string scram_secret(const std::string& password, const std::string& salt_source) {
+  constexpr int iterations = 4096;
+  constexpr int salt_size = 16;
+  const auto salt = raw(sha256(salt_source)).substr(0, salt_size);
+  Digest salted{};
+  if (::PKCS5_PBKDF2_HMAC(password.data(),
+                          static_cast<int>(password.size()),
+                          bytes_of(salt),
+                          salt_size,
+                          iterations,
+                          ::EVP_sha256(),
+                          SHA256_DIGEST_LENGTH,
+                          salted.data()) != 1)
+    fail("OpenSSL can't hash a password");
+
+  return fmt::format("SCRAM-SHA-256${}:{}${}:{}",
+                     iterations,
+                     spilo::base64(salt),
+                     spilo::base64(raw(sha256(hmac(salted, "Client Key")))),
+                     spilo::base64(hmac(salted, "Server Key")));
+}
+
+std::string sha256_text(std::string_view data) {
+  return fmt::format("{:02x}", fmt::join(sha256(data), ""));
+}
+
+}  // namespace setup

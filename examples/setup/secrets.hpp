@@ -1,0 +1,25 @@
+// The passwords of a cluster, and hashes.
+#pragma once
+
+#include "setup/system.hpp"
+
+namespace setup {
+
+struct Passwords {
+  std::string superuser;
+  std::string replication;
+  std::string router;
+  std::string rest;
+  std::string application;
+};
+
+// Both use the format of the file passwords.yml.
+std::string new_passwords_text();
+Passwords parse_passwords(const std::string& text, const std::string& path);
+
+// Returns what PostgreSQL stores for this password. The same arguments give the same text.
+std::string scram_secret(const std::string& password, const std::string& salt_source);
+// In hexadecimal digits, as sha256sum prints it.
+std::string sha256_text(std::string_view data);
+
+}  // namespace setup

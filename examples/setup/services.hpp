@@ -1,0 +1,22 @@
+// Brings the systemd units of a machine into the state that its bundle asks for.
+#pragma once
+
+#include "setup/system.hpp"
+
+namespace setup {
+
+// Also true while the unit starts or reloads.
+bool unit_runs(const std::string& unit);
+bool unit_exists(const std::string& unit);
+
+struct UnitStep {
+  std::string verb;  // for the operator
+  std::string unit;
+  Words arguments;  // of systemctl, before the unit
+};
+
+// Never restarts a unit. `former` are the units of the last installation.
+std::vector<UnitStep> plan_units(const Words& wanted, const Words& former, bool files_change);
+void apply_steps(const std::vector<UnitStep>& steps);
+
+}  // namespace setup

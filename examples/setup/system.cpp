@@ -1,0 +1,207 @@
+#include "setup/system.hpp"
+
+#include <arpa/inet.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <poll.h>
+#include <pwd.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <cstring>
+#include <filesystem>
+#include <memory>
+
+#include "core/file_descriptor.hpp"
+#include "spilo/config/yaml.hpp"
+
+namespace setup {
+namespace {
+
+using spilo::FileDescriptor;
+
+// Returns the errno of `use`, which gets a new socket and the address.
+int try_socket(const std::string& address,
+               int port,
+               const std::function<int(int, const addrinfo&)>& use) {
+  const addrinfo hints{.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_STREAM};
+  addrinfo* found = nullptr;
+  if (::getaddrinfo(address.c_str(), std::to_string(port).c_str(), &hints, &found) != 0)
+    return EINVAL;
+  const std::unique_ptr<addrinfo, void (*)(addrinfo*)> owned(found, ::freeaddrinfo);
+
+  const FileDescriptor socket(::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0));
+  return socket.get() >= 0 && use(socket.get(), *found) == 0 ? 0 : errno;
+}
+
+bool write_all(int descriptor, std::string_view text) {
+  while (!text.empty()) {
+    const auto written = ::write(descriptor, text.data(), text.size());
+    if (written < 0) return false;
+    text.remove_prefix(static_cast<std::size_t>(written));
+  }
+  return true;
+}
+
+bool give_to(int descriptor, const std::string& owner) {
+  if (owner.empty()) return true;
+  const auto* user = ::getpwnam(owner.c_str());
+  if (user == nullptr) fail("this machine has no user {}", owner);
+  return ::fchown(descriptor, user->pw_uid, user->pw_gid) == 0;
+}
+
+}  // namespace
+
+void Objections::fail_if_any() const {
+  if (!lines_.empty()) fail("nothing was changed, because:\n- {}", fmt::join(lines_, "\n- "));
+}
+
+std::optional<std::string> read_if_present(const std::string& path) {
+  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (file.get() < 0 && errno == ENOENT) return {};
+
+  std::string text;
+  for (std::array<char, 4096> block{}; file.get() >= 0;) {
+    const auto size = ::read(file.get(), block.data(), block.size());
+    if (size == 0) return text;
+    if (size < 0) break;
+    text.append(block.data(), static_cast<std::size_t>(size));
+  }
+  fail("can't read {}: {}", path, std::strerror(errno));
+}
+
+std::string read_file(const std::string& path) {
+  auto text = read_if_present(path);
+  if (!text) fail("{} does not exist", path);
+  return std::move(*text);
+}
+
+void put_file(const std::string& root, const File& file) {
+  const auto path = root + file.path;
+  const auto directory = std::filesystem::path(path).parent_path();
+  std::error_code failed;
+  std::filesystem::create_directories(directory, failed);
+  if (failed) fail("can't create {}: {}", directory.string(), failed.message());
+
+  const auto fresh = path + ".tmp";
+  ::unlink(fresh.c_str());
+  const FileDescriptor out(::open(fresh.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (out.get() < 0 || !write_all(out.get(), file.content) || !give_to(out.get(), file.owner) ||
+      ::fchmod(out.get(), file.mode) != 0 || ::fsync(out.get()) != 0 ||
+      ::rename(fresh.c_str(), path.c_str()) != 0) {
+    const std::string reason = std::strerror(errno);
+    ::unlink(fresh.c_str());
+    fail("can't write {}: {}. Correct that, and repeat the command", path, reason);
+  }
+
+  const FileDescriptor parent(::open(directory.c_str(), O_RDONLY | O_CLOEXEC));
+  ::fsync(parent.get());
+}
+
+bool has_entries(const std::string& directory) {
+  std::error_code failed;
+  const std::filesystem::directory_iterator entries(directory, failed);
+  if (failed && failed != std::errc::no_such_file_or_directory)
+    fail("can't read the directory {}: {}", directory, failed.message());
+  return std::any_of(begin(entries), end(entries), [](const auto& entry) {
+    return entry.path().filename() != "lost+found";
+  });
+}
+
+Value parse_mapping(std::string_view text, const std::string& path) {
+  auto parsed = spilo::config::parse_yaml(text);
+  if (!parsed) fail("{}: {}", path, parsed.error().detail());
+  for (const auto& twice : parsed->duplicates)
+    fail("{}:{}: {} is also in line {}; keep one", path, twice.line, twice.path, twice.first_line);
+
+  if (parsed->value.is_null()) return Value::object();
+  if (!parsed->value.is_object()) fail("{} must consist of lines like `key: value`", path);
+  return std::move(parsed->value);
+}
+
+std::string yaml_text(std::string_view comment, const Value& document) {
+  return fmt::format(
+      "# {}\n{}", comment, spilo::config::dump_yaml(document, spilo::config::KeyOrder::as_is));
+}
+
+Value list_of(const Words& words) {
+  return spilo::json::Array(words.begin(), words.end());
+}
+
+Words words_at(const Value& document, std::string_view path) {
+  const auto* list = document.find_path(path);
+  if (list == nullptr || list->is_null()) return {};
+  if (!list->is_array() || !std::ranges::all_of(*list->as_array(), &Value::is_string))
+    fail("{} must be a list of texts", path);
+
+  Words out;
+  for (const auto& item : *list->as_array()) out.push_back(*item.as_string());
+  return out;
+}
+
+std::string text_at(const Value& document, std::string_view path) {
+  const auto* value = document.find_path(path);
+  return value != nullptr && value->is_string() ? *value->as_string() : "";
+}
+
+std::optional<std::string> ip_address(const std::string& text) {
+  const int family = is_ipv6(text) ? AF_INET6 : AF_INET;
+  in6_addr bytes{};
+  std::array<char, INET6_ADDRSTRLEN> usual{};
+  if (::inet_pton(family, text.c_str(), &bytes) != 1) return {};
+  return ::inet_ntop(family, &bytes, usual.data(), usual.size());
+}
+
+bool is_ipv6(std::string_view address) {
+  return address.find(':') != address.npos;
+}
+
+std::string with_port(const std::string& address, int port) {
+  return fmt::format("{}:{}", is_ipv6(address) ? '[' + address + ']' : address, port);
+}
+
+int listen_error(const std::string& address, int port) {
+  return try_socket(address, port, [](int socket, const addrinfo& place) {
+    const int on = 1;
+    ::setsockopt(socket, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    return ::bind(socket, place.ai_addr, place.ai_addrlen);
+  });
+}
+
+bool accepts_connections(const std::string& address, int port) {
+  const auto connect = [](int socket, const addrinfo& place) {
+    const timeval limit{.tv_sec = 2};
+    ::setsockopt(socket, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+    return ::connect(socket, place.ai_addr, place.ai_addrlen);
+  };
+  return try_socket(address, port, connect) == 0;
+}
+
+bool await(std::chrono::steady_clock::time_point deadline, const std::function<bool()>& condition) {
+  while (!condition()) {
+    if (std::chrono::steady_clock::now() >= deadline) return false;
+    ::poll(nullptr, 0, 500);
+  }
+  return true;
+}
+
+std::chrono::steady_clock::time_point after(std::chrono::seconds time) {
+  return std::chrono::steady_clock::now() + time;
+}
+
+std::string shell_word(const std::string& word) {
+  const auto is_plain = [](unsigned char c) {
+    return std::isalnum(c) != 0 || std::string_view("/._-").find(char(c)) != std::string::npos;
+  };
+  if (std::ranges::all_of(word, is_plain)) return word;
+
+  std::string out = "'";
+  for (const char c : word) out += c == '\'' ? "'\\''" : std::string(1, c);
+  return out + "'";
+}
+
+}  // namespace setup

@@ -1,0 +1,229 @@
+#!/usr/bin/env bash
+# files_test.sh BIN: what spilo-setup writes and what it refuses, without a server or systemd.
+set -euo pipefail
+PATH=$(realpath "$1"):$PATH
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+trap 'echo "FAILED in line $LINENO: $BASH_COMMAND" >&2' ERR
+set -E
+umask 022
+three=(n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3)
+node=etc/spilo/n1.yml
+
+die() { echo "FAILED: $*" >&2; exit 1; }
+setup() { spilo-setup "$@" >"$work/out" 2>&1 || die "spilo-setup $*: $(<"$work/out")"; }
+says() { grep -qF -- "$1" "$work/out" || die "the output lacks '$1': $(<"$work/out")"; }
+has() { grep -qF -- "$2" "$1" || die "$1 lacks '$2'"; }
+lacks() { ! grep -rqF -- "$2" "$1" || die "$1 has '$2'"; }
+snapshot() { find . -type d -o -type f -exec cksum {} + | sort; find . | sort; }
+unchanged() { local before && before=$(snapshot); "$@"; [ "$(snapshot)" = "$before" ] || die "files have changed: $*"; }
+fails() { local status=0; spilo-setup "$@" >"$work/out" 2>&1 || status=$?; [ $status = 1 ] || die "status $status: spilo-setup $*"; }
+refuses() { unchanged fails "${@:2}"; says "$1"; } # refuses TEXT ARGUMENT…
+password() { sed -n "s/^$1: //p" demo/passwords.yml | tr -d "'"; }
+
+test_bundles() {
+  unchanged setup create demo "${three[@]}" --dry-run
+  says 'write   demo/bundles/n3/'
+  setup create demo "${three[@]}" --etcd-only w=10.0.0.4 --names db.example.org,10.0.0.100 --repository /mnt/backups
+  says 'host=10.0.0.1,10.0.0.2,10.0.0.3 port=6432 user=app dbname=app sslmode=verify-full'
+  [ -z "$(find demo -perm /077)" ]
+  lacks demo/bundles "$(sed -n 3p demo/ca.key)"
+  lacks demo/bundles "$(password application)"
+  lacks demo/bundles/w "$(password superuser)"
+  lacks demo/bundles/n2 "$(tail -3 demo/certificates/n1.pem | sed -n 1p)"
+  has demo/client/pgpass "app:$(password application)"
+
+  local verify=(openssl verify -x509_strict -CAfile demo/client/ca.crt)
+  "${verify[@]}" -purpose sslserver -verify_ip 10.0.0.1 -verify_hostname db.example.org demo/bundles/n1/etc/spilo/node.pem
+  "${verify[@]}" -purpose sslclient -verify_ip 10.0.0.4 demo/bundles/w/etc/spilo-etcd/node.pem
+  ! "${verify[@]}" -verify_ip 10.0.0.2 demo/bundles/n1/etc/spilo/node.pem 2>/dev/null || die "n1 can pose as n2"
+
+  has demo/bundles/n1/$node 'synchronous_mode_strict: true'
+  has demo/bundles/n1/bundle.yml spilo-backup@n1
+  lacks demo/bundles/n3/bundle.yml spilo-etcd # an even number of members would tolerate no further failure
+}
+
+test_repetition() {
+  setup create demo "${three[@]}"
+  unchanged setup create demo "${three[@]}"
+  says 'up to date'
+  unchanged setup update demo/
+  refuses 'has a cluster with other machines' create demo "${three[@]}" n4=10.0.0.4
+
+  setup create demo "${three[@]}" --directory "it's other"
+  says "sslrootcert=it\\'\\''s\\ other/client/ca.crt"
+  lacks "it's other" "$(password superuser)"
+}
+
+test_bad_input() {
+  refuses 'name the machines' create demo
+  refuses 'NAME=ADDRESS' create demo n1 n2 n3
+  refuses 'Use an IP address' create demo n1=db1.example.org "${three[@]:1}"
+  refuses 'without a port' create demo n1=10.0.0.1:5432 "${three[@]:1}"
+  refuses "can't reach '127.0.0.1'" create demo n1=127.0.0.1 "${three[@]:1}"
+  refuses 'either IPv4 or IPv6' create demo "${three[@]}" n4=fd00::4
+  refuses "can't name a cluster" create ../demo "${three[@]}"
+  refuses "can't name a machine" create demo "${three[@]}" 'N 4=10.0.0.4'
+  refuses 'two machines are named n1' create demo "${three[@]}" n1=10.0.0.2
+  says 'two machines have the address 10.0.0.2'
+  refuses '--etcd-only' create demo "${three[@]:1}"
+  refuses 'two database machines' create demo n1=10.0.0.1 --etcd-only a=10.0.0.2 --etcd-only b=10.0.0.3
+  refuses 'reserved' create demo "${three[@]}" --role postgres
+  refuses 'small letters' create demo "${three[@]}" --database 'a"; DROP ROLE x; --'
+  refuses 'like 10.0.0.0/24' create demo "${three[@]}" --clients 10.0.0.0/33
+  refuses 'DNS name' create demo "${three[@]}" --names 'a b'
+  refuses 'absolute path' create demo "${three[@]}" --repository backups
+  refuses 'does not exist' create demo "${three[@]}" --settings none.yml
+  refuses 'spilo-setup create' renew none
+  mkdir demo && touch demo/notes
+  refuses 'is not empty' create demo "${three[@]}"
+}
+
+test_ipv6() {
+  setup create demo n1=FD00:0::1 n2=fd00::2 n3=fd00::3
+  has demo/bundles/n1/$node "connect_address: '[fd00::1]:5432'"
+  has demo/bundles/n1/$node 'fd00::2/128'
+  has demo/bundles/n1/etc/spilo-etcd/etcd.env 'n2=https://[fd00::2]:2380'
+}
+
+test_settings() {
+  printf '\xef\xbb\xbf# ours\r\nconsul: {host: "10.0.0.9:8500", token_file: /etc/spilo/token}\r\n' >own.yml
+  refuses 'your own consul' create demo "${three[@]}" --settings own.yml --etcd-only w=10.0.0.4
+  setup create demo "${three[@]:0:2}" --settings own.yml
+  cmp own.yml demo/settings.yml
+  has demo/bundles/n1/$node 'token_file: /etc/spilo/token'
+  has demo/bundles/n1/$node 'synchronous_mode_strict: false'
+  lacks demo/bundles etcd3
+
+  echo "postgresql: {parameters: {application_name: '010'}, pg_hba: [host all all 10.9.0.0/16 md5]}" >>demo/settings.yml
+  echo 'tags: {nofailover: true}' >demo/settings.n2.yml
+  touch demo/settings.n2.yaml
+  setup update demo --clients 10.8.0.0/16
+  says 'settings.n2.yaml is not used'
+  has demo/bundles/n1/$node "application_name: '010'"
+  has demo/bundles/n1/$node 'host all all 10.9.0.0/16 md5'
+  has demo/bundles/n1/$node 'hostssl all all 10.8.0.0/16'
+  lacks demo/bundles/n1 192.168.0.0
+  lacks demo/bundles/n1 nofailover
+  has demo/bundles/n2/etc/spilo/n2.yml 'nofailover: true'
+
+  echo 'postgresql: {paramters: {}}' >demo/settings.n1.yml
+  setup update demo --dry-run
+  says 'did you mean postgresql.parameters'
+
+  refuses_settings() { echo "$2" >demo/settings.n1.yml && refuses "$1" update demo; }
+  refuses_settings 'demo/settings.n1.yml' 'tags: [a'
+  refuses_settings 'key: value' 'tags'
+  refuses_settings 'restapi.verify_client' 'restapi: {verify_client: sometimes}'
+  refuses_settings 'chooses scope itself' 'scope: other'
+  refuses_settings 'keeps the store' 'etcd3: {host: 10.0.0.9}'
+  refuses_settings 'list of texts' 'postgresql: {pg_hba: trust}'
+}
+
+test_machines() {
+  setup create demo "${three[@]}"
+  cp -r demo before
+  unchanged setup add demo n4=10.0.0.4 --etcd --dry-run
+  setup add demo n4=10.0.0.4 --etcd
+  unchanged setup add demo n4=10.0.0.4 --etcd
+  has demo/bundles/n1/$node 10.0.0.4/32
+  has demo/bundles/n4/etc/spilo-etcd/etcd.env STATE=existing
+  cmp {before,demo}/bundles/n1/etc/spilo-etcd/etcd.env
+  cmp {before,demo}/bundles/n1/etc/spilo/node.pem
+  refuses 'two machines are named n4' add demo n4=10.0.0.5
+
+  refuses 'Its machines are n1, n2, n3, n4' replace demo n9
+  refuses 'two machines have the address' replace demo n3=10.0.0.1
+  setup replace demo n3=10.0.0.5
+  has demo/bundles/n3/etc/spilo-etcd/etcd.env STATE=existing
+  lacks demo/bundles/n1/$node 10.0.0.3
+  openssl verify -CAfile demo/ca.crt -verify_ip 10.0.0.5 demo/bundles/n3/etc/spilo/node.pem
+
+  setup remove demo n4
+  [ ! -e demo/bundles/n4 ]
+  refuses 'etcd needs three machines' remove demo n3
+}
+
+test_renewal() {
+  setup create demo "${three[@]}"
+  cp -r demo before
+  mv demo/ca.key .
+  unchanged setup update demo
+  refuses 'needs demo/ca.key' renew demo
+  tail -5 demo/certificates/n1.pem >demo/ca.key
+  refuses 'must be the key of ca.crt' renew demo
+  mv ca.key demo
+
+  echo '# mine' >>demo/bundles/n1/$node
+  refuses "$node was edited" renew demo
+  rm demo/bundles/n1/$node
+  setup renew demo --days 2
+  ! openssl x509 -noout -checkend $((3 * 86400)) -in demo/bundles/n2/etc/spilo/node.pem || die "--days has no effect"
+  cmp {before,demo}/bundles/n1/$node
+  cmp {before,demo}/client/ca.crt
+}
+
+test_installation() {
+  local install=(install demo/bundles/n1 --root root)
+  mkdir -p root/var/lib/{postgresql/demo/lost+found,spilo-etcd} root/etc/spilo
+  setup create demo "${three[@]}"
+  refuses 'such as demo/bundles/n1' install demo --root root
+
+  touch root/var/lib/postgresql/demo/PG_VERSION root/var/lib/spilo-etcd/member root/etc/spilo/ca.crt
+  refuses 'postgresql/demo has data' "${install[@]}" --keep-edited
+  says 'spilo-etcd has data'
+  says 'ca.crt exists, and is not from spilo-setup'
+  rm root/var/lib/postgresql/demo/PG_VERSION root/var/lib/spilo-etcd/member root/etc/spilo/ca.crt
+
+  cp -r demo/bundles/n1 windows && sed -i 's/$/\r/' windows/{bundle.yml,$node}
+  refuses 'line ends' install windows --root root
+
+  unchanged setup "${install[@]}" --dry-run
+  says "write   root/$node"
+  setup "${install[@]}"
+  grep -qE 'shared_buffers: [0-9]+MB' root/$node
+  [ "$(stat -c %a root/etc/spilo/{n1.yml,node.pem,ca.crt} root/etc/spilo-etcd{,/node.pem} | xargs)" = '600 600 644 755 600' ]
+  touch root/var/lib/postgresql/demo/PG_VERSION
+  unchanged setup "${install[@]}"
+  says 'Nothing to change'
+
+  refuses 'this machine is n1' install demo/bundles/n2 --root root
+  setup create demo "${three[@]}" --directory other
+  refuses 'another `spilo-setup create`' install other/bundles/n1 --root root
+
+  cp -a demo/bundles/n1 old
+  setup renew demo
+  setup "${install[@]}"
+  refuses 'this is the older 1' install old --root root
+
+  echo 'postgresql: {data_dir: /srv/demo}' >demo/settings.yml
+  setup update demo
+  refuses 'Put the former data_dir back' "${install[@]}"
+}
+
+test_edited_files() {
+  local install=(install demo/bundles/n1 --root root)
+  mkdir root
+  setup create demo "${three[@]}"
+  setup "${install[@]}"
+  echo 'tags: {nosync: true}' >>root/$node
+
+  setup renew demo
+  setup "${install[@]}"
+  says "keep    root/$node"
+  cmp demo/certificates/n1.pem root/etc/spilo/node.pem
+
+  echo 'postgresql: {parameters: {shared_buffers: 123MB}}' >demo/settings.yml
+  setup update demo
+  refuses "$node was edited" "${install[@]}"
+  setup "${install[@]}" --keep-edited
+  has root/$node nosync
+  has root/$node.new 'shared_buffers: 123MB'
+  unchanged setup "${install[@]}"
+}
+
+for name in $(compgen -A function test_); do
+  echo "== $name"
+  mkdir "$work/$name" && cd "$work/$name"
+  "$name"
+done
