@@ -5,6 +5,7 @@
 #include <chrono>
 
 #include "base/passwords.hpp"
+#include "base/scram.hpp"
 #include "routers/router_database.hpp"
 #include "upgrade/versions.hpp"
 
