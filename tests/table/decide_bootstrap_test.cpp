@@ -463,6 +463,7 @@ TEST_CASE("decide: the advice for a site without data names `standby_cluster`") 
   c.memory.unlocked_since = t0 - 1min;
   CHECK(advises("Check whether n2, the last leader, runs"));
   CHECK(advises("stop all agents, run `spiloctl remove batman`"));
+  CHECK(advises("run that command in one of them, and then restart them all"));
   c.config() = *parse_dynamic_config(*json::parse(R"({"standby_cluster":{"host":"10.9.9.9"}})"));
   CHECK(advises("check that `bootstrap.dcs` has `standby_cluster`"));
 }

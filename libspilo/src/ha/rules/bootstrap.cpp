@@ -150,9 +150,13 @@ std::string new_cluster_advice(const Situation& s) {
   const auto& cluster = *s.cluster;
   std::string text = "stop all agents, ";
   if (s.config.standby_cluster) text += "check that `bootstrap.dcs` has `standby_cluster`, ";
-  if (cluster.initialize || cluster.term.has_grant() || cluster.status.optime != Lsn{})
-    text += fmt::format("run `spiloctl remove {}`, ", s.id.scope.str());
-  return text + "and then start the agents";
+  if (!cluster.initialize && !cluster.term.has_grant() && cluster.status.optime == Lsn{})
+    return text + "and then start the agents";
+
+  return text + fmt::format(
+                    "run `spiloctl remove {}`, and then start the agents. In containers, "
+                    "run that command in one of them, and then restart them all",
+                    s.id.scope.str());
 }
 
 bool claim_cluster(Plan& plan) {
