@@ -93,7 +93,11 @@ Async<PluginAnswer> run_plugin(Clock& clock, const CredentialPlugin& plugin, Tim
     ::waitpid(*pid, nullptr, 0);
   }
   if (!output && output.error().is(errc::timed_out))
-    co_return Error(errc::unavailable, what + ": has not answered before the deadline");
+    co_return Error(
+        errc::unavailable,
+        what +
+            ": has not answered before the deadline. If it waits for a login, first log in with "
+            "`kubectl version`, so that the program stores the credentials");
   if (!output) co_return output.error().in(what);
   auto answer = parse_plugin_answer(*output);
   if (!answer) co_return answer.error().in(what);
