@@ -8,7 +8,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "runtime/host_programs.hpp"
+#include "os/host_programs.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/etcd_membership.hpp"
 #include "setup/machine_checks.hpp"

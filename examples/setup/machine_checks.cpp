@@ -10,7 +10,7 @@
 #include <filesystem>
 
 #include "config/client_certificate.hpp"
-#include "runtime/host_programs.hpp"
+#include "os/host_programs.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/node_file.hpp"
 #include "setup/services.hpp"

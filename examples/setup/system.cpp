@@ -16,7 +16,7 @@
 #include <filesystem>
 #include <memory>
 
-#include "core/file_descriptor.hpp"
+#include "os/file_descriptor.hpp"
 #include "spilo/config/yaml.hpp"
 
 namespace setup {
