@@ -148,6 +148,7 @@ TEST_CASE("the new leader's log tells why the old leader has lost the lock") {
   const auto second = *cluster.leader();
   CHECK(info.count(change_between(cluster, first, second), "released the lock") == 1);
 
+  cluster.restart_after = 0s;
   cluster.kill_host(second);
   REQUIRE(new_leader(cluster, second, 120s));
   cluster.world().run_for(5s);

@@ -81,7 +81,6 @@ struct Trio {
 struct Scene {
   std::size_t candidates = 0;  // how many members the forecast must name
   std::string synchronous_mode = {};
-  Duration commit_interval = 100ms;
   Duration forecast_after = settles;
 };
 
@@ -90,7 +89,7 @@ void compare(const Scene& scene, const std::function<void(Trio&)>& prepare) {
     CAPTURE(seed);
     auto chosen = options(seed);
     chosen.synchronous_mode = scene.synchronous_mode;
-    chosen.commit_interval = scene.commit_interval;
+    chosen.commit_interval = 100ms;
     chosen.maximum_lag_on_failover = 16384;  // the commits of about 6 s
     Trio trio(chosen);
     prepare(trio);
@@ -136,10 +135,9 @@ TEST_CASE("forecast: a failed guard excludes a member") {
   });
 }
 
-// A simulated disk that is low is also full. Without commits, the member does not fall behind.
 TEST_CASE("forecast: a low disk does not exclude a member") {
-  compare({.candidates = 1, .commit_interval = 0ms}, [](Trio& trio) {
-    trio.cluster.server(trio.first).faults.disk_full = true;
+  compare({.candidates = 1}, [](Trio& trio) {
+    trio.cluster.server(trio.first).faults.disk_low = true;
     trio.exclude(trio.second);
   });
 }

@@ -136,6 +136,7 @@ struct ServerFaults {
   bool fence_ends_early = false;
   bool forgets_fence = false;
   Duration listen_delay{};  // a start takes this much longer before the server opens its port
+  bool disk_low = false;    // the server works, but reports that its disk is almost full
 };
 
 class SimServer {

@@ -45,7 +45,8 @@ NodeView SimServer::view() const {
   v.postmaster_pid = seen_down() ? 0 : pid();
   v.listens = !out_of_sight() && listens();
   v.can_rewind = true;
-  v.disk_full = v.disk_low = faults.disk_full;
+  v.disk_full = faults.disk_full;
+  v.disk_low = faults.disk_full || faults.disk_low;
   if (!data.initialized) return v;
   v.remembered = data.memory;
   v.fenced_in = data.fenced_in;
