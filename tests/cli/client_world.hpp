@@ -6,6 +6,7 @@
 
 #include "cli_world.hpp"
 #include "spilo/client.hpp"
+#include "support/fails.hpp"
 
 namespace spilo::test {
 
@@ -15,13 +16,6 @@ template <class T>
 T value(Expected<T> result) {
   REQUIRE_MESSAGE(bool(result), result.error().message);
   if constexpr (!std::is_void_v<T>) return *std::move(result);
-}
-
-template <class T>
-bool fails(const Expected<T>& result, Code code, const std::string& text = {}) {
-  const bool as_told = !result && result.error().code == code && has(result.error().message, text);
-  if (!as_told) MESSAGE(static_cast<int>(result.error().code), " ", result.error().message);
-  return as_told;
 }
 
 inline Client client_of(const CliWorld& world) {

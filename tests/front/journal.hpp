@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "spilo/election.hpp"
+#include "support/fails.hpp"
 #include "support/process.hpp"
 
 namespace spilo::test {
@@ -40,14 +41,6 @@ template <class T>
 T must(Expected<T> result) {
   REQUIRE_MESSAGE(static_cast<bool>(result), result.error().message);
   if constexpr (!std::is_void_v<T>) return std::move(*result);
-}
-
-template <class T>
-bool fails(const Expected<T>& result, Code code, const std::string& part = {}) {
-  const Failure& got = result.error();
-  if (!result && got.code == code && got.message.find(part) != std::string::npos) return true;
-  MESSAGE("code ", static_cast<int>(got.code), ": ", got.message);
-  return false;
 }
 
 }  // namespace spilo::test
