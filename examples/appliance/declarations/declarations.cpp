@@ -26,9 +26,9 @@ bool has_control_character(std::string_view text) {
 }
 
 // Notes the first mistake, and reads on. `path` is the place in the document, for messages.
-class Reader {
+class DeclarationReader {
  public:
-  explicit Reader(const DeclarationSource& source) : source_(source) {}
+  explicit DeclarationReader(const DeclarationSource& source) : source_(source) {}
 
   spilo::Result<Declarations> read(const json::Value& document) {
     check_keys(document, "the top level", {"roles", "databases"});
@@ -222,7 +222,7 @@ spilo::Result<Declarations> read_declarations(const DeclarationSource& source) {
                              twice.first_line,
                              twice.line));
   }
-  return Reader(source).read(parsed->value);
+  return DeclarationReader(source).read(parsed->value);
 }
 
 spilo::Result<std::string> read_password(const DeclaredRole& role) {
