@@ -29,7 +29,8 @@ k create secret generic own --from-literal PGPASSWORD_SUPERUSER=one --from-liter
 install copy "clone.host=db.$namespace.svc,envSecret=source,passwordSecret=own"
 copied() { [ "$(k exec db-0 -- env PGPASSWORD=one psql -h copy -XAtc "SELECT count(*) FROM precious")" = 10 ]; }
 await 120 copied
-h uninstall rescue copy --wait >/dev/null
+uninstall rescue
+uninstall copy
 
 say "fewer nodes must not remove the leader"
 upgrade --set nodes=2
@@ -42,7 +43,7 @@ lead db-0
 upgrade --set nodes=1
 
 say "old volumes need their passwords"
-h uninstall db --cascade foreground --wait >/dev/null
+uninstall db
 k get secret db-passwords -o json | jq '.metadata = {name: "kept"}' | k create -f -
 k delete secret db-passwords
 helm_refuses "the volume data-db-0 exists, but the Secret db-passwords does not" install db "$chart"
@@ -57,7 +58,7 @@ query "CREATE TABLE newest ()" # without new WAL, there is no file to wait for
 last=$(query "SELECT pg_walfile_name(pg_switch_wal())")
 await 120 answers "SELECT last_archived_wal >= '$last' FROM pg_stat_archiver" t
 commands=$(h get notes db | grep ' delete ')
-h uninstall db --cascade foreground --wait >/dev/null
+uninstall db
 eval "$commands"
 install db backups.claim=shared,clone.release=db
 await 120 answers "SELECT count(*) FROM precious" 10

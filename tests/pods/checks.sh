@@ -51,3 +51,10 @@ make_certificate() {
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3 -subj "/CN=${1##*/}" -keyout "$1.key" -out "$1.crt" \
     -addext "subjectAltName=$(IFS=,; echo "${hosts[*]/#/DNS:}")" 2>/dev/null
 }
+
+# uninstall RELEASE: returns when its Pods are gone. With --wait, Helm 4.2 sometimes fails at once for an object that is still being deleted.
+uninstall() {
+  h uninstall "$1" >/dev/null
+  await 400 has_no_nodes "$1"
+}
+has_no_nodes() { [ "$(k get pods -l "app.kubernetes.io/name=spilo,app.kubernetes.io/instance=$1" -o name | wc -l)" = 0 ]; }

@@ -33,7 +33,7 @@ k delete pod client
 
 say "the commands of the notes delete the cluster, and nothing else"
 commands=$(h get notes db | grep ' delete ')
-h uninstall db --cascade foreground --wait >/dev/null
+uninstall db
 eval "$commands"
 same "what is left" "$(k get pvc,secret,configmap -o name | xargs)" "configmap/db-config configmap/kube-root-ca.crt"
 

@@ -65,7 +65,7 @@ say "the same commands work after a second loss"
 lose_and_restore "{1,2,3}"
 
 say "without volumes, Helm names the state that is left"
-h uninstall db --cascade foreground --wait >/dev/null
+uninstall db
 k delete pvc --all
 said=$(h install db "$chart" -f my-values.yaml --set clone.release=db 2>&1) && die "the state was not noticed"
 advice='`(kubectl [^`]*)`'
