@@ -7,7 +7,7 @@ source "$(dirname "$0")/checks.sh"
 source "$(dirname "$0")/rollouts.sh"
 in_cluster 1
 
-render() { h template db "$chart" --set "nodes=2,passwordSecret=own,$1"; }
+render() { h template db "$chart" --set "nodes=2,passwordSecret=own,$patient,$1"; }
 job() { k create --dry-run=client -o name -f - | grep "^job.batch/db-$1-"; } # job NAME <MANIFESTS
 has_ended() { [[ $(field "$1" '.status.conditions[*].type') =~ Complete|Failed ]]; }
 succeeds() { await 600 has_ended "$1" && [ "$(field "$1" .status.succeeded)" = 1 ]; }

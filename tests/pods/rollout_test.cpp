@@ -133,11 +133,13 @@ TEST_CASE("only a bound claim that is too small is expanded") {
 TEST_CASE("a Pod is read from its object") {
   const auto object = parsed(R"({
     "metadata": {"uid": "u", "labels": {"controller-revision-hash": "db-1a"}},
-    "status": {"conditions": [{"type": "Initialized", "status": "True"},
+    "status": {"containerStatuses": [{"name": "exporter", "state": {"running": {}}},
+                                     {"name": "postgres", "state": {"waiting": {}}}],
+               "conditions": [{"type": "Initialized", "status": "True"},
                               {"type": "Ready", "status": "False"}]}})");
   const auto pod = pod_in("db-0", object, "db-2b");
   CHECK(pod.outdated);
-  CHECK_FALSE((pod.ready || pod.terminating || pod.admits_job));
+  CHECK_FALSE((pod.runs || pod.ready || pod.terminating || pod.admits_job));
 
   CHECK_FALSE(pod_in("db-0", object, "db-1a").outdated);
   CHECK_FALSE(pod_in("db-0", json::Value(), "db-2b").outdated);
@@ -153,9 +155,14 @@ TEST_CASE("without a primary, only outdated Pods that have no server are replace
     CHECK(stranded(pods, cluster("db-0", "running", nullptr)).empty());
     CHECK(stranded(pods, cluster("db-0", "starting", nullptr)).empty());
   }
-  SUBCASE("a ready Pod has a server, whatever the store says") {
-    pods[0].ready = true;
-    pods[1].outdated = false;
+  SUBCASE("a Pod that runs is replaced only if its member reports a failure") {
+    pods[0].runs = pods[1].runs = true;
+    CHECK(stranded(pods, cluster("", nullptr, "stopped")).empty());
+    CHECK(names(stranded(pods, cluster("", nullptr, "start failed"))) == "db-1 ");
+  }
+  SUBCASE("a Pod is replaced only once") {
+    pods[0].outdated = false;
+    pods[1].terminating = true;
     CHECK(stranded(pods, State()).empty());
   }
   SUBCASE("a paused cluster belongs to the operator") {

@@ -9,7 +9,7 @@ in_cluster 1
 
 # The Jobs of this image work, because they name their program. Its nodes end at once.
 make_broken_image() (
-  cd "$(mktemp -d -p "$CLUSTER")"
+  cd "$(mktemp -d -p "${CLUSTER:?}")"
   tar -xf "$CLUSTER/images/spilo-appliance.tar"
   sed -i 's|/usr/bin/spilo-appliance|/usr/bin/false|' config.json
   sed -i 's|spilo-appliance:latest|broken:1|' manifest.json
@@ -150,7 +150,7 @@ single_node() {
 
 say "install"
 make_broken_image
-h install db "$chart" --set synchronousMode=quorum,parameters.max_connections=200,resources.requests.cpu=100m --timeout 10m >/dev/null
+h install db "$chart" --set "synchronousMode=quorum,parameters.max_connections=200,$patient" --timeout 10m >/dev/null
 same "servers after the install" "$(on_each "SELECT 1")" "1 1 1"
 start_client
 for part in parameters refusals volumes order broken_image degraded scaling single_node; do "$part"; done

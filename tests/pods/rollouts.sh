@@ -1,4 +1,8 @@
 # Sourced by the tests of the rollout, after checks.sh.
+# With the default ttl, a leader on a busy machine can lose its lease, and the tests count promotions.
+# shellcheck disable=SC2034
+patient=settings.ttl=40,settings.retry_timeout=15,resources.requests.cpu=100m
+
 nodes() { k get pods -l app.kubernetes.io/name=spilo,app.kubernetes.io/instance=db "$@"; }
 uids() { nodes -o 'jsonpath={range .items[*]}{.metadata.uid}{"\n"}{end}' | sort; }
 replaced_since() { comm -23 <(echo "$1") <(uids) | wc -l; } # replaced_since UIDS

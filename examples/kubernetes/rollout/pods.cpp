@@ -13,10 +13,15 @@ const Member* find_member(const spilo::Client::State& cluster, const std::string
   return found != cluster.members.end() ? &*found : nullptr;
 }
 
+// Such as "start failed" and "initdb failed". These states are part of the REST API.
+bool has_failed(const Member* member) {
+  return member != nullptr && member->state.ends_with(" failed");
+}
+
 // A server that starts, recovers or is being restored counts, too.
 bool has_server(const Member* member) {
   return member != nullptr && member->state != "stopped" && member->state != "crashed" &&
-         !member->state.ends_with(" failed");
+         !has_failed(member);
 }
 
 std::string parameters_of(const Member& member) {
@@ -32,9 +37,14 @@ Pod pod_in(std::string name, const json::Value& object, const std::string& revis
   const auto is_ready = [](const json::Value& condition) {
     return condition.get_string("type") == "Ready" && condition.get_string("status") == "True";
   };
+  const auto runs_node = [](const json::Value& container) {
+    return container.get_string("name") == "postgres" &&
+           container.find_path("state.running") != nullptr;
+  };
   return {.name = std::move(name),
           .uid = text_at(object, "metadata.uid"),
           .outdated = label_of(object, "controller-revision-hash") != revision,
+          .runs = std::ranges::any_of(list_at(object, "status.containerStatuses"), runs_node),
           .ready = std::ranges::any_of(list_at(object, "status.conditions"), is_ready),
           .terminating = !text_at(object, "metadata.deletionTimestamp").empty(),
           .admits_job = !label_of(object, control_key).empty()};
@@ -46,8 +56,10 @@ std::vector<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::Sta
 
   auto out = pods;
   std::erase_if(out, [&](const Pod& pod) {
-    return !pod.outdated || pod.ready || pod.terminating ||
-           has_server(find_member(cluster, pod.name));
+    const auto* member = find_member(cluster, pod.name);
+    // An absent member proves nothing: its key also expires if the agent can't reach the store.
+    const bool is_down = pod.runs ? has_failed(member) : !has_server(member);
+    return !pod.outdated || pod.terminating || !is_down;
   });
   return out;
 }

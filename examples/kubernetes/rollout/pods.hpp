@@ -13,6 +13,7 @@ struct Pod {
   std::string name;
   std::string uid = {};   // empty: the Pod does not exist
   bool outdated = false;  // it was made from an earlier template of the StatefulSet
+  bool runs = false;      // the node's container runs at the moment
   bool ready = false;
   bool terminating = false;
   // Its agent takes orders from the Job. In Pods of older charts, only members can give orders.
@@ -23,7 +24,7 @@ struct Pod {
 Pod pod_in(std::string name, const json::Value& object, const std::string& revision);
 
 // Client::rolling_restart() needs a leader whose server runs. Without one, this returns the outdated
-// Pods that have no server to lose: the new template may be their repair.
+// Pods that are known to have no server: the new template may be their repair.
 std::vector<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster);
 
 // Returns why the rolling restart can't begin, or an empty text.
