@@ -120,15 +120,15 @@ degraded() {
 
 scaling() {
   say "scaling restarts no node"
-  local before
+  local before good
   lead db-0 3
-  before=$(uids)
+  before=$(uids) good=$(revision)
   upgrade --set nodes=4
   same "servers" "$(on_each "SELECT pg_is_in_recovery()")" "f t t t"
   lead db-3 4
-  ! roll_back $(($(revision) - 1)) 2>/dev/null || die "a rollback has removed the leader"
+  helm_refuses "would remove the leader db-3" rollback db "$good"
   lead db-0 4
-  upgrade --set nodes=3
+  roll_back "$good"
   await 300 is_whole 3
   same "replaced Pods" "$(replaced_since "$before")" 0
   same "lost rows" "$(lost_rows)" 0
