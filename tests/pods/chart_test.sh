@@ -85,6 +85,8 @@ shows files.yaml roles.readers.login=false,databases.shop.initialSql=SELECT '\"r
 shows files.yaml roles.gone=null '\"roles\":{}'
 shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
 
+shows rollout.yaml nodes=3 'serviceAccountName: db.spilo-check' # Helm would delete the account db-check of another release
+
 say "a change that needs no restart leaves the Pods alone"
 nodes() { "$helm" template db "$chart" --set "$1" --show-only templates/nodes.yaml | sed -n '/^  template:/,$p'; }
 same "the template of the Pods" "$(nodes router.enabled=true,roles.readers.login=false,databases.shop.owner=readers,parameters.work_mem=8MB,settings.ttl=20)" \

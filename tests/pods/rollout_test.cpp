@@ -42,12 +42,6 @@ State cluster(const char* leader, const char* first, const char* second) {
   return out;
 }
 
-std::string names(const std::vector<Pod>& pods) {
-  std::string out;
-  for (const auto& pod : pods) out += pod.name + " ";
-  return out;
-}
-
 TEST_CASE("a plan needs its fields") {
   const auto plan = parse_plan(R"({"id":"a","name":"db","nodes":2,"timeout":9,"settings":{}})");
   CHECK(plan.keeps("db-1"));
@@ -145,31 +139,51 @@ TEST_CASE("a Pod is read from its object") {
   CHECK_FALSE(pod_in("db-0", json::Value(), "db-2b").outdated);
 }
 
-TEST_CASE("without a primary, only outdated Pods that have no server are replaced") {
+TEST_CASE("without a primary, an outdated Pod that has no server is replaced") {
   std::vector<Pod> pods{{"db-0", "a", true}, {"db-1", "b", true}};
-  CHECK(names(stranded(pods, cluster("", nullptr, nullptr))) == "db-0 db-1 ");
-  CHECK(names(stranded(pods, cluster("db-0", "start failed", "running"))) == "db-0 ");
-  CHECK(names(stranded(pods, cluster("", "creating replica", "stopped"))) == "db-1 ");
+  const auto chosen = [&](const State& state) {
+    return stranded(pods, state).value_or(Pod{"none"}).name;
+  };
+  CHECK(chosen(cluster("", nullptr, nullptr)) == "db-0");
+  CHECK(chosen(cluster("db-0", "start failed", "running")) == "db-0");
+  CHECK(chosen(cluster("", "creating replica", "stopped")) == "db-1");
 
   SUBCASE("the rolling restart repairs a cluster with a primary, even one that recovers") {
-    CHECK(stranded(pods, cluster("db-0", "running", nullptr)).empty());
-    CHECK(stranded(pods, cluster("db-0", "starting", nullptr)).empty());
+    CHECK(chosen(cluster("db-0", "running", nullptr)) == "none");
+    CHECK(chosen(cluster("db-0", "starting", nullptr)) == "none");
   }
   SUBCASE("a Pod that runs is replaced only if its member reports a failure") {
     pods[0].runs = pods[1].runs = true;
-    CHECK(stranded(pods, cluster("", nullptr, "stopped")).empty());
-    CHECK(names(stranded(pods, cluster("", nullptr, "start failed"))) == "db-1 ");
+    CHECK(chosen(cluster("", nullptr, "stopped")) == "none");
+    CHECK(chosen(cluster("", nullptr, "start failed")) == "db-1");
   }
-  SUBCASE("a Pod is replaced only once") {
-    pods[0].outdated = false;
+  SUBCASE("a template that does not work gets no further Pod") {
+    pods[1].outdated = false;
+    CHECK(chosen(cluster("", nullptr, "stopped")) == "none");
+    pods[1].runs = true;
+    CHECK(chosen(cluster("", nullptr, nullptr)) == "none");
+    CHECK(chosen(cluster("", nullptr, "start failed")) == "none");
+    CHECK(chosen(cluster("", nullptr, "running")) == "db-0");
+  }
+  SUBCASE("one Pod is replaced at a time") {
     pods[1].terminating = true;
-    CHECK(stranded(pods, State()).empty());
+    CHECK(chosen(State()) == "none");
   }
   SUBCASE("a paused cluster belongs to the operator") {
     auto paused = cluster("", "stopped", "stopped");
     paused.paused = true;
-    CHECK(stranded(pods, paused).empty());
+    CHECK(chosen(paused) == "none");
   }
+}
+
+TEST_CASE("nodes are removed only while one of the others leads") {
+  const auto from = [](int nodes, const char* leader) {
+    require_leader_stays(nested("spec.replicas", nodes), leader, plan_with({}));
+  };
+  CHECK_NOTHROW(from(3, "db-1"));
+  CHECK_NOTHROW(from(2, ""));
+  CHECK_THROWS_WITH_AS(from(3, "db-2"), Contains("--candidate db-0"), Refusal);
+  CHECK_THROWS_WITH_AS(from(3, ""), Contains("no member leads"), Refusal);
 }
 
 TEST_CASE("the rolling restart waits for a leader, for stopping Pods and for the parameters") {

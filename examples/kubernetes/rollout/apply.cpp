@@ -29,9 +29,9 @@ class Rollout {
     refresh_files();
     const bool has_settings = write_settings();
 
-    for (const auto& pod : stranded(all_pods(), release_.cluster())) {
-      release_.say(pod.name + ": restarting: this Pod is outdated, and no primary runs");
-      replace(pod);
+    if (const auto pod = stranded(all_pods(), release_.cluster())) {
+      release_.say(pod->name + ": restarting: this Pod is outdated, and no primary runs");
+      replace(*pod);
     }
     if (!has_settings) throw NotYet("the cluster has not been created");
 

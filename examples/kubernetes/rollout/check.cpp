@@ -5,19 +5,6 @@
 namespace rollout {
 namespace {
 
-void require_leader_stays(Release& release) {
-  const auto& plan = release.plan;
-  const auto leader = release.cluster().leader;
-  if (leader.empty() || plan.keeps(leader)) return;
-
-  throw Refusal(
-      fmt::format("nodes={} would remove the leader {}, and the other nodes may lack its commits. "
-                  "Keep the number of nodes, or first run `spiloctl switchover --candidate {}`",
-                  plan.nodes,
-                  leader,
-                  plan.pod(0)));
-}
-
 // An earlier Job may still wait for a broken Pod. A completed one would keep `kubectl apply` from
 // running its plan again.
 void remove_earlier_jobs(Release& release) {
@@ -61,9 +48,12 @@ void check(Release& release) {
   auto& api = release.api;
   const auto& plan = release.plan;
 
-  with_settings(release.configuration().value_or(json::Value::object()), plan);
-  require_leader_stays(release);
   const auto present = api.get(stateful_sets, plan.name);
+  const auto configuration = release.configuration();
+  with_settings(configuration.value_or(json::Value::object()), plan);
+  // A cluster that has not been created has no commits to lose.
+  if (configuration) require_leader_stays(present, release.cluster().leader, plan);
+
   const auto resized = present.is_null() ? std::nullopt : with_sizes(present, plan);
   release.expand_claims(Release::Run::dry);
   // The API server reports the existing name only after validation and admission.

@@ -44,6 +44,26 @@ std::optional<json::Value> with_settings(json::Value configuration, const Plan& 
   return configuration;
 }
 
+void require_leader_stays(const json::Value& stateful_set,
+                          const std::string& leader,
+                          const Plan& plan) {
+  const auto present = value_at(stateful_set, "spec.replicas").as_int().value_or(0);
+  if (leader.empty() && present > plan.nodes)
+    throw Refusal(
+        fmt::format("no member leads, so nodes={} could remove the only nodes with the latest "
+                    "commits. Keep {} nodes until a member leads",
+                    plan.nodes,
+                    present));
+
+  if (!leader.empty() && !plan.keeps(leader))
+    throw Refusal(fmt::format(
+        "nodes={} would remove the leader {}, and the other nodes may lack its commits. "
+        "Keep the number of nodes, or first run `spiloctl switchover --candidate {}`",
+        plan.nodes,
+        leader,
+        plan.pod(0)));
+}
+
 json::Value value_at(const json::Value& object, std::string_view path) {
   const auto* found = object.find_path(path);
   return found != nullptr ? *found : json::Value();

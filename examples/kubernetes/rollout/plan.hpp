@@ -44,6 +44,11 @@ Plan parse_plan(std::string_view text);
 // the result would be invalid.
 std::optional<json::Value> with_settings(json::Value configuration, const Plan& plan);
 
+// Throws Refusal if fewer nodes could mean that the latest commits are on a removed node.
+void require_leader_stays(const json::Value& stateful_set,
+                          const std::string& leader,
+                          const Plan& plan);
+
 // These return an empty value if the object has nothing at the dotted path.
 json::Value value_at(const json::Value& object, std::string_view path);
 std::string text_at(const json::Value& object, std::string_view path);

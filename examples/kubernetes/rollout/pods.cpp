@@ -50,17 +50,21 @@ Pod pod_in(std::string name, const json::Value& object, const std::string& revis
           .admits_job = !label_of(object, control_key).empty()};
 }
 
-std::vector<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster) {
+std::optional<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster) {
   // In a pause, the operator may have stopped the servers, or may run them without the agents.
-  if (cluster.paused || has_server(find_member(cluster, cluster.leader))) return {};
+  if (cluster.paused || has_server(find_member(cluster, cluster.leader))) return std::nullopt;
 
-  auto out = pods;
-  std::erase_if(out, [&](const Pod& pod) {
+  std::optional<Pod> out;
+  for (const auto& pod : pods) {
     const auto* member = find_member(cluster, pod.name);
+    const bool works = pod.runs && member != nullptr && !has_failed(member);
+    // The new template may be the broken one. It gets a further Pod only while all of its Pods work.
+    if (pod.terminating || (!pod.outdated && !works)) return std::nullopt;
+
     // An absent member proves nothing: its key also expires if the agent can't reach the store.
     const bool is_down = pod.runs ? has_failed(member) : !has_server(member);
-    return !pod.outdated || pod.terminating || !is_down;
-  });
+    if (pod.outdated && is_down && !out) out = pod;
+  }
   return out;
 }
 

@@ -1,6 +1,7 @@
 // What the rollout must know about the Pods of the nodes. Pure functions.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -23,9 +24,9 @@ struct Pod {
 // `object` is null if the Pod does not exist. `revision` is the StatefulSet's updateRevision.
 Pod pod_in(std::string name, const json::Value& object, const std::string& revision);
 
-// Client::rolling_restart() needs a leader whose server runs. Without one, this returns the outdated
-// Pods that are known to have no server: the new template may be their repair.
-std::vector<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster);
+// Client::rolling_restart() needs a leader whose server runs. Without one, this returns an outdated
+// Pod that is known to have no server: the new template may be its repair.
+std::optional<Pod> stranded(const std::vector<Pod>& pods, const spilo::Client::State& cluster);
 
 // Returns why the rolling restart can't begin, or an empty text.
 std::string obstacle(const std::vector<Pod>& pods,

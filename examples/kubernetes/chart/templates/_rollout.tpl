@@ -43,7 +43,7 @@ subjects: [{kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote $root.R
 {{- $control := dict "libspilo/control" $name }}
 {{- $metadata := include "spilo.metadata" (list $root "" (dict "labels" $control "annotations" (merge (dict "libspilo/rollout" $id) (last .)))) | fromJson }}
 {{- /* `kubectl apply` can't change a Job, so each plan has its own. */}}
-{{- $_ := set $metadata "name" (printf "%s%s-%s" (trunc 44 $name) $suffix $id) }}
+{{- $_ := set $metadata "name" (printf "%s-%s-%s" (trunc 44 $name) (eq $command "apply" | ternary "rollout" $command) $id) }}
 {{- $plan := dict "id" $id "name" $name "nodes" (int $values.nodes) "timeout" (int $values.hooks.timeoutSeconds)
       "claims" (include "spilo.claimTemplates" $root | fromJsonArray) "settings" (include "spilo.settings" $root | fromJson)
       "parameters" (include "spilo.parametersTag" $root) }}

@@ -59,10 +59,12 @@
 {{- /* Argo CD runs a PostSync hook only if all Pods are ready, so such a hook could not replace a broken Pod. */}}
 {{- $after := merge (dict "helm.sh/hook" "post-install,post-upgrade,post-rollback" "argocd.argoproj.io/hook" "Sync") $removed }}
 {{- $logged := dict "helm.sh/hook-output-log-policy" "hook-failed" }}
-# The rights of the check exist only while it runs.
-{{ include "spilo.account" (list . "-check" (include "spilo.rightsOfCheck" $names | fromYamlArray) (merge (dict "helm.sh/hook-weight" "-2") $before)) }}
+{{- $briefly := dict "helm.sh/hook-weight" "-2" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
+# The rights of the check exist only while it runs. Helm deletes any object that has a hook's name, so this name has a dot:
+# no cluster can have it.
+{{ include "spilo.account" (list . ".spilo-check" (include "spilo.rightsOfCheck" $names | fromYamlArray) (merge $briefly $before)) }}
 ---
-{{ include "spilo.rolloutJob" (list . "check" "-check" (merge (dict "helm.sh/hook-weight" "-1") $before $logged)) }}
+{{ include "spilo.rolloutJob" (list . "check" ".spilo-check" (merge (dict "helm.sh/hook-weight" "-1") $before $logged)) }}
 ---
 # These rights stay, so that a rollout goes on after Helm has stopped waiting for it.
 {{ include "spilo.account" (list . "-rollout" (include "spilo.rightsOfApply" $names | fromYamlArray) dict) }}
