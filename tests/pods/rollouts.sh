@@ -13,10 +13,9 @@ job_pod() { k get pods -l app.kubernetes.io/name=spilo-hook --field-selector sta
 job_says() { k logs "$(job_pod)" | grep -F "$1"; }
 
 leads() { [ "$(leader)" = "$1" ]; }
-lead() { # lead POD NODES
-  leads "$1" || await 90 k exec service/db -- spiloctl switchover --force --candidate "$1"
-  await 60 leads "$1" && await 300 is_whole "$2"
-}
+# A switchover can succeed after its command has given up.
+hands_over() { leads "$1" || k exec service/db -- spiloctl switchover --force --candidate "$1"; }
+lead() { await 300 hands_over "$1" && await 60 leads "$1" && await 300 is_whole "$2"; } # lead POD NODES
 
 # rolls_in_order COMMAND…: the command replaces all Pods, the leader's last, with one promotion.
 rolls_in_order() {
