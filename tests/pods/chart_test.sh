@@ -83,6 +83,7 @@ shows nodes.yaml resources.limits.memory=1.5Gi 'sizeLimit: "384Mi"'
 shows nodes.yaml resources=null 'sizeLimit: "1024Mi"'
 shows files.yaml roles.readers.login=false,databases.shop.initialSql=SELECT '\"readers\":{\"login\":false}' '\"initial_sql\":\"SELECT\"'
 shows files.yaml roles.gone=null '\"roles\":{}'
+shows roles.yaml roles.shop.login=true "immutable: true"
 shows roles.yaml "roles.O'Neil x.login=true" '"name":"db-role-o-neil-x"' "\"user\":\"$(printf "O'Neil x" | base64)\""
 
 shows rollout.yaml nodes=3 'serviceAccountName: db.spilo-check' # Helm would delete the account db-check of another release
@@ -114,4 +115,8 @@ make_parent "$work/shop"
 objects=$("$helm" template shop "$work/shop" --set spilo.enabled=true)
 [[ $objects = *'serviceName: shop-spilo-pods'* && $objects != *'"name":"shop"'* ]] || die "$objects"
 same "our objects if the chart is disabled" "$("$helm" template shop "$work/shop" --set spilo.enabled=false | grep -c charts/spilo)" 0
-chart=$work/shop refused spilo.passwordSecret=own "set fullnameOverride to db"
+chart=$work/shop refused spilo.passwordSecret=own,spilo.enabled=true "set fullnameOverride to db"
+echo 'dependencies: [{name: spilo, version: ">0.0.0"}, {name: spilo, version: ">0.0.0", alias: second}]' >"$work/two"
+sed -i -e "/^dependencies/{r $work/two" -e 'd}' "$work/shop/Chart.yaml"
+[[ $("$helm" template shop "$work/shop") = *'serviceName: shop-second-pods'* ]] || die "an alias has no cluster of its own"
+chart=$work/shop refused spilo.fullnameOverride=one,second.fullnameOverride=one "would both run the cluster one"

@@ -90,4 +90,8 @@ await 60 is_rejected
 await 120 answers "SELECT count(*) FROM pg_database WHERE datname IN ('a/b c', 'later')" 2
 await 60 is_whole 2
 same "containers and the start of the primary" "$(starts)" "$before"
+
+say "a lost Secret is not replaced by another password"
+k delete secret db-role-app
+helm_refuses "the Secret db-role-app is gone" upgrade db "$chart" --reuse-values
 say "done"

@@ -112,6 +112,7 @@ passwordSecret: ""
 
 # Roles and databases that the leader creates and keeps as declared. Removing a declaration drops nothing; null removes one.
 # A role that can log in gets the Secret NAME-role-ROLE, unless `passwordSecret` names your own with the key `password`.
+# A role that already exists gets the password of that Secret, too.
 roles: {}
 #  shop: {memberOf: [readers], connectionLimit: 50} # also: superuser, createdb, createrole, replication, bypassrls, inherit
 #  readers: {login: false}

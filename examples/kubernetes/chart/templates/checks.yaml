@@ -33,7 +33,19 @@
     {{- fail (printf "the cluster %s can't be renamed to %s, because its volumes have its name; set fullnameOverride=%s" .metadata.name $name .metadata.name) }}
   {{- end }}
 {{- end }}
-{{- $isNamed := or .Values.nameOverride .Values.fullnameOverride (hasKey .Values "enabled") }}{{/* chart 0.3 refused these values */}}
+
+{{- /* Each alias of this chart finds the volumes of chart 0.3. All charts of a release share the map .Release. */}}
+{{- $mark := printf "spilo/%s" $name }}
+{{- $other := get .Release $mark }}
+{{- if not (or $other .Values.fullnameOverride) }}
+  {{- $other = dig "metadata" "annotations" "libspilo/chart" "" $installed }}
+{{- end }}
+{{- if and $other (ne $other .Chart.Name) }}
+  {{- fail (printf "the dependencies %s and %s would both run the cluster %s; set fullnameOverride of the new one to another name" $other .Chart.Name $name) }}
+{{- end }}
+{{- $_ := set .Release $mark .Chart.Name }}
+
+{{- $isNamed := or .Values.nameOverride .Values.fullnameOverride }}
 {{- if and (include "spilo.isDependency" .) .Values.passwordSecret (not $isNamed) (not (include "spilo.seesCluster" .)) }}
   {{- fail (printf "`helm template` can't see the name of an installed cluster; set fullnameOverride to %s if chart 0.3 has installed it, otherwise to %s" .Release.Name $name) }}
 {{- end }}

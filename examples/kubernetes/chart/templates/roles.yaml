@@ -1,17 +1,30 @@
 {{- include "spilo.defaults" . }}
 {{- $name := include "spilo.name" . }}
+{{- $env := .Values.env | default dict }}
+{{- $defaultRole := dig "PGUSER_APP" "app" $env | toString }}
+{{- $mounted := list }}
+{{- range lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "template" "spec" "volumes" list }}
+  {{- range dig "projected" "sources" list . }}
+    {{- $mounted = append $mounted (dig "secret" "name" "" .) }}
+  {{- end }}
+{{- end }}
+
 {{- range $role, $login := include "spilo.logins" . | fromJson }}
 {{- if $login.generated }}
 {{- $old := lookup "v1" "Secret" $.Release.Namespace $login.secret }}
 {{- if and $old (ne (dig "metadata" "labels" "cluster-name" "" $old) $name) }}
   {{- fail (printf "the Secret %s exists, and this release has not made it; to use its key `password` for the role %q, set the role's passwordSecret" $login.secret $role) }}
 {{- end }}
-{{- if and $.Values.passwordSecret (not (include "spilo.seesCluster" $)) }}
+{{- if and (not $old) (has $login.secret $mounted) }}
+  {{- fail (printf "the Secret %s is gone, and a new password would lock out the role %q; put its password into a Secret, and set the role's passwordSecret. `helm get hooks` may show the old Secret" $login.secret $role) }}
+{{- end }}
+{{- $seesCluster := include "spilo.seesCluster" $ }}
+{{- if and $.Values.passwordSecret (not $seesCluster) }}
   {{- fail (printf "`helm template` would give the role %q another password each time; set the role's passwordSecret" $role) }}
 {{- end }}
 
 {{- $password := dig "data" "password" "" $old }}
-{{- if and (not $password) (eq $role "app") }}{{/* applications may already use this password */}}
+{{- if and (not $password) (eq $role $defaultRole) }}{{/* applications may already use this password */}}
   {{- $password = lookup "v1" "Secret" $.Release.Namespace (include "spilo.passwordSecret" $) | dig "data" "PGPASSWORD_APP" "" }}
 {{- end }}
 {{- $password = b64dec $password | trimSuffix "\n" | trimSuffix "\r" | default (randAlphaNum 32) }}
@@ -22,7 +35,7 @@
     {{- $owned = append $owned $database }}
   {{- end }}
 {{- end }}
-{{- $database := first $owned | default (eq $role "app" | ternary "app" "postgres") }}
+{{- $database := first $owned | default (eq $role $defaultRole | ternary (dig "PGDATABASE_APP" $role $env | toString) "postgres") }}
 {{- $uri := printf "postgresql://%s:%s@" (include "spilo.escaped" $role) (include "spilo.escaped" $password) }}
 {{- $path := include "spilo.escaped" $database }}
 {{- $host := printf "%s.%s.svc" $name $.Release.Namespace }}
@@ -36,7 +49,10 @@
   {{- $_ := set $data $key (b64enc $text) }}
 {{- end }}
 
-{{- $more := dict "labels" (dict "cluster-name" $name) "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade") }}
+{{- $more := dict "labels" (dict "cluster-name" $name) }}
+{{- if $seesCluster }}
+  {{- $_ := set $more "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade") }}
+{{- end }}
 {{- $metadata := include "spilo.metadata" (list $ (trimPrefix $name $login.secret) $more) | fromJson }}
 {{- $stored := dig "metadata" dict $old }}
 {{- if or (ne (toJson $data) (toJson $old.data)) (ne (toJson $stored) (mergeOverwrite (deepCopy $stored) $metadata | toJson)) }}
@@ -44,7 +60,10 @@
 # The user may change the password in this Secret. As a hook, the Secret is left alone by `helm rollback` and `helm uninstall`.
 apiVersion: v1
 kind: Secret
-metadata: {{ toJson $metadata }}
+metadata: {{ mergeOverwrite (pick $stored "labels" "annotations") $metadata | toJson }}
+{{- if not $seesCluster }}
+immutable: true # `helm template` generates another password each time; the API server must refuse it
+{{- end }}
 data: {{ toJson $data }}
 {{- end }}
 {{- end }}
