@@ -52,6 +52,7 @@ class ErrorTest(Case):
     def test_bad_input_is_refused_before_the_store_is_asked(self) -> None:
         client = spilo.Client.from_url(self.silent_store()[0], "demo")
         wrong: Any = "false"
+        unset: Any = None
         refusals: list[tuple[type[Exception], str, Callable[[], object]]] = [
             (ValueError, "NUL", lambda: client.restart("n1\0n2")),
             (ValueError, "time zone", lambda: client.schedule_switchover(datetime.now())),
@@ -59,6 +60,7 @@ class ErrorTest(Case):
             (ValueError, "list of names", lambda: client.rolling_restart("n1")),
             (ValueError, "if_pending", lambda: client.restart("n1", if_pending=wrong)),
             (ValueError, "start_timeout", lambda: client.restart("n1", start_timeout=-1)),
+            (TypeError, "as a str", lambda: client.rolling_restart([unset], timeout=1)),
             (TypeError, "True or False", lambda: client.failover("n1", accept_loss=wrong)),
             (TypeError, "as a dict", lambda: client.patch_config(wrong)),
             (ValueError, "for_cluster", lambda: spilo.Client.from_url(self.sqlite).state()),

@@ -236,6 +236,8 @@ class Client(Caller):
         if isinstance(members, str):
             raise InvalidArgumentError(f"`members` takes a list of names, such as [{members!r}]")
         chosen = [("member", name) for name in members or ()]
+        if not all(isinstance(name, str) for _, name in chosen):
+            raise TypeError("each of `members` must be the name of a member, as a str")
         if members is not None and not chosen:  # in C, an empty list means all members
             return ()
 
