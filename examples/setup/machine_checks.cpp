@@ -8,6 +8,7 @@
 #include <cerrno>
 #include <cstring>
 #include <filesystem>
+#include <sstream>
 
 #include "config/client_certificate.hpp"
 #include "os/host_programs.hpp"
@@ -184,8 +185,11 @@ void check_node(Objections& out, const Bundle& bundle, bool is_first_installatio
 
 std::optional<spilo::json::Array> listed_members(const std::string& file, std::string& problem) {
   const auto outcome = run_as_postgres({"spiloctl", "-c", file, "list", "-f", "json"});
-  const auto rows = spilo::json::parse(outcome.last_line());
-  if (rows && rows->is_array()) return *rows->as_array();
+  // Notes on standard error stand before and after the list.
+  std::istringstream lines(outcome.output);
+  for (std::string line; std::getline(lines, line);)
+    if (const auto rows = spilo::json::parse(line); rows && rows->is_array())
+      return *rows->as_array();
 
   problem = outcome.words();
   return {};
