@@ -178,6 +178,7 @@ std::string cluster_text(const Cluster& cluster) {
           .set("name", cluster.name)
           .set("machines", machines)
           .set("store", cluster.store)
+          .set("namespace", cluster.name_space)
           .set("role", cluster.role)
           .set("database", cluster.database)
           .set("clients", list_of(cluster.clients))
@@ -196,6 +197,7 @@ Cluster parse_cluster(const std::string& text, const std::string& path) {
 
   Cluster out{.name = text_at(document, "name"),
               .store = text_at(document, "store"),
+              .name_space = text_at(document, "namespace"),
               .role = text_at(document, "role"),
               .database = text_at(document, "database"),
               .clients = words_at(document, "clients"),

@@ -26,7 +26,8 @@ struct Machine {
 struct Cluster {
   std::string name;
   std::vector<Machine> machines;
-  std::string store;  // the section in the user's settings; empty: etcd on these machines
+  std::string store;       // the section in the user's settings; empty: etcd on these machines
+  std::string name_space;  // in the store; empty: the default
   std::string role = "app";
   std::string database = "app";
   Words clients;  // networks

@@ -33,6 +33,11 @@ constexpr const char* empty_settings =
 # backup: {keep: 7}
 )";
 
+std::string namespace_in(const Value& document) {
+  const auto* value = document.find("namespace");
+  return value == nullptr || value->is_null() ? "" : value->scalar_text();
+}
+
 std::string machine_settings_source(const std::string& machine) {
   return "/settings." + machine + ".yml";
 }
@@ -125,7 +130,9 @@ Directory Directory::create(const std::string& path,
                             Cluster cluster,
                             const std::string& settings_file) {
   const auto settings = settings_file.empty() ? empty_settings : read_file(settings_file);
-  cluster.store = store_in(parse_mapping(settings, settings_file));
+  const auto document = parse_mapping(settings, settings_file);
+  cluster.store = store_in(document);
+  cluster.name_space = namespace_in(document);
   place_etcd(cluster);
   check_cluster(cluster);
 
@@ -257,13 +264,16 @@ Bundle Directory::bundle_of(const Machine& machine) const {
   auto node = node_document(cluster, machine, passwords);
   for (const auto& name : Words{settings_source, machine_settings_source(machine.name)})
     apply_settings(node, settings_in(name), path_ + name);
+  if (namespace_in(node) != cluster.name_space)
+    fail("the settings of {} change `namespace`, which would make a second cluster. Undo that",
+         machine.name);
   for (const auto& warning : check_node_document(node))
     fmt::print(stderr, "warning: the settings of {}: {}\n", machine.name, warning);
 
   out.files.insert(out.files.end(),
                    {{node_ca, ca, "root", 0644},
                     {node_certificate, pem, "postgres"},
-                    {application_script, application_sql(cluster, passwords), "postgres"},
+                    {application_script, application_sql(cluster, passwords, ca), "postgres"},
                     {node_path(machine.name), node_text(node), "postgres"}});
   if (node.find("backup") != nullptr) out.units.push_back(backup_unit(machine));
   out.units.insert(out.units.end(), {agent_unit(machine), router_unit(machine)});

@@ -30,11 +30,19 @@ void EtcdMembership::plan(Objections& objections) {
   const auto& own = bundle_.machine;
   if (!own.etcd) return;
   const bool is_empty = !has_entries(std::string(etcd_data) + "/member/wal");
-  if (!is_empty && bundle_.retired.empty()) return;
+  if (!is_empty && !own.joins && bundle_.retired.empty()) return;
 
   joins_ = is_empty && own.joins;
   std::string problem;
   const auto members = list(problem);
+  founds_ = is_empty && !own.joins && !members;
+  if (!is_empty && members &&
+      std::ranges::count(*members, peer_url(own.address), &Member::peer_url) == 0)
+    objections.add(
+        "etcd has removed this machine's member. Run `systemctl stop {}`, move {} away, and repeat "
+        "the command",
+        etcd_unit,
+        etcd_data);
   if (joins_ && !members)
     objections.add(
         "{} must join the running etcd, but {}. Start a majority of its members, and open the "
@@ -64,6 +72,9 @@ void EtcdMembership::plan(Objections& objections) {
 void EtcdMembership::print_plan() const {
   for (const auto& member : removals_)
     fmt::print("remove  the former etcd member at {}\n", member.peer_url);
+  // An empty machine can't tell a first installation from a lost cluster.
+  if (founds_)
+    fmt::print("create  a new etcd. If this cluster has run before, use `spilo-setup replace`\n");
   if (joins_) fmt::print("add     {} to etcd\n", bundle_.machine.name);
 }
 

@@ -41,6 +41,7 @@ class EtcdMembership {
   std::string ca_;
   std::string certificate_;
   Members removals_;
+  bool founds_ = false;
   bool joins_ = false;
 };
 

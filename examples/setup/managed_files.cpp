@@ -1,5 +1,7 @@
 #include "setup/managed_files.hpp"
 
+#include <pwd.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <filesystem>
@@ -7,6 +9,18 @@
 #include "setup/secrets.hpp"
 
 namespace setup {
+namespace {
+
+bool has_owner_and_mode(const std::string& root, const File& file) {
+  if (file.owner.empty()) return true;
+
+  struct stat status {};
+  const auto* user = ::getpwnam(file.owner.c_str());
+  return user != nullptr && ::stat((root + file.path).c_str(), &status) == 0 &&
+         status.st_uid == user->pw_uid && (status.st_mode & ALLPERMS) == file.mode;
+}
+
+}  // namespace
 
 Checksums checksums_of(const Files& files) {
   Checksums out;
@@ -31,7 +45,10 @@ FilePlan plan_files(const std::string& root, const Files& wanted, const Checksum
   for (const auto& file : wanted) {
     unwanted.erase(file.path);
     const auto present = read_if_present(root + file.path);
-    if (present == file.content) continue;
+    if (present == file.content) {
+      if (!has_owner_and_mode(root, file)) plan.writes.push_back(file);
+      continue;
+    }
 
     const auto last = written.find(file.path);
     if (present && last == written.end())

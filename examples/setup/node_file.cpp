@@ -243,7 +243,9 @@ Value fit_to_machine(const Value& document, const std::string& root) {
   return out;
 }
 
-std::string application_sql(const Cluster& cluster, const Passwords& passwords) {
+std::string application_sql(const Cluster& cluster,
+                            const Passwords& passwords,
+                            const std::string& ca) {
   return fmt::format(
       "-- Runs once, when the cluster is created.\n"
       "CREATE ROLE \"{0}\" LOGIN PASSWORD '{2}';\n"
@@ -251,7 +253,7 @@ std::string application_sql(const Cluster& cluster, const Passwords& passwords) 
       "REVOKE ALL ON DATABASE \"{1}\" FROM PUBLIC;\n",
       cluster.role,
       cluster.database,
-      scram_secret(passwords.application, passwords.superuser));
+      scram_secret(passwords.application, ca + cluster.role));
 }
 
 std::string connection_string(const Cluster& cluster) {

@@ -25,7 +25,10 @@ Words check_node_document(const Value& document);
 // Adds the settings that depend on this machine, unless the document has them.
 Value fit_to_machine(const Value& document, const std::string& root);
 
-std::string application_sql(const Cluster& cluster, const Passwords& passwords);
+// The CA's certificate gives the password's salt, which PostgreSQL tells to each client.
+std::string application_sql(const Cluster& cluster,
+                            const Passwords& passwords,
+                            const std::string& ca);
 // The string for libpq, without the paths of the client's files.
 std::string connection_string(const Cluster& cluster);
 

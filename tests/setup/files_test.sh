@@ -48,6 +48,10 @@ test_repetition() {
   unchanged setup create demo "${three[@]}"
   says 'up to date'
   unchanged setup update demo/
+  cp demo/bundles/n1/etc/spilo/application.sql .
+  sed -i 's/^superuser: .*/superuser: guessable/' demo/passwords.yml
+  setup update demo
+  cmp {.,demo/bundles/n1/etc/spilo}/application.sql # the public salt tells nothing about that password
   refuses 'has a cluster with other machines' create demo "${three[@]}" n4=10.0.0.4
 
   setup create demo "${three[@]}" --directory "it's other"
@@ -87,7 +91,7 @@ test_ipv6() {
 }
 
 test_settings() {
-  printf '\xef\xbb\xbf# ours\r\nconsul: {host: "10.0.0.9:8500", token_file: /etc/spilo/token}\r\n' >own.yml
+  printf '\xef\xbb\xbf# ours\r\nconsul: {host: "10.0.0.9:8500", token_file: /etc/spilo/token}\r\nnamespace: /ours/\r\n' >own.yml
   refuses 'your own consul' create demo "${three[@]}" --settings own.yml --etcd-only w=10.0.0.4
   setup create demo "${three[@]:0:2}" --settings own.yml
   cmp own.yml demo/settings.yml
@@ -116,6 +120,7 @@ test_settings() {
   refuses_settings 'key: value' 'tags'
   refuses_settings 'restapi.verify_client' 'restapi: {verify_client: sometimes}'
   refuses_settings 'chooses scope itself' 'scope: other'
+  refuses_settings 'second cluster' 'namespace: /other/'
   refuses_settings 'keeps the store' 'etcd3: {host: 10.0.0.9}'
   refuses_settings 'list of texts' 'postgresql: {pg_hba: trust}'
 }

@@ -31,7 +31,7 @@ unfit_machine() {
 
   local before
   before=$(state_of 1)
-  install_on 1 --dry-run | grep -x 'start   spilod@n1.service'
+  install_on 1 --dry-run | grep '^create  a new etcd'
   [ "$(state_of 1)" = "$before" ] || die "a dry run has changed the machine"
 }
 
@@ -44,6 +44,28 @@ step_two_nodes() {
   soon etcd_is 1 2 3
   [ "$(app "SELECT current_user || current_database()")" = shoporders ] || die "role or database have other names"
   [ ! -e machine3/etc/spilo ] || die "the machine with etcd alone has a node's files"
+}
+
+# The machine n3 was replaced, and comes back with the data of a removed member.
+step_comeback() {
+  lose_machine 3
+  setup replace demo n3=10.0.0.5
+  install_on 1
+  setup replace demo n3=10.0.0.3
+  power_on 3
+  name_of[3]=n3
+  refused 3 "etcd has removed this machine's member"
+  on 3 systemctl stop spilo-etcd
+  on 3 mv /var/lib/spilo-etcd{,.old}
+  install_all
+  soon etcd_is 1 2 3
+}
+
+step_permissions() {
+  chown root machine1/etc/spilo/application.sql
+  chmod 644 machine1/etc/spilo/node.pem
+  install_on 1
+  [ "$(stat -c %U:%a machine1/etc/spilo/{application.sql,node.pem} | xargs)" = 'postgres:600 postgres:600' ] || die "owner or mode stay wrong"
 }
 
 step_ipv6() {
