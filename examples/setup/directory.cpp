@@ -306,7 +306,7 @@ void Directory::print_next_steps() const {
   fmt::print("\nCopy each bundle to its machine, and install it there:\n");
   auto machines = cluster.machines;
   // The other machines must admit a new one first.
-  std::ranges::stable_partition(machines, [&](const Machine& machine) {
+  std::stable_partition(machines.begin(), machines.end(), [&](const Machine& machine) {
     return std::ranges::count(renewals_, machine.name) == 0;
   });
   for (const auto& machine : machines)
