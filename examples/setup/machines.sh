@@ -15,7 +15,7 @@ soon() { # soon COMMAND…: repeats the command until it succeeds
 
 # start_site: sets `work`, and changes into that directory. All machines end with the calling script.
 start_site() {
-  local hierarchy
+  local hierarchy name=spilo-machines.$SRANDOM
   mount -t tmpfs -o mode=755 tmpfs /run
   work=/run/site
   install -d -o postgres "$work/backups"
@@ -23,12 +23,12 @@ start_site() {
   start_network
   ip address add 10.0.0.100/24 dev cluster
 
-  # Each systemd needs a control group of its own, with cgroup v1 in two hierarchies.
+  # Each systemd needs a control group of its own, with cgroup v1 under the same name in two hierarchies.
   groups=()
   for hierarchy in /sys/fs/cgroup{,/systemd,/unified}; do
-    [ ! -e "$hierarchy/cgroup.procs" ] || groups+=("$(mktemp -d "$hierarchy/spilo-machines.XXXXXX")")
+    [ ! -e "$hierarchy/cgroup.procs" ] || groups+=("$hierarchy/$name")
   done
-  chmod 755 "${groups[@]}"
+  mkdir -m 755 "${groups[@]}"
   trap end_site EXIT
   trap 'exit 130' INT TERM
 }
@@ -64,7 +64,7 @@ make_machine() {
 }
 
 power_on() {
-  local namespace=machine$1 group
+  local namespace=machine$1 boot=$SRANDOM group
   ip netns add "$namespace"
   ip link add "cable$1" master cluster up type veth peer name eth0 address "$(printf '02:00:0a:00:00:%02x' "$1")" netns "$namespace"
   ip -n "$namespace" address add "10.0.0.$1/24" dev eth0
@@ -72,7 +72,7 @@ power_on() {
   ip -n "$namespace" link set lo up
   (
     for group in "${groups[@]}"; do
-      group=$(mktemp -d "$group/XXXXXX") && chmod 755 "$group" && echo $BASHPID >"$group/cgroup.procs"
+      mkdir -m 755 "$group/$boot" && echo $BASHPID >"$group/$boot/cgroup.procs"
     done
     status=133 # of a reboot
     while [ $status = 133 ]; do
