@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <functional>
+#include <vector>
 
 #include "appliance/declarations/session.hpp"
 #include "appliance/settings/draft.hpp"
@@ -55,12 +57,28 @@ std::string planted_object(const Session& session,
       .get_string("object");
 }
 
+// Returns an ordinary role that can create such an object at any moment, or an empty text.
+std::string creator_in_schemas(const Session& session,
+                               const std::string& extension,
+                               const std::string& schema) {
+  constexpr const char* query = R"(
+    SELECT rolname FROM pg_roles r, pg_namespace n
+    WHERE NOT rolsuper AND rolname !~ '^pg_'
+      AND (has_schema_privilege(r.oid, n.oid, 'CREATE') OR pg_has_role(r.oid, nspowner, 'MEMBER'))
+      AND (nspname = {1} OR n.oid IN (
+        SELECT extnamespace FROM pg_extension, pg_available_extension_versions
+        WHERE name = {0} AND extname = ANY (requires))))";
+  return session.row(fmt::format(query, quoted_text(extension), quoted_text(schema)))
+      .get_string("rolname");
+}
+
 class Applier {
  public:
   Applier(const Server& server, bool json)
       : server_(server), json_(json), cluster_(server, "postgres") {}
 
   bool apply(const Declarations& declarations) {
+    roles_ = declarations.roles;
     for (const auto& role : declarations.roles)
       attempt("role " + quoted_name(role.name), [&] { apply_role(role); });
     for (const auto& role : declarations.roles)
@@ -89,6 +107,25 @@ class Applier {
 
   // ---- roles
 
+  // Each member of a role gets its new rights. A role with CREATEROLE can make itself a member.
+  void refuse_undeclared_members(const std::string& role) const {
+    std::string declared = "''";
+    for (const auto& other : roles_)
+      if (std::ranges::count(other.member_of, role) != 0)
+        declared += ", " + quoted_text(other.name);
+
+    const auto member = cluster_.row(fmt::format(
+        "SELECT rolname FROM pg_auth_members JOIN pg_roles r ON r.oid = member WHERE NOT rolsuper "
+        "AND pg_get_userbyid(roleid) = {} AND rolname NOT IN ({})",
+        quoted_text(role),
+        declared));
+    if (!member.is_null())
+      throw DeclarationFailure(
+          fmt::format("its member {} would get the new rights, too; revoke that membership, or "
+                      "declare it with member_of",
+                      one_line(quoted_name(member.get_string("rolname")))));
+  }
+
   void apply_role(const DeclaredRole& role) const {
     const auto present =
         cluster_.row("SELECT * FROM pg_authid WHERE rolname = " + quoted_text(role.name));
@@ -101,6 +138,8 @@ class Applier {
           "CREATE ROLE {}{}{}", quoted_name(role.name), attributes, login ? " login" : ""));
       say("was created");
     } else if (!attributes.empty()) {
+      for (const char* right : {" superuser", " replication", " bypassrls", " createrole"})
+        if (attributes.find(right) != attributes.npos) refuse_undeclared_members(role.name);
       cluster_.execute("ALTER ROLE " + quoted_name(role.name) + attributes);
       say("now has" + attributes);
     }
@@ -124,6 +163,11 @@ class Applier {
                     quoted_text(group)));
     if (!membership.is_null()) return;
 
+    const auto privileged = cluster_.row(fmt::format(
+        "SELECT oid FROM pg_roles WHERE pg_has_role({}::name, oid, 'MEMBER') AND (rolsuper OR "
+        "rolreplication OR rolbypassrls OR rolcreaterole OR rolname ~ '^pg_.*_server_')",
+        quoted_text(group)));
+    if (!privileged.is_null()) refuse_undeclared_members(role);
     cluster_.execute(fmt::format("GRANT {} TO {}", quoted_name(group), quoted_name(role)));
     say("is now a member of " + quoted_name(group));
   }
@@ -147,7 +191,7 @@ class Applier {
     const Session session(server_, database.name);
     const int earlier_failures = failures_;
     for (const auto& extension : database.extensions)
-      attempt(subject_, [&] { install(session, extension); });
+      attempt(subject_, [&] { install(session, extension, unfinished); });
 
     if (unfinished) {
       if (failures_ == earlier_failures) finish(session, database);
@@ -193,7 +237,7 @@ class Applier {
 
   // ---- extensions
 
-  void install(const Session& session, const DeclaredExtension& extension) const {
+  void install(const Session& session, const DeclaredExtension& extension, bool closed) const {
     const auto name = quoted_name(extension.name);
     const auto about = session.row(
         "SELECT v.*, installed_version FROM pg_available_extensions e JOIN "
@@ -219,6 +263,18 @@ class Applier {
           name,
           one_line(planted)));
 
+    const auto creator = closed || about.get_bool("trusted")
+                             ? ""
+                             : creator_in_schemas(session, extension.name, schema);
+    if (!creator.empty())
+      throw DeclarationFailure(
+          fmt::format("the extension {} is not installed, because the role {} can create objects "
+                      "that its script "
+                      "would run as the superuser; declare a `schema` of its own for it, or run "
+                      "CREATE EXTENSION yourself",
+                      name,
+                      one_line(quoted_name(creator))));
+
     std::string sql;
     if (session.row("SELECT oid FROM pg_namespace WHERE nspname = " + quoted_text(schema))
             .is_null())
@@ -231,6 +287,7 @@ class Applier {
   const Server& server_;
   const bool json_;
   const Session cluster_;
+  std::vector<DeclaredRole> roles_;
   std::string subject_;  // the role or database of the present attempt
   int failures_ = 0;
 };
