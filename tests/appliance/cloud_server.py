@@ -23,7 +23,11 @@ parts: dict[str, bytes] = {}  # blocks of a file whose upload is not complete
 def listed(prefix: str) -> tuple[list[str], list[str]]:
     """Return the files and the folders directly below the prefix."""
     names = [name for name in sorted(files) if name.startswith(prefix)]
-    folders = {prefix + name[len(prefix) :].split("/")[0] + "/" for name in names if "/" in name[len(prefix) :]}
+    folders = {
+        prefix + name[len(prefix) :].split("/")[0] + "/"
+        for name in names
+        if "/" in name[len(prefix) :]
+    }
     return [name for name in names if "/" not in name[len(prefix) :]], sorted(folders)
 
 
@@ -56,10 +60,15 @@ class Store(BaseHTTPRequestHandler):
         """Serve all methods."""
         url = urlsplit(self.path)
         path = unquote(url.path)
-        query = {name: values[0] for name, values in parse_qs(url.query, keep_blank_values=True).items()}
+        query = {
+            name: values[0] for name, values in parse_qs(url.query, keep_blank_values=True).items()
+        }
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         if path == "/token":
-            return self.answer(200, json.dumps({"access_token": "token", "token_type": "Bearer", "expires_in": 3600}))
+            return self.answer(
+                200,
+                json.dumps({"access_token": "token", "token_type": "Bearer", "expires_in": 3600}),
+            )
         if not self.headers.get("Authorization") and "sig" not in query:
             return self.answer(403)
         if path.startswith(("/upload" + GOOGLE, GOOGLE)):
@@ -74,8 +83,14 @@ class Store(BaseHTTPRequestHandler):
                 f"<Blob><Name>{escape(name[len(AZURE):])}</Name><Properties><Last-Modified>{formatdate(files[name][1], usegmt=True)}</Last-Modified>"
                 f"<Content-Length>{len(files[name][0])}</Content-Length></Properties></Blob>"
                 for name in found
-            ) + "".join(f"<BlobPrefix><Name>{escape(name[len(AZURE):])}</Name></BlobPrefix>" for name in folders)
-            return self.answer(200, f"<?xml version='1.0'?><EnumerationResults><Blobs>{items}</Blobs><NextMarker/></EnumerationResults>")
+            ) + "".join(
+                f"<BlobPrefix><Name>{escape(name[len(AZURE):])}</Name></BlobPrefix>"
+                for name in folders
+            )
+            return self.answer(
+                200,
+                f"<?xml version='1.0'?><EnumerationResults><Blobs>{items}</Blobs><NextMarker/></EnumerationResults>",
+            )
         if self.command == "PUT":
             if query.get("comp") == "block":
                 parts[path + query["blockid"]] = body
@@ -91,7 +106,11 @@ class Store(BaseHTTPRequestHandler):
             del files[path]
             return self.answer(202)
         if self.command == "HEAD":
-            return self.answer(200, size=str(len(files[path][0])), Last_Modified=formatdate(files[path][1], usegmt=True))
+            return self.answer(
+                200,
+                size=str(len(files[path][0])),
+                Last_Modified=formatdate(files[path][1], usegmt=True),
+            )
         return self.content(path)
 
     def google(self, path: str, query: dict[str, str], body: bytes) -> None:
@@ -101,7 +120,12 @@ class Store(BaseHTTPRequestHandler):
             data, changed = files[name]
             updated = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(changed))
             md5 = base64.b64encode(hashlib.md5(data).digest()).decode()
-            return {"name": name[len(GOOGLE) + 1 :], "size": str(len(data)), "updated": updated, "md5Hash": md5}
+            return {
+                "name": name[len(GOOGLE) + 1 :],
+                "size": str(len(data)),
+                "updated": updated,
+                "md5Hash": md5,
+            }
 
         if path.startswith("/upload"):
             name = f"{GOOGLE}/{query['name']}"
@@ -116,13 +140,25 @@ class Store(BaseHTTPRequestHandler):
             return self.answer(200, json.dumps(about(name)))
         if path == GOOGLE:
             found, folders = listed(f"{GOOGLE}/{query.get('prefix', '')}")
-            return self.answer(200, json.dumps({"items": [about(name) for name in found], "prefixes": [name[len(GOOGLE) + 1 :] for name in folders]}))
+            return self.answer(
+                200,
+                json.dumps(
+                    {
+                        "items": [about(name) for name in found],
+                        "prefixes": [name[len(GOOGLE) + 1 :] for name in folders],
+                    }
+                ),
+            )
         if path not in files:
             return self.answer(404)
         if self.command == "DELETE":
             del files[path]
             return self.answer(204)
-        return self.content(path) if query.get("alt") == "media" else self.answer(200, json.dumps(about(path)))
+        return (
+            self.content(path)
+            if query.get("alt") == "media"
+            else self.answer(200, json.dumps(about(path)))
+        )
 
     do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = handle_request
 

@@ -8,34 +8,61 @@ import subprocess
 import sys
 from pathlib import Path
 
-STRINGS = re.compile(r'''//[^\n]*|'(?:\\.|[^'\\\n])'|((?:(?:R"\(.*?\)"|"(?:\\.|[^"\\\n])*")\s*)+)''', re.S)
+STRINGS = re.compile(
+    r"""//[^\n]*|'(?:\\.|[^'\\\n])'|((?:(?:R"\(.*?\)"|"(?:\\.|[^"\\\n])*")\s*)+)""", re.S
+)
 STRING = re.compile(r'R"\((.*?)\)"|"((?:\\.|[^"\\\n])*)"', re.S)
 SHELL_SYNTAX = re.compile(r'\$[({]|"\$\w|&&|\]\s*\|\||\|\| (exit|rm)|/dev/null')
-FIRST_WORD = re.compile(r'(?:Command \w+\(|(?<!space\.)\bpath\(|_path\(|Words \w+\{|(?:run|start_\w+)\(\{)"(?:/bin/)?([\w-]+)"')
+FIRST_WORD = re.compile(
+    r'(?:Command \w+\(|(?<!space\.)\bpath\(|_path\(|Words \w+\{|(?:run|start_\w+)\(\{)"(?:/bin/)?([\w-]+)"'
+)
 # Words of scripts count only if they are programs of these packages, because the scripts also have words such as `file`.
-TOOLS = ["bash", "coreutils", "diffutils", "findutils", "grep", "gzip", "mawk", "procps", "sed", "tar", "util-linux"]
+TOOLS = [
+    "bash",
+    "coreutils",
+    "diffutils",
+    "findutils",
+    "grep",
+    "gzip",
+    "mawk",
+    "procps",
+    "sed",
+    "tar",
+    "util-linux",
+]
 
 
 def words_of(source: str) -> set[str]:
     """Returns the words of the shell scripts in C++ source."""
     words: set[str] = set()
     for adjacent in STRINGS.findall(source):
-        text = "".join(raw or plain.replace('\\"', '"').replace("\\n", " ") for raw, plain in STRING.findall(adjacent))
+        text = "".join(
+            raw or plain.replace('\\"', '"').replace("\\n", " ")
+            for raw, plain in STRING.findall(adjacent)
+        )
         if SHELL_SYNTAX.search(text):
             words.update(re.split(r"[\s;|&()'\"`]+", text))
     return words
 
 
 def main(top: Path, image: Path) -> int:
-    files = subprocess.run(["dpkg-query", "-L", *TOOLS], capture_output=True, text=True, check=False).stdout
+    files = subprocess.run(
+        ["dpkg-query", "-L", *TOOLS], capture_output=True, text=True, check=False
+    ).stdout
     tools = {"awk", *re.findall(r"/s?bin/([\w-]+)$", files, re.M)}
-    programs = tools | {"sh", "pgbackrest"} | {path.name for path in Path("/usr/lib/postgresql").glob("*/bin/*")}
+    programs = (
+        tools
+        | {"sh", "pgbackrest"}
+        | {path.name for path in Path("/usr/lib/postgresql").glob("*/bin/*")}
+    )
     shell_has = {"echo", "printf", "pwd"}
     users: dict[str, Path] = {}
     for directory in ["libspilo/src", "examples/spilod", "examples/appliance", "examples/common"]:
         for path in sorted((top / directory).rglob("*.[ch]pp")):
             source = path.read_text(encoding="utf-8")
-            for name in (words_of(source) & tools | set(FIRST_WORD.findall(source)) & programs) - shell_has:
+            for name in (
+                words_of(source) & tools | set(FIRST_WORD.findall(source)) & programs
+            ) - shell_has:
                 users[name] = path.relative_to(top)
     print("programs that are run:", *sorted(users))
     if not {"sh", "sync", "initdb", "pgbackrest"} <= users.keys():

@@ -12,6 +12,7 @@ AWAKE = 0.2
 @dataclass(frozen=True, order=True)
 class Ack:
     """A row that a node acknowledged: the client sent it at `begin` and had the answer at `end`."""
+
     begin: float
     end: float
     node: str
@@ -22,6 +23,7 @@ class Ack:
 @dataclass(frozen=True)
 class Overlap:
     """Two nodes acknowledged rows side by side."""
+
     first: str
     second: str
     begin: float
@@ -32,25 +34,30 @@ class Overlap:
 @dataclass(frozen=True)
 class Loss:
     """Acknowledged rows of one primary that the leader does not have in the end."""
+
     node: str
     timeline: int
     first: float
     last: float
     rows: int
     survivor: float | None  # a surviving row that was sent after a lost one was acknowledged
-    successor: str          # the next primary that acknowledged a row; empty: none
+    successor: str  # the next primary that acknowledged a row; empty: none
 
 
 @dataclass(frozen=True)
 class Consent:
     """An operator's order that permits the loss of the rows from `begin` to `end`."""
+
     begin: float
     end: float
-    successor: str = ''  # only if this node is the next primary; empty: any node
+    successor: str = ""  # only if this node is the next primary; empty: any node
 
     def covers(self, loss: Loss) -> bool:
-        return (self.begin <= loss.first and loss.last <= self.end and
-                self.successor in ('', loss.successor))
+        return (
+            self.begin <= loss.first
+            and loss.last <= self.end
+            and self.successor in ("", loss.successor)
+        )
 
 
 def terms(acks: Iterable[Ack]) -> dict[tuple[str, int], list[Ack]]:
@@ -63,9 +70,11 @@ def terms(acks: Iterable[Ack]) -> dict[tuple[str, int], list[Ack]]:
 
 def without_awakening(acks: Iterable[Ack], awakenings: Sequence[tuple[str, float]]) -> list[Ack]:
     """Leaves out what a suspended machine may answer right after it wakes up."""
-    return [ack for ack in acks
-            if not any(ack.node == node and at <= ack.begin <= at + AWAKE
-                       for node, at in awakenings)]
+    return [
+        ack
+        for ack in acks
+        if not any(ack.node == node and at <= ack.begin <= at + AWAKE for node, at in awakenings)
+    ]
 
 
 def overlaps(acks: Iterable[Ack]) -> list[Overlap]:
@@ -78,8 +87,15 @@ def overlaps(acks: Iterable[Ack]) -> list[Overlap]:
         end = min(max(ack.begin for ack in ones), max(ack.begin for ack in others))
         if one[0] != other[0] and begin < end:
             rows = sum(begin <= ack.begin <= end for ack in (*ones, *others))
-            out.append(Overlap(f'{one[0]} (timeline {one[1]})', f'{other[0]} (timeline {other[1]})',
-                               begin, end, rows))
+            out.append(
+                Overlap(
+                    f"{one[0]} (timeline {one[1]})",
+                    f"{other[0]} (timeline {other[1]})",
+                    begin,
+                    end,
+                    rows,
+                )
+            )
     return out
 
 
@@ -93,9 +109,17 @@ def losses(acks: Iterable[Ack], present: set[int]) -> list[Loss]:
             first = min(ack.end for ack in lost)
             survivors = [ack.begin for ack in mine if ack.row in present and ack.begin > first]
             later = [(number, name) for name, number in primaries if number > timeline]
-            out.append(Loss(node, timeline, min(ack.begin for ack in lost),
-                            max(ack.end for ack in lost), len(lost), min(survivors, default=None),
-                            min(later, default=(0, ''))[1]))
+            out.append(
+                Loss(
+                    node,
+                    timeline,
+                    min(ack.begin for ack in lost),
+                    max(ack.end for ack in lost),
+                    len(lost),
+                    min(survivors, default=None),
+                    min(later, default=(0, ""))[1],
+                )
+            )
     return out
 
 

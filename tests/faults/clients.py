@@ -19,7 +19,7 @@ from cluster import SQL_PORT, Cluster
 from journal import now
 
 DatabaseError = psycopg2.Error
-TABLE = 'acknowledged'
+TABLE = "acknowledged"
 # The statement returns the timeline on which it wrote, and the node that answered.
 INSERT = f"""insert into {TABLE} values (%s) returning
   ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int,
@@ -29,6 +29,7 @@ INSERT = f"""insert into {TABLE} values (%s) returning
 @dataclass
 class Call:
     """A statement in progress, which is cut off when it takes too long."""
+
     connection: Connection
     until: float
 
@@ -37,7 +38,7 @@ class Client(threading.Thread):
     PATIENCE = 20.0  # seconds: commits may wait for a standby for about a ttl
 
     def __init__(self, number: int, hosts: list[str], names: dict[str, str]) -> None:
-        super().__init__(name=f'client {number}', daemon=True)
+        super().__init__(name=f"client {number}", daemon=True)
         self.hosts, self.names = hosts, names
         self.first_row = self.row = number * 1_000_000_000
         self.acks: list[Ack] = []
@@ -63,8 +64,13 @@ class Client(threading.Thread):
     def connect(self) -> Connection:
         one = len(self.hosts) == 1
         connection: Connection = psycopg2.connect(
-            host=','.join(self.hosts), port=SQL_PORT, user='postgres', dbname='postgres',
-            connect_timeout=2, target_session_attrs='any' if one else 'read-write')
+            host=",".join(self.hosts),
+            port=SQL_PORT,
+            user="postgres",
+            dbname="postgres",
+            connect_timeout=2,
+            target_session_attrs="any" if one else "read-write",
+        )
         connection.autocommit = True
         return connection
 
@@ -86,7 +92,7 @@ class Client(threading.Thread):
             begin = now()
             cursor.execute(INSERT, (self.row,))
             end = now()
-            timeline, address = cursor.fetchone() or (0, '')
+            timeline, address = cursor.fetchone() or (0, "")
         self.acks.append(Ack(begin, end, self.names[address], timeline, self.row))
 
     def cut_off_when_late(self) -> None:
@@ -109,7 +115,7 @@ class Clients:
         self.all = [Client(n + 1, [address], names) for n, address in enumerate(addresses)]
         self.all.append(Client(len(addresses) + 1, addresses, names))
         self.over = threading.Event()
-        self.watch = threading.Thread(target=self.cut_off, name='patience', daemon=True)
+        self.watch = threading.Thread(target=self.cut_off, name="patience", daemon=True)
 
     def start(self) -> None:
         self.watch.start()
@@ -143,8 +149,14 @@ class Clients:
 
 
 def query(address: str, statement: str) -> list[tuple[object, ...]]:
-    connection = psycopg2.connect(host=address, port=SQL_PORT, user='postgres', dbname='postgres',
-                                  connect_timeout=10, options='-c statement_timeout=60000')
+    connection = psycopg2.connect(
+        host=address,
+        port=SQL_PORT,
+        user="postgres",
+        dbname="postgres",
+        connect_timeout=10,
+        options="-c statement_timeout=60000",
+    )
     try:
         connection.autocommit = True
         with connection.cursor() as cursor:

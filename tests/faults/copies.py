@@ -17,25 +17,26 @@ def common_answer(cluster: Cluster, question: str, seconds: float) -> tuple[obje
                 answers[node.name] = (str(error).strip(),)
                 return False
         return len(set(answers.values())) == 1
+
     try:
-        wait_until(equal, seconds, 'all nodes have the same data')
+        wait_until(equal, seconds, "all nodes have the same data")
     except TimeoutError as error:
-        raise TimeoutError(f'{error}; {answers}') from None
+        raise TimeoutError(f"{error}; {answers}") from None
     return answers[cluster.nodes[0].name]
 
 
 def differences(cluster: Cluster, clients: Clients, seconds: float) -> list[str]:
     """Returns the failures. The clients continue, so only the rows up to now are compared."""
-    sent = ' or '.join(f'id between {one.first_row} and {one.row}' for one in clients.all)
+    sent = " or ".join(f"id between {one.first_row} and {one.row}" for one in clients.all)
     try:
-        common_answer(cluster, f'select count(*), sum(id) from {TABLE} where {sent}', seconds)
+        common_answer(cluster, f"select count(*), sum(id) from {TABLE} where {sent}", seconds)
         for client in clients.all:
             if isinstance(client, Workload):
                 client.wait_for_job(seconds)
                 with client.at_rest():
                     total = common_answer(cluster, SUMMARY, seconds)[0]
                 if total != 0:
-                    return [f'a part of a transaction is missing: the accounts add up to {total}']
+                    return [f"a part of a transaction is missing: the accounts add up to {total}"]
     except TimeoutError as error:
         return [str(error)]
     return []

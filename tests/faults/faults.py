@@ -14,7 +14,7 @@ from journal import now
 from schedule import Event
 from stores import Store
 
-AGENT, GUARD, SERVER = 'spilod', 'spilo-guard', 'server'
+AGENT, GUARD, SERVER = "spilod", "spilo-guard", "server"
 
 
 class Busy(Exception):
@@ -24,10 +24,11 @@ class Busy(Exception):
 @dataclass
 class Played:
     """What a checker must know of a fault that was played."""
+
     event: Event
     node: str
     begin: float
-    end: float = float('inf')
+    end: float = float("inf")
 
 
 @dataclass
@@ -52,8 +53,10 @@ class Player:
         """Returns when all faults are over and undone."""
         self.notes = Notes()
         began = now()
-        threads = [threading.Thread(target=self.play_one, args=(event, began + event.at))
-                   for event in events]
+        threads = [
+            threading.Thread(target=self.play_one, args=(event, began + event.at))
+            for event in events
+        ]
         for thread in threads:
             thread.start()
         for thread in threads:
@@ -62,24 +65,25 @@ class Player:
 
     def play_one(self, event: Event, at: float) -> None:
         action: Callable[[Event, Node], Iterator[None]] = getattr(
-            self, event.kind.replace('-', '_'))
+            self, event.kind.replace("-", "_")
+        )
         if self.stop.wait(max(at - now(), 0)):
             return
         node = self.target(event)
-        name = f'{event.kind}, {node.name}' + (f' ({event.how})' if event.how else '')
+        name = f"{event.kind}, {node.name}" + (f" ({event.how})" if event.how else "")
         played = Played(event, node.name, now())
         try:
             with contextmanager(action)(event, node):
                 self.notes.played.append(played)
-                self.say(name + (f', for {event.lasts} s' if event.lasts else ''))
+                self.say(name + (f", for {event.lasts} s" if event.lasts else ""))
                 self.stop.wait(event.lasts)
             if event.lasts:
-                self.say(f'{name}: over')
+                self.say(f"{name}: over")
         except Busy as busy:
             self.notes.skipped += 1
-            self.say(f'{name}: left out, {busy}')
+            self.say(f"{name}: left out, {busy}")
         except Exception as error:  # the run reports it as a failure, after all faults are undone
-            self.notes.failures.append(f'{name}: {type(error).__name__}: {error}')
+            self.notes.failures.append(f"{name}: {type(error).__name__}: {error}")
             self.say(self.notes.failures[-1])
         played.end = now()
 
@@ -106,24 +110,24 @@ class Player:
 
     def must_be_awake(self, node: Node) -> None:
         if not node.awake:
-            raise Busy('the machine is off')
+            raise Busy("the machine is off")
 
     def must_answer(self, node: Node, *gone: str) -> None:
         """limits.md: without agent and guard, a server is safe only while the others can ask it.
         Raises Busy if it would be without both, without `gone`, while a machine is cut off."""
         if self.guardless(node, *gone):
             with self.lock:
-                if any(claim.endswith(' network') for claim in self.claims):
-                    raise Busy('a server without agent and guard must be reachable')
+                if any(claim.endswith(" network") for claim in self.claims):
+                    raise Busy("a server without agent and guard must be reachable")
 
     def guardless(self, node: Node, *gone: str) -> bool:
-        alive = {one.program for one in node.processes(AGENT, GUARD) if one.state != 'T'}
+        alive = {one.program for one in node.processes(AGENT, GUARD) if one.state != "T"}
         return not alive - set(gone) and bool(node.processes(SERVER))
 
     # ---- processes
 
     def kill_agent(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} agent'):
+        with self.claim(f"{node.name} agent"):
             self.must_be_awake(node)
             self.must_answer(node, AGENT)
             node.end_agent(signal.SIGKILL)
@@ -131,14 +135,14 @@ class Player:
             node.wanted = True
 
     def kill_guard(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} guard'):
+        with self.claim(f"{node.name} guard"):
             self.must_be_awake(node)
             self.must_answer(node, GUARD)
             node.kill(GUARD)
             yield
 
     def kill_both(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} agent', f'{node.name} guard', f'{node.name} server'):
+        with self.claim(f"{node.name} agent", f"{node.name} guard", f"{node.name} server"):
             self.must_be_awake(node)
             self.must_answer(node, AGENT, GUARD)
             node.wanted = False
@@ -147,27 +151,28 @@ class Player:
             node.wanted = True
 
     def kill_postgres(self, event: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} server'):
+        with self.claim(f"{node.name} server"):
             self.must_be_awake(node)
-            if event.how == 'all processes':
+            if event.how == "all processes":
                 node.kill(SERVER)
             else:
                 try:
-                    postmaster = int((node.data / 'postmaster.pid').read_text().split()[0])
+                    postmaster = int((node.data / "postmaster.pid").read_text().split()[0])
                 except (OSError, ValueError, IndexError):
-                    raise Busy('no server runs') from None
-                node.signal(signal.SIGKILL, [one for one in node.processes(SERVER)
-                                             if one.pid == postmaster])
+                    raise Busy("no server runs") from None
+                node.signal(
+                    signal.SIGKILL, [one for one in node.processes(SERVER) if one.pid == postmaster]
+                )
             yield
 
     def freeze(self, node: Node, program: str) -> Iterator[None]:
-        what = {AGENT: 'agent', GUARD: 'guard', SERVER: 'server'}[program]
-        with self.claim(f'{node.name} {what}'):
+        what = {AGENT: "agent", GUARD: "guard", SERVER: "server"}[program]
+        with self.claim(f"{node.name} {what}"):
             self.must_be_awake(node)
             if program != SERVER:
                 self.must_answer(node, program)
             elif self.guardless(node):
-                raise Busy('a server without agent and guard must answer')
+                raise Busy("a server without agent and guard must answer")
             node.freeze(program)
             yield
             with node.power:
@@ -184,7 +189,7 @@ class Player:
         return self.freeze(node, SERVER)
 
     def restart_agent(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} agent', f'{node.name} guard', f'{node.name} server'):
+        with self.claim(f"{node.name} agent", f"{node.name} guard", f"{node.name} server"):
             self.must_be_awake(node)
             node.end_agent(signal.SIGTERM)
             yield
@@ -193,10 +198,10 @@ class Player:
     # ---- machines
 
     def suspend(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} machine'):
+        with self.claim(f"{node.name} machine"):
             self.must_be_awake(node)
             if self.guardless(node):
-                raise Busy('a server without agent and guard must be reachable')
+                raise Busy("a server without agent and guard must be reachable")
             with node.power:
                 node.awake = False
                 node.plug(False)
@@ -223,33 +228,33 @@ class Player:
             node.awake = True
 
     def power_off(self, event: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} machine', f'{node.name} disk'):
-            self.off(node, event.how == 'unflushed writes lost')
+        with self.claim(f"{node.name} machine", f"{node.name} disk"):
+            self.off(node, event.how == "unflushed writes lost")
             yield
             self.on(node)
 
     def power_off_all(self, event: Event, _: Node) -> Iterator[None]:
         nodes = self.cluster.nodes
-        with self.claim(*(f'{node.name} {part}' for node in nodes for part in ('machine', 'disk'))):
+        with self.claim(*(f"{node.name} {part}" for node in nodes for part in ("machine", "disk"))):
             for node in nodes:
                 node.plug(False)
             for node in nodes:
-                self.off(node, event.how == 'unflushed writes lost')
+                self.off(node, event.how == "unflushed writes lost")
             yield
             # The node that is the target of this event starts first.
-            for node in nodes[event.target:] + nodes[:event.target]:
+            for node in nodes[event.target :] + nodes[: event.target]:
                 self.on(node)
                 self.stop.wait(event.lasts / 4)
 
     def lose_disk(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim('copies', 'knowledge', f'{node.name} machine', f'{node.name} disk'):
+        with self.claim("copies", "knowledge", f"{node.name} machine", f"{node.name} disk"):
             self.off(node, False)
             node.disk.replace()
             yield
             self.on(node)
 
     def fill_disk(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim(f'{node.name} disk'):
+        with self.claim(f"{node.name} disk"):
             node.disk.fill()
             yield
             node.disk.empty()
@@ -257,13 +262,17 @@ class Player:
     # ---- the network
 
     def cut(self, event: Event, node: Node) -> Iterator[None]:
-        side, direction = event.how.split(', ')
+        side, direction = event.how.split(", ")
         peers = [one.address for one in self.cluster.nodes if one is not node]
-        addresses = {'all': [STORE, CLIENTS, *peers], 'store': [STORE], 'peers': peers,
-                     'one peer': peers[event.target % len(peers):][:1]}[side]
-        with self.claim(f'{node.name} network'):
-            if side != 'store' and any(self.guardless(one) for one in self.cluster.nodes):
-                raise Busy('a server without agent and guard must be reachable')
+        addresses = {
+            "all": [STORE, CLIENTS, *peers],
+            "store": [STORE],
+            "peers": peers,
+            "one peer": peers[event.target % len(peers) :][:1],
+        }[side]
+        with self.claim(f"{node.name} network"):
+            if side != "store" and any(self.guardless(one) for one in self.cluster.nodes):
+                raise Busy("a server without agent and guard must be reachable")
             node.cut(addresses, direction)
             yield
             node.mend()
@@ -273,8 +282,8 @@ class Player:
     @contextmanager
     def server_of_store(self) -> Iterator[Store]:
         if not self.cluster.store.command:
-            raise Busy('this store has no server')
-        with self.claim('store'):
+            raise Busy("this store has no server")
+        with self.claim("store"):
             yield self.cluster.store
 
     def stop_store(self, _: Event, __: Node) -> Iterator[None]:
@@ -285,7 +294,7 @@ class Player:
 
     def lose_store(self, _: Event, __: Node) -> Iterator[None]:
         # limits.md: a node with a new disk can create a new cluster in an emptied store.
-        with self.claim('knowledge'), self.server_of_store() as store:
+        with self.claim("knowledge"), self.server_of_store() as store:
             store.stop()
             yield
             store.start_empty()
@@ -297,15 +306,15 @@ class Player:
             store.thaw()
 
     def restore_store(self, _: Event, __: Node) -> Iterator[None]:
-        with self.claim('store'):
+        with self.claim("store"):
             self.cluster.store.copy()
             yield
             self.cluster.store.restore()
 
     def edit_store(self, edit: Callable[[], None]) -> Iterator[None]:
         if not self.cluster.store.can_delete_leader:
-            raise Busy('nothing but libspilo writes to this store')
-        with self.claim('store'):
+            raise Busy("nothing but libspilo writes to this store")
+        with self.claim("store"):
             edit()
             yield
 
@@ -320,13 +329,14 @@ class Player:
     @contextmanager
     def data_away(self, event: Event, node: Node) -> Iterator[Path]:
         """The agent ends, and its data directory is at another path when it could start again."""
-        away = node.disk.top / 'moved-away'
-        with self.claim('copies', *(f'{node.name} {part}'
-                                    for part in ('agent', 'guard', 'server', 'disk'))):
+        away = node.disk.top / "moved-away"
+        with self.claim(
+            "copies", *(f"{node.name} {part}" for part in ("agent", "guard", "server", "disk"))
+        ):
             self.must_be_awake(node)
             if not node.data.exists():
-                raise Busy('there is no data directory')
-            node.end_agent(signal.SIGKILL if 'killed' in event.how else signal.SIGTERM)
+                raise Busy("there is no data directory")
+            node.end_agent(signal.SIGKILL if "killed" in event.how else signal.SIGTERM)
             # After an earlier fault, `away` can still exist: a server was running in it while the
             # last line of this function removed it.
             shutil.rmtree(away, ignore_errors=True)
@@ -336,7 +346,7 @@ class Player:
 
     def move_data(self, event: Event, node: Node) -> Iterator[None]:
         with self.data_away(event, node) as away:
-            early = 'before' in event.how
+            early = "before" in event.how
             node.wanted = not early
             yield
             if early:
@@ -357,63 +367,65 @@ class Player:
 
     def ctl(self, *arguments: str) -> tuple[int, str]:
         status, text = self.cluster.ctl(*arguments)
-        told = ' / '.join(text.splitlines() if status else text.splitlines()[-1:])
+        told = " / ".join(text.splitlines() if status else text.splitlines()[-1:])
         self.say(f'spiloctl {" ".join(arguments)}: {status}; {told}')
         if status < -1 or status > 5:
-            self.notes.failures.append(f'spiloctl {arguments[0]} ended with {status}: {text}')
+            self.notes.failures.append(f"spiloctl {arguments[0]} ended with {status}: {text}")
         return status, text
 
     def switchover(self, _: Event, __: Node) -> Iterator[None]:
-        with self.claim('operator'):
-            self.ctl('switchover', '--force')
+        with self.claim("operator"):
+            self.ctl("switchover", "--force")
             yield
 
     def switchover_to(self, event: Event, node: Node) -> Iterator[None]:
-        with self.claim('operator'):
-            self.ctl('switchover', '--candidate', node.name, '--force')
+        with self.claim("operator"):
+            self.ctl("switchover", "--candidate", node.name, "--force")
             yield
 
     def failover(self, event: Event, node: Node) -> Iterator[None]:
-        with self.claim('operator'):
-            if self.ctl('failover', '--candidate', node.name, '--force')[0] == 0:
+        with self.claim("operator"):
+            if self.ctl("failover", "--candidate", node.name, "--force")[0] == 0:
                 self.notes.promoted.append(event)
             yield
 
     def restart(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim('operator'):
-            self.ctl('restart', 'faults', node.name, '--force')
+        with self.claim("operator"):
+            self.ctl("restart", "faults", node.name, "--force")
             yield
 
     def reinit(self, _: Event, node: Node) -> Iterator[None]:
-        with self.claim('operator', 'copies'):
-            self.ctl('reinit', 'faults', node.name, '--force', '--timeout', '90')
+        with self.claim("operator", "copies"):
+            self.ctl("reinit", "faults", node.name, "--force", "--timeout", "90")
             yield
 
     def pause(self, _: Event, __: Node) -> Iterator[None]:
-        with self.claim('pause'):
-            self.ctl('pause')
+        with self.claim("pause"):
+            self.ctl("pause")
             yield
-            self.until_accepted('resume')
+            self.until_accepted("resume")
 
     def configure(self, changed: str, usual: str) -> Iterator[None]:
-        with self.claim('configuration'):
-            self.ctl('edit-config', '--force', '--quiet', '-s', changed)
+        with self.claim("configuration"):
+            self.ctl("edit-config", "--force", "--quiet", "-s", changed)
             yield
-            self.until_accepted('edit-config', '--force', '--quiet', '-s', usual)
+            self.until_accepted("edit-config", "--force", "--quiet", "-s", usual)
 
     def change_ttl(self, event: Event, _: Node) -> Iterator[None]:
         ttl = self.cluster.settings.ttl
-        return self.configure(f'ttl={ttl + 5 + 5 * event.target}', f'ttl={ttl}')
+        return self.configure(f"ttl={ttl + 5 + 5 * event.target}", f"ttl={ttl}")
 
     def change_mode(self, event: Event, _: Node) -> Iterator[None]:
         usual = self.cluster.settings.synchronous_mode()
-        return self.configure(f'synchronous_mode={event.how}', f'synchronous_mode={usual}')
+        return self.configure(f"synchronous_mode={event.how}", f"synchronous_mode={usual}")
 
     def until_accepted(self, *arguments: str) -> None:
         """What undoes a fault must succeed, however long the store is away."""
+
         def accepted() -> bool:
             status, text = self.ctl(*arguments)
             # If the store was restored from a backup, it might not know of the pause. Then there is
             # nothing to undo.
-            return status == 0 or 'Cluster is not paused' in text
-        wait_until(accepted, 180, f'spiloctl {arguments[0]} succeeds')
+            return status == 0 or "Cluster is not paused" in text
+
+        wait_until(accepted, 180, f"spiloctl {arguments[0]} succeeds")

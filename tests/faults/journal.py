@@ -13,6 +13,6 @@ class Journal:
         self.lines: list[str] = []
 
     def say(self, text: str) -> None:
-        line = f'{now():8.2f}  {text}'
+        line = f"{now():8.2f}  {text}"
         self.lines.append(line)
         print(line, flush=True)

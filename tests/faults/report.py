@@ -9,6 +9,7 @@ from schedule import KINDS
 @dataclass
 class Figures:
     """What a run has seen."""
+
     rounds: int = 0
     faults: Counter[str] = field(default_factory=Counter)
     left_out: int = 0
@@ -20,22 +21,25 @@ class Figures:
     healing: list[float] = field(default_factory=list)
     outages: list[float] = field(default_factory=list)
     failures: list[str] = field(default_factory=list)
-    last: str = ''  # the faults of the last round, as --play takes them
+    last: str = ""  # the faults of the last round, as --play takes them
 
 
 def rows(figures: Figures, seed: int, minutes: float) -> dict[str, str]:
     out = {
-        'seed': str(seed), 'minutes': f'{minutes:.0f}', 'rounds': str(figures.rounds),
-        'rows acknowledged': str(figures.acknowledged), 'rows lost': str(figures.lost),
+        "seed": str(seed),
+        "minutes": f"{minutes:.0f}",
+        "rounds": str(figures.rounds),
+        "rows acknowledged": str(figures.acknowledged),
+        "rows lost": str(figures.lost),
         "of these, by an operator's order in a synchronous mode": str(figures.given_up),
-        'two primaries side by side': f'{figures.overlaps} times',
-        'other failures': str(len(figures.failures) - figures.overlaps),
-        'healed by an operator, as the nodes asked': f'{figures.operator} times',
-        'time to heal, longest': f'{max(figures.healing, default=0):.1f} s',
-        'write outages': str(len(figures.outages)),
-        'write outage, median': f'{median(figures.outages or [0]):.1f} s',
-        'write outage, longest': f'{max(figures.outages, default=0):.1f} s',
-        'faults': str(figures.faults.total()),
+        "two primaries side by side": f"{figures.overlaps} times",
+        "other failures": str(len(figures.failures) - figures.overlaps),
+        "healed by an operator, as the nodes asked": f"{figures.operator} times",
+        "time to heal, longest": f"{max(figures.healing, default=0):.1f} s",
+        "write outages": str(len(figures.outages)),
+        "write outage, median": f"{median(figures.outages or [0]):.1f} s",
+        "write outage, longest": f"{max(figures.outages, default=0):.1f} s",
+        "faults": str(figures.faults.total()),
     }
     return out | {kind: str(figures.faults[kind]) for kind in KINDS if figures.faults[kind]}
 
@@ -43,4 +47,4 @@ def rows(figures: Figures, seed: int, minutes: float) -> dict[str, str]:
 def table(figures: Figures, seed: int, minutes: float) -> str:
     found = rows(figures, seed, minutes)
     width = max(map(len, found))
-    return '\n'.join(f'{name:{width}}  {value}' for name, value in found.items())
+    return "\n".join(f"{name:{width}}  {value}" for name, value in found.items())

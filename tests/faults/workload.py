@@ -12,29 +12,29 @@ from psycopg2.extensions import connection as Connection  # type: ignore[import]
 from clients import Client
 from hosts import wait_until
 
-CREATE = '''create table accounts (id int primary key, amount int default 0, note text);
+CREATE = """create table accounts (id int primary key, amount int default 0, note text);
   insert into accounts select generate_series(1, 500);
-  create table scratch as table accounts'''
+  create table scratch as table accounts"""
 # The sum of the accounts, and a summary of all that this client changes.
-SUMMARY = '''select sum(amount), md5(string_agg(a::text, '' order by id)),
-  (select md5(string_agg(s::text, '' order by id)) from scratch s) from accounts a'''
-MOVE = '''update accounts set amount = amount + 1 where id = {one};
-  update accounts set amount = amount - 1 where id = {other}'''
-PREPARE = ('begin', MOVE, "prepare transaction 'move'", 'select pg_sleep(1)')
+SUMMARY = """select sum(amount), md5(string_agg(a::text, '' order by id)),
+  (select md5(string_agg(s::text, '' order by id)) from scratch s) from accounts a"""
+MOVE = """update accounts set amount = amount + 1 where id = {one};
+  update accounts set amount = amount - 1 where id = {other}"""
+PREPARE = ("begin", MOVE, "prepare transaction 'move'", "select pg_sleep(1)")
 JOBS: tuple[tuple[str, ...], ...] = (
     (MOVE,),
-    ('begin', MOVE, 'select pg_sleep(2)', 'commit'),
-    ('begin', MOVE, 'select pg_sleep(1)', 'rollback'),
+    ("begin", MOVE, "select pg_sleep(2)", "commit"),
+    ("begin", MOVE, "select pg_sleep(1)", "rollback"),
     # A snapshot in the WAL has room for 64 subtransactions of one session.
-    ('begin', f'savepoint s; {MOVE};' * 70, 'select pg_sleep(2)', 'commit'),
+    ("begin", f"savepoint s; {MOVE};" * 70, "select pg_sleep(2)", "commit"),
     (*PREPARE, "commit prepared 'move'"),
     (*PREPARE, "rollback prepared 'move'"),
     ("select pg_logical_emit_message(true, 'many pages', repeat('x', 300000))",),
-    ('update accounts set note = md5(random()::text)',),
-    ('drop table if exists scratch; create table scratch as table accounts',),
-    ('vacuum accounts',),
-    ('vacuum full accounts',),
-    ('checkpoint',),
+    ("update accounts set note = md5(random()::text)",),
+    ("drop table if exists scratch; create table scratch as table accounts",),
+    ("vacuum accounts",),
+    ("vacuum full accounts",),
+    ("checkpoint",),
 )
 
 
@@ -48,7 +48,7 @@ class Workload(Client):
     def wait_for_job(self, seconds: float) -> None:
         """A client ignores errors, and the nodes are also equal if all jobs fail."""
         before = self.jobs_done
-        wait_until(lambda: self.jobs_done > before, seconds, 'the workload completes a job')
+        wait_until(lambda: self.jobs_done > before, seconds, "the workload completes a job")
 
     @contextmanager
     def at_rest(self) -> Iterator[None]:
@@ -67,7 +67,7 @@ class Workload(Client):
             # A fault can interrupt a job, and leave its transaction open or prepared.
             cursor.execute("rollback; set lock_timeout = '5s'; table pg_prepared_xacts")
             if cursor.rowcount:
-                cursor.execute(self.chance.choice(('commit', 'rollback')) + " prepared 'move'")
+                cursor.execute(self.chance.choice(("commit", "rollback")) + " prepared 'move'")
             for statement in self.chance.choice(JOBS):
                 cursor.execute(statement.format(one=one, other=other))
         self.jobs_done += 1

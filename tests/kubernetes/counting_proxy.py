@@ -10,7 +10,9 @@ import ssl
 import sys
 
 
-async def forward(source: asyncio.StreamReader, target: asyncio.StreamWriter, direction: str) -> None:
+async def forward(
+    source: asyncio.StreamReader, target: asyncio.StreamWriter, direction: str
+) -> None:
     with contextlib.suppress(OSError), contextlib.closing(target):
         while piece := await source.read(1 << 16):
             for request in re.findall(rb"([A-Z]+ /[^?\s]*)\S* HTTP/1\.1\r\n", piece):
@@ -28,7 +30,9 @@ async def serve(directory: str, port: str, api_port: str) -> None:
 
     async def connect(from_client: asyncio.StreamReader, to_client: asyncio.StreamWriter) -> None:
         from_api, to_api = await asyncio.open_connection("127.0.0.1", int(api_port), ssl=as_client)
-        await asyncio.gather(forward(from_client, to_api, "sent"), forward(from_api, to_client, "received"))
+        await asyncio.gather(
+            forward(from_client, to_api, "sent"), forward(from_api, to_client, "received")
+        )
 
     server = await asyncio.start_server(connect, "127.0.0.1", int(port), ssl=as_server)
     await server.serve_forever()

@@ -19,17 +19,36 @@ class Tab:
     """Speaks the DevTools protocol through the descriptors 3 and 4 of Chromium."""
 
     def __init__(self, program: str, profile: str) -> None:
-        flags = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-                 "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars", "--no-proxy-server",
-                 "--remote-debugging-pipe", f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-        self.process = subprocess.Popen(["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >&2', "sh", program, *flags],
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        flags = [
+            "--headless",
+            "--disable-gpu",
+            "--disable-quic",
+            "--no-first-run",
+            "--disable-background-networking",
+            "--disable-component-update",
+            "--disable-sync",
+            "--disable-dev-shm-usage",
+            "--hide-scrollbars",
+            "--no-proxy-server",
+            "--remote-debugging-pipe",
+            f"--user-data-dir={profile}",
+            *(["--no-sandbox"] if os.geteuid() == 0 else []),
+        ]
+        self.process = subprocess.Popen(
+            ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >&2', "sh", program, *flags],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        )
         self.received = b""
         self.last_id = 0
         self.errors: list[str] = []
         self.session: dict[str, str] = {}
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
-        self.session = {"sessionId": self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]}
+        self.session = {
+            "sessionId": self.call("Target.attachToTarget", targetId=target, flatten=True)[
+                "sessionId"
+            ]
+        }
         self.call("Runtime.enable")
         self.call("Log.enable")
 
@@ -46,21 +65,50 @@ class Tab:
     def call(self, method: str, **params: Any) -> Any:
         assert self.process.stdin
         self.last_id += 1
-        self.process.stdin.write(json.dumps({"id": self.last_id, "method": method, "params": params, **self.session}).encode() + b"\0")
+        self.process.stdin.write(
+            json.dumps(
+                {"id": self.last_id, "method": method, "params": params, **self.session}
+            ).encode()
+            + b"\0"
+        )
         self.process.stdin.flush()
         while (message := self.receive()).get("id") != self.last_id:
-            if message.get("method") in ("Runtime.exceptionThrown", "Runtime.consoleAPICalled", "Log.entryAdded"):
+            if message.get("method") in (
+                "Runtime.exceptionThrown",
+                "Runtime.consoleAPICalled",
+                "Log.entryAdded",
+            ):
                 self.errors.append(json.dumps(message["params"]))
         return message.get("result", {})
 
     def value(self, expression: str) -> Any:
-        return self.call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True).get("result", {}).get("value")
+        return (
+            self.call(
+                "Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True
+            )
+            .get("result", {})
+            .get("value")
+        )
 
     def screenshot(self, width: str, scheme: str, file: str) -> None:
-        self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
-        self.call("Emulation.setDeviceMetricsOverride", width=int(width), height=600, deviceScaleFactor=1, mobile=False)
-        self.call("Emulation.setDeviceMetricsOverride", width=int(width), height=self.value("document.body.scrollHeight"),
-                  deviceScaleFactor=1, mobile=False)
+        self.call(
+            "Emulation.setEmulatedMedia",
+            features=[{"name": "prefers-color-scheme", "value": scheme}],
+        )
+        self.call(
+            "Emulation.setDeviceMetricsOverride",
+            width=int(width),
+            height=600,
+            deviceScaleFactor=1,
+            mobile=False,
+        )
+        self.call(
+            "Emulation.setDeviceMetricsOverride",
+            width=int(width),
+            height=self.value("document.body.scrollHeight"),
+            deviceScaleFactor=1,
+            mobile=False,
+        )
         Path(file).write_bytes(base64.b64decode(self.call("Page.captureScreenshot")["data"]))
 
     def obey(self, command: str, argument: str) -> str:

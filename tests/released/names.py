@@ -22,7 +22,12 @@ from typing import Any, NamedTuple
 
 Node = dict[str, Any]
 FUNCTIONS = {"FunctionDecl", "CXXMethodDecl", "CXXConstructorDecl", "CXXConversionDecl"}
-TEMPLATES = {"ClassTemplateDecl", "FunctionTemplateDecl", "TypeAliasTemplateDecl", "VarTemplateDecl"}
+TEMPLATES = {
+    "ClassTemplateDecl",
+    "FunctionTemplateDecl",
+    "TypeAliasTemplateDecl",
+    "VarTemplateDecl",
+}
 PLAIN_NAMES = {"VarDecl", "TypeAliasDecl", "TypedefDecl", "ConceptDecl"}
 
 
@@ -35,16 +40,39 @@ class Name(NamedTuple):
 
 def installed_headers(source: Path) -> dict[str, Path]:
     folders = [source / "libspilo/include", *source.glob("backends/*/include")]
-    return dict(sorted((str(path.relative_to(folder)), path) for folder in folders for path in folder.rglob("*.hpp")))
+    return dict(
+        sorted(
+            (str(path.relative_to(folder)), path)
+            for folder in folders
+            for path in folder.rglob("*.hpp")
+        )
+    )
 
 
 def syntax_trees(headers: dict[str, Path], options: list[str]) -> Iterator[Node]:
     """Yields each block `namespace spilo` of the headers."""
     folders = sorted({"-I" + str(path).removesuffix(name) for name, path in headers.items()})
     dump = subprocess.run(
-        ["clang++", "-std=c++20", "-w", "-fsyntax-only", *folders, *options, "-Xclang", "-ast-dump=json",
-         "-Xclang", "-ast-dump-filter=spilo", "-x", "c++", "-"],
-        input="".join(f'#include "{name}"\n' for name in headers), stdout=subprocess.PIPE, encoding="utf-8", check=False)
+        [
+            "clang++",
+            "-std=c++20",
+            "-w",
+            "-fsyntax-only",
+            *folders,
+            *options,
+            "-Xclang",
+            "-ast-dump=json",
+            "-Xclang",
+            "-ast-dump-filter=spilo",
+            "-x",
+            "c++",
+            "-",
+        ],
+        input="".join(f'#include "{name}"\n' for name in headers),
+        stdout=subprocess.PIPE,
+        encoding="utf-8",
+        check=False,
+    )
     if dump.returncode != 0:
         sys.exit("the installed headers do not compile")
     decoder, start = json.JSONDecoder(), dump.stdout.find("{")
@@ -61,11 +89,18 @@ def short(spelling: str) -> str:
 
 
 def signature(function: Node) -> str:
-    parameters = [short(child["type"]["qualType"]) + ("=" if "init" in child else "")
-                  for child in function.get("inner", []) if child.get("kind") == "ParmVarDecl"]
+    parameters = [
+        short(child["type"]["qualType"]) + ("=" if "init" in child else "")
+        for child in function.get("inner", [])
+        if child.get("kind") == "ParmVarDecl"
+    ]
     whole = function["type"]["qualType"]
     qualifier = "const" if re.search(r"\) const( &+)?( noexcept.*)?( ->.*)?$", whole) else ""
-    name = re.sub(r"(?<=\w)<.*", "", function["name"]) if function["kind"] == "CXXConstructorDecl" else function["name"]
+    name = (
+        re.sub(r"(?<=\w)<.*", "", function["name"])
+        if function["kind"] == "CXXConstructorDecl"
+        else function["name"]
+    )
     return f"{name}({', '.join(parameters)}){qualifier}"
 
 
@@ -77,7 +112,11 @@ def public_children(parent: Node) -> Iterator[Node]:
             hidden = child["access"] == "private"
         elif not child.get("isImplicit") and (not hidden or child["kind"] == "FriendDecl"):
             while child["kind"] == "FriendDecl" and "inner" in child or child["kind"] in TEMPLATES:
-                child = next(one for one in child["inner"] if one["kind"].endswith("Decl") and "Parm" not in one["kind"])
+                child = next(
+                    one
+                    for one in child["inner"]
+                    if one["kind"].endswith("Decl") and "Parm" not in one["kind"]
+                )
             if "name" in child and not child.get("explicitlyDeleted"):
                 yield child
 
@@ -90,7 +129,9 @@ def explicit_value(node: Node) -> str:
 
 def names_in(parent: Node, header: str, scope: str) -> Iterator[Name]:
     if parent.get("definitionData", {}).get("isAggregate"):
-        yield Name(header, scope, "has", "{}")  # a constructor or a private member would forbid {a, b}
+        yield Name(
+            header, scope, "has", "{}"
+        )  # a constructor or a private member would forbid {a, b}
     for base in parent.get("bases", []):
         if base["access"] == "public":
             yield Name(header, scope, "begins", ":" + short(base["type"]["qualType"]))
@@ -106,17 +147,24 @@ def names_in(parent: Node, header: str, scope: str) -> Iterator[Name]:
             yield Name(header, scope, "begins", name + explicit_value(child))
         elif kind == "NamespaceDecl" and name != "detail":
             yield from names_in(child, header, f"{scope}::{name}")
-        elif (kind == "EnumDecl" or kind == "CXXRecordDecl" and "inner" in child) and "parentDeclContextId" not in child:
+        elif (
+            kind == "EnumDecl" or kind == "CXXRecordDecl" and "inner" in child
+        ) and "parentDeclContextId" not in child:
             yield Name(header, scope, "has", name)
             yield from names_in(child, header, f"{scope}::{name}")
 
 
 def present_names(headers: dict[str, Path], options: list[str]) -> list[Name]:
     header_at = {path: name for name, path in headers.items()}
-    names = [name for tree in syntax_trees(headers, options)
-             for name in names_in(tree, header_at[Path(tree["loc"]["file"])], "spilo")]
+    names = [
+        name
+        for tree in syntax_trees(headers, options)
+        for name in names_in(tree, header_at[Path(tree["loc"]["file"])], "spilo")
+    ]
     for header, path in headers.items():
-        macros = re.findall(r"^#define (SPILO_(?!DETAIL)\w+)", path.read_text(encoding="utf-8"), flags=re.MULTILINE)
+        macros = re.findall(
+            r"^#define (SPILO_(?!DETAIL)\w+)", path.read_text(encoding="utf-8"), flags=re.MULTILINE
+        )
         names += [Name(header, "#define", "has", macro) for macro in macros]
     return names
 
@@ -125,8 +173,10 @@ def as_list(headers: dict[str, Path], names: list[Name]) -> str:
     lines: dict[str, dict[str, dict[str, None]]] = {header: defaultdict(dict) for header in headers}
     for name in names:
         lines[name.header][f"{name.scope} {name.relation}"][name.text] = None
-    return "".join(f"{header}\n" + "".join(f" {start} {'; '.join(texts)}\n" for start, texts in scopes.items())
-                   for header, scopes in lines.items())
+    return "".join(
+        f"{header}\n" + "".join(f" {start} {'; '.join(texts)}\n" for start, texts in scopes.items())
+        for header, scopes in lines.items()
+    )
 
 
 def read_list(text: str) -> tuple[list[str], list[Name]]:
@@ -153,7 +203,13 @@ def included_by(header: str, headers: dict[str, Path]) -> set[str]:
     """The header and all that it includes, directly or through others."""
     found, waiting = {header}, [header]
     while waiting:
-        direct = set(re.findall(r'^#include "(.*)"', headers[waiting.pop()].read_text(encoding="utf-8"), flags=re.MULTILINE))
+        direct = set(
+            re.findall(
+                r'^#include "(.*)"',
+                headers[waiting.pop()].read_text(encoding="utf-8"),
+                flags=re.MULTILINE,
+            )
+        )
         waiting += direct - found
         found |= direct
     return found
@@ -169,15 +225,22 @@ def sequences(names: list[Name]) -> dict[str, list[str]]:
 
 def faults(released_list: str, headers: dict[str, Path], present: list[Name]) -> Iterator[str]:
     released_headers, released = read_list(released_list)
-    yield from (f"the header {header} is gone: keep it, and let it include its successor"
-                for header in released_headers if header not in headers)
-    reach = {header: included_by(header, headers) for header in released_headers if header in headers}
+    yield from (
+        f"the header {header} is gone: keep it, and let it include its successor"
+        for header in released_headers
+        if header not in headers
+    )
+    reach = {
+        header: included_by(header, headers) for header in released_headers if header in headers
+    }
     homes: dict[tuple[str, str], set[str]] = defaultdict(set)
     for name in present:
         for use in uses(name.text):
             homes[name.scope, use].add(name.header)
     for name in released:
-        if name.header in reach and not all(homes[name.scope, use] & reach[name.header] for use in uses(name.text)):
+        if name.header in reach and not all(
+            homes[name.scope, use] & reach[name.header] for use in uses(name.text)
+        ):
             yield f"{name.header}: {name.scope} has lost `{name.text}`: keep it beside its successor"
     now = sequences(present)
     for scope, before in sequences(released).items():
@@ -197,7 +260,11 @@ def main(source: str, list_file: str, *options: str) -> int:
         print(as_list(headers, present), end="")
         return 0
     lists = sorted(Path(list_file).glob("*/names.txt")) or [Path(list_file)]
-    found = [f"{one.parent.name}: {fault}" for one in lists for fault in faults(one.read_text(encoding="utf-8"), headers, present)]
+    found = [
+        f"{one.parent.name}: {fault}"
+        for one in lists
+        for fault in faults(one.read_text(encoding="utf-8"), headers, present)
+    ]
     print("\n".join(found) or f"the {len(headers)} installed headers have all released names")
     return 1 if found else 0
 

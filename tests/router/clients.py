@@ -64,22 +64,38 @@ class Client(threading.Thread):
 
 def lost_rows(writers: list[Client]) -> int:
     cursor = psycopg2.connect(writers[0].address).cursor()
-    cursor.execute("SELECT unnest(%s::bigint[]) EXCEPT TABLE ledger", [[number for client in writers for number in list(client.commits)]])
+    cursor.execute(
+        "SELECT unnest(%s::bigint[]) EXCEPT TABLE ledger",
+        [[number for client in writers for number in list(client.commits)]],
+    )
     return int(cursor.rowcount)
 
 
-def judge(options: argparse.Namespace, writers: list[Client], readers: list[Client], direct: list[Client]) -> list[str]:
-    if hanging := [f"a client of {client.address} hangs; {client.errors[-1:]}" for client in writers + readers if client.is_alive()]:
+def judge(
+    options: argparse.Namespace, writers: list[Client], readers: list[Client], direct: list[Client]
+) -> list[str]:
+    if hanging := [
+        f"a client of {client.address} hangs; {client.errors[-1:]}"
+        for client in writers + readers
+        if client.is_alive()
+    ]:
         return hanging
 
     times = sorted(at for client in direct for at in list(client.commits.values()))
     outage = max((b - a for a, b in zip(times, times[1:])), default=0)
     longest, lost = max(client.longest for client in writers), lost_rows(writers)
-    print(f"{options.title}: errors {sum(len(client.errors) for client in writers)} (reads {sum(len(client.errors) for client in readers)}), "
-          f"longest wait {longest:.2f} s, direct outage {outage:.2f} s, lost {lost} of {sum(len(client.commits) for client in writers)} rows")
+    print(
+        f"{options.title}: errors {sum(len(client.errors) for client in writers)} (reads {sum(len(client.errors) for client in readers)}), "
+        f"longest wait {longest:.2f} s, direct outage {outage:.2f} s, lost {lost} of {sum(len(client.commits) for client in writers)} rows"
+    )
 
     noticed = float(options.noticed.read_text())
-    problems = [f"{client.address}, at {began:.3f}: {text}" for client in writers + readers for began, text in client.errors if began > noticed]
+    problems = [
+        f"{client.address}, at {began:.3f}: {text}"
+        for client in writers + readers
+        for began, text in client.errors
+        if began > noticed
+    ]
     if lost:
         problems.append("acknowledged rows are lost")
     if longest > outage + options.margin:
@@ -92,13 +108,21 @@ def main() -> None:
     parser.add_argument("title")
     parser.add_argument("--routers", nargs="+", required=True)
     parser.add_argument("--nodes", nargs="+", required=True)
-    parser.add_argument("--noticed", type=pathlib.Path, required=True,
-                        help="is created when the load runs; transactions that began before the time in this file may fail")
+    parser.add_argument(
+        "--noticed",
+        type=pathlib.Path,
+        required=True,
+        help="is created when the load runs; transactions that began before the time in this file may fail",
+    )
     parser.add_argument("--margin", type=float, default=float("inf"))
     options = parser.parse_args()
 
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
-    writers = [Client("write", f"host={host} port=6432", think) for host in options.routers for think in THINK_SECONDS]
+    writers = [
+        Client("write", f"host={host} port=6432", think)
+        for host in options.routers
+        for think in THINK_SECONDS
+    ]
     readers = [Client("read", f"host={host} port=6433", 0.05) for host in options.routers]
     direct = [Client("direct", f"host={host} port=5432", 0.02) for host in options.nodes]
     for client in writers + readers + direct:

@@ -30,34 +30,65 @@ def joined(files: list[Path]) -> str:
             continue
         for name in re.findall(r'^#include ([<"].*[>"])', text, re.M):
             beside = path.parent / name[1:-1]
-            headers[f'#include "{beside}"' if name[0] == '"' and beside.exists() else f"#include {name}"] = None
+            headers[
+                f'#include "{beside}"' if name[0] == '"' and beside.exists() else f"#include {name}"
+            ] = None
         apart.append(f'namespace file_{number} {{\n#include "{path}"\n}}')
     return "\n".join([*headers, *apart, *rest, ""])
 
 
-version = subprocess.run(["clang-tidy", "--version"], capture_output=True, text=True, check=True).stdout
+version = subprocess.run(
+    ["clang-tidy", "--version"], capture_output=True, text=True, check=True
+).stdout
 if " 14." not in version:
     # Each version of clang-tidy reports other problems. This project follows version 14, which is in Debian 12.
     print("clang-tidy: the code is not checked, because this is not clang-tidy 14")
     sys.exit()
 
-files = [path for folder in ("backends", "cli", "examples", "libspilo", "tests") for path in sorted((source / folder).rglob("*.cpp"))]
+files = [
+    path
+    for folder in ("backends", "cli", "examples", "libspilo", "tests")
+    for path in sorted((source / folder).rglob("*.cpp"))
+]
 # Leave out the code of doctest, and the small programs that tests/packaging builds against an installed libspilo.
-files = [path for path in files if path.name != "doctest_main.cpp" and source / "tests/packaging" not in path.parents]
+files = [
+    path
+    for path in files
+    if path.name != "doctest_main.cpp" and source / "tests/packaging" not in path.parents
+]
 groups: dict[str, list[Path]] = {"products": [], "node_tests": [], "tests": []}
 for path in files:
-    groups["node_tests" if source / "tests/node" in path.parents else "tests" if source / "tests" in path.parents else "products"].append(path)
+    groups[
+        "node_tests"
+        if source / "tests/node" in path.parents
+        else "tests"
+        if source / "tests" in path.parents
+        else "products"
+    ].append(path)
 runs = []
 for name, group in groups.items():
     unit = build / f"tidy_{name}.cpp"
     unit.write_text(joined(group))
-    command = ["clang-tidy", "--quiet", f"--config-file={source}/.clang-tidy", str(unit), "--", "-std=c++20", "-w", *options(build)]
-    runs.append(subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True))
+    command = [
+        "clang-tidy",
+        "--quiet",
+        f"--config-file={source}/.clang-tidy",
+        str(unit),
+        "--",
+        "-std=c++20",
+        "-w",
+        *options(build),
+    ]
+    runs.append(
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    )
 output = "".join(run.communicate()[0] for run in runs)
 failed = any(run.returncode != 0 for run in runs)
 if failed:
     print(output)
 if "error: redefinition of" in output:
-    print("clang-tidy reads all files as one. Two of them define the same function: share it, or rename one of them.")
+    print(
+        "clang-tidy reads all files as one. Two of them define the same function: share it, or rename one of them."
+    )
 print("clang-tidy:", "see above" if failed else f"{len(files)} files have no faults that it knows")
 sys.exit(failed)

@@ -24,7 +24,14 @@ def headers_of(path: Path) -> frozenset[Path]:
     """Our headers that this file includes, directly or through others."""
     found: set[Path] = set()
     for name in re.findall(r'^#include "(.*)"', path.read_text(), re.M):
-        header = next(((directory / name).resolve() for directory in [path.parent, *directories] if (directory / name).exists()), None)
+        header = next(
+            (
+                (directory / name).resolve()
+                for directory in [path.parent, *directories]
+                if (directory / name).exists()
+            ),
+            None,
+        )
         if header:
             found |= {header, *headers_of(header)}
     return frozenset(found)
@@ -36,27 +43,52 @@ def shared_headers(group: list[Path]) -> frozenset[Path]:
 
 def best_group(files: list[Path]) -> list[Path]:
     """Of the groups of files that include one header, returns the group whose precompiled headers save the most work."""
-    groups = [[path for path in files if header in headers_of(path)] for header in sorted(frozenset().union(*map(headers_of, files)))]
+    groups = [
+        [path for path in files if header in headers_of(path)]
+        for header in sorted(frozenset().union(*map(headers_of, files)))
+    ]
     # The square prefers a small group with many shared headers to a large group with few.
-    return max((group for group in groups if len(group) > 3), key=lambda group: len(group) * len(shared_headers(group)) ** 2, default=files)
+    return max(
+        (group for group in groups if len(group) > 3),
+        key=lambda group: len(group) * len(shared_headers(group)) ** 2,
+        default=files,
+    )
 
 
 def precompile(header: Path, output: Path, *more: str | Path) -> None:
-    subprocess.run([*compiler, *more, "-fpch-instantiate-templates", "-x", "c++-header", header, "-o", output], check=True)
+    subprocess.run(
+        [*compiler, *more, "-fpch-instantiate-templates", "-x", "c++-header", header, "-o", output],
+        check=True,
+    )
 
 
 def compiles(path: Path, precompiled: Path) -> bool:
-    return subprocess.run([*compiler, "-fsyntax-only", "-include-pch", precompiled, path], check=False).returncode == 0
+    return (
+        subprocess.run(
+            [*compiler, "-fsyntax-only", "-include-pch", precompiled, path], check=False
+        ).returncode
+        == 0
+    )
 
 
-left = [path for folder in ("backends", "cli", "examples", "libspilo") for path in sorted((source / folder).rglob("*.cpp"))]
+left = [
+    path
+    for folder in ("backends", "cli", "examples", "libspilo")
+    for path in sorted((source / folder).rglob("*.cpp"))
+]
 count, passed = len(left), 0
 with tempfile.TemporaryDirectory() as work:
-    external, shared, listing = Path(work, "external.pch"), Path(work, "shared.pch"), Path(work, "shared.hpp")
+    external, shared, listing = (
+        Path(work, "external.pch"),
+        Path(work, "shared.pch"),
+        Path(work, "shared.hpp"),
+    )
     precompile(build / "CMakeFiles/spilo_precompiled_product.dir/cmake_pch.hxx", external)
     while left:
         chosen = best_group(left)
-        listing.write_text("".join(f'#include "{header}"\n' for header in sorted(shared_headers(chosen))))
+        listing.write_text(
+            "".join(f'#include "{header}"\n' for header in sorted(shared_headers(chosen)))
+        )
         precompile(listing, shared, "-include-pch", external)
         passed += sum(compiles(path, shared) for path in chosen)
         left = [path for path in left if path not in chosen]

@@ -10,7 +10,20 @@ from collections.abc import Iterator
 from pathlib import Path
 
 # A folder uses only the folders before it. "" is src/ha itself.
-FOLDERS = ["base", "store", "site", "server", "lease", "data", "writers", "act", "sync", "duties", "rules", ""]
+FOLDERS = [
+    "base",
+    "store",
+    "site",
+    "server",
+    "lease",
+    "data",
+    "writers",
+    "act",
+    "sync",
+    "duties",
+    "rules",
+    "",
+]
 LONGEST_FUNCTION = 80
 LONG_CONDITION = 5  # terms
 MOST_LONG_CONDITIONS = 20
@@ -22,13 +35,19 @@ SINGLE_PLACES = {
     "builds the release of the lock": (r"\bReleaseLock(?: \w+)?[{(;]", "act/release.cpp"),
 }
 
-FUNCTION = re.compile(r"^(?!namespace|struct|class|enum|const std::array|constexpr std::array)[A-Za-z][^;{}(]*?(\w+)\([^;{}]*\{\n.*?^\}",
-                      re.MULTILINE | re.DOTALL)
+FUNCTION = re.compile(
+    r"^(?!namespace|struct|class|enum|const std::array|constexpr std::array)[A-Za-z][^;{}(]*?(\w+)\([^;{}]*\{\n.*?^\}",
+    re.MULTILINE | re.DOTALL,
+)
 Sources = dict[str, str]  # the code of each file, without comments and strings
 
 
 def code_of(text: str) -> str:
-    return re.sub(r'"(?:\\.|[^"\\\n])*"|//[^\n]*', lambda found: "" if found[0].startswith("//") else '""', text)
+    return re.sub(
+        r'"(?:\\.|[^"\\\n])*"|//[^\n]*',
+        lambda found: "" if found[0].startswith("//") else '""',
+        text,
+    )
 
 
 def folder_of(file: str) -> str:
@@ -60,7 +79,10 @@ def shared_fields(sources: Sources) -> Iterator[str]:
         if len(folders) > 1:
             yield f"`{field}` is written in {' and '.join(sorted(one + '/' for one in folders))}: call a function of its owner"
     for file, code in sources.items():
-        for found in re.finditer(r"(?<!const )\b(?!Cluster)\w*(?:Memory|Facts)[&*] (?!memory\b|facts\b)\w+|(?<!const )auto& \w+ = (?:\w+\.)?(?:memory|facts);", code):
+        for found in re.finditer(
+            r"(?<!const )\b(?!Cluster)\w*(?:Memory|Facts)[&*] (?!memory\b|facts\b)\w+|(?<!const )auto& \w+ = (?:\w+\.)?(?:memory|facts);",
+            code,
+        ):
             yield f"{place(file, code, found.start())}: name writable state `memory` or `facts`, so that its writers can be found"
 
 
@@ -68,7 +90,9 @@ def upward_uses(sources: Sources) -> Iterator[str]:
     """The files are compiled as one unit, where a call needs no include. So check both."""
     lowest: dict[str, int] = {}
     for file, code in sources.items():
-        for name in re.findall(r"^[A-Za-z][^;{}(]*?(\w+)\(", code if file.endswith(".hpp") else "", re.MULTILINE):
+        for name in re.findall(
+            r"^[A-Za-z][^;{}(]*?(\w+)\(", code if file.endswith(".hpp") else "", re.MULTILINE
+        ):
             lowest[name] = min(lowest.get(name, len(FOLDERS)), FOLDERS.index(folder_of(file)))
     for file, code in sources.items():
         own = FOLDERS.index(folder_of(file))
@@ -86,14 +110,22 @@ def upward_uses(sources: Sources) -> Iterator[str]:
 
 def wrong_includes(texts: Sources) -> Iterator[str]:
     for file, text in texts.items():
-        for folder, header in re.findall(r'^#include "(?!spilo/|core/|model/)(\w+)/(\w+)\.hpp"', text, re.MULTILINE):
-            if FOLDERS.index(folder) > FOLDERS.index(folder_of(file)) or (header == "parts" and folder != folder_of(file)):
+        for folder, header in re.findall(
+            r'^#include "(?!spilo/|core/|model/)(\w+)/(\w+)\.hpp"', text, re.MULTILINE
+        ):
+            if FOLDERS.index(folder) > FOLDERS.index(folder_of(file)) or (
+                header == "parts" and folder != folder_of(file)
+            ):
                 yield f"{file}: it may not include {folder}/{header}.hpp"
 
 
 def repeated_places(sources: Sources) -> Iterator[str]:
     for job, (pattern, owner) in SINGLE_PLACES.items():
-        places = [place(file, code, found.start()) for file, code in sources.items() for found in re.finditer(pattern, code)]
+        places = [
+            place(file, code, found.start())
+            for file, code in sources.items()
+            for found in re.finditer(pattern, code)
+        ]
         if len(places) != 1 or not places[0].startswith(owner):
             yield f"exactly one place, in {owner}, {job}; found: {', '.join(places) or 'none'}"
 
@@ -124,8 +156,17 @@ def main() -> int:
     if "--owners" in sys.argv:
         writers = writers_of_fields(sources)
         for folder in FOLDERS[:-1]:
-            print(f"{folder}:", *sorted(field for field, folders in writers.items() if folder in folders))
-    problems = [*shared_fields(sources), *upward_uses(sources), *wrong_includes(texts), *repeated_places(sources), *long_code(sources, texts)]
+            print(
+                f"{folder}:",
+                *sorted(field for field, folders in writers.items() if folder in folders),
+            )
+    problems = [
+        *shared_fields(sources),
+        *upward_uses(sources),
+        *wrong_includes(texts),
+        *repeated_places(sources),
+        *long_code(sources, texts),
+    ]
     for problem in problems:
         print(f"src/ha: {problem}")
     return 1 if problems else 0

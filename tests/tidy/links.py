@@ -6,7 +6,9 @@ from pathlib import Path
 
 
 def prose(page: Path) -> str:
-    return re.sub(r"^```.*?^```", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
+    return re.sub(
+        r"^```.*?^```", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL
+    )
 
 
 def anchors(page: Path) -> set[str]:
@@ -20,8 +22,12 @@ def is_broken(page: Path, link: str) -> bool:
     return not target.exists() or (anchor != "" and anchor not in anchors(target))
 
 
-broken = [f"{page}: {link}" for page in map(Path, sys.argv[1:])
-          for link in re.findall(r"\]\(([^):\s]+)\)", prose(page)) if is_broken(page, link)]
+broken = [
+    f"{page}: {link}"
+    for page in map(Path, sys.argv[1:])
+    for link in re.findall(r"\]\(([^):\s]+)\)", prose(page))
+    if is_broken(page, link)
+]
 if broken:
     print("these links lead to no file, or to no heading:", *broken, "", sep="\n")
 sys.exit(bool(broken))

@@ -14,14 +14,22 @@ INCLUDE = re.compile(r'^#include "([^"]+)"', re.MULTILINE)
 
 def methods_of_impl(header: str) -> list[str]:
     """Returns the name of each method that the struct declares, and of its constructor."""
-    body = COMMENT_OR_STRING.sub("", header).partition("struct PgController::Impl {")[2].partition("\n};")[0]
+    body = (
+        COMMENT_OR_STRING.sub("", header)
+        .partition("struct PgController::Impl {")[2]
+        .partition("\n};")[0]
+    )
 
     # An inline body or an initializer ends a declaration. Template arguments can have parentheses.
     for nested, replacement in ((r"\{[^{}]*\}", ";"), (r"<[^<>;]*>", "")):
         while re.search(nested, body):
             body = re.sub(nested, replacement, body)
 
-    return [found[1] for declaration in body.split(";") if (found := re.match(r"[^=(]*?(\w+)\(", declaration))]
+    return [
+        found[1]
+        for declaration in body.split(";")
+        if (found := re.match(r"[^=(]*?(\w+)\(", declaration))
+    ]
 
 
 def large_impl(top: Path) -> Iterator[str]:
