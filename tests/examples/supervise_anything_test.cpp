@@ -82,7 +82,7 @@ TEST_CASE("supervise_anything: one node at a time runs the program") {
   World world;
   auto n1 = world.start_agent("n1");
   REQUIRE(world.wait_for_tick_of("n1"));
-  wait_for_text(*n1, "reload done");
+  wait_for_text(*n1, "Reloading PostgreSQL");
   auto n2 = world.start_agent("n2");
   wait_for_text(*n2, "a secondary, and following a leader (n1)");
 
@@ -132,7 +132,7 @@ TEST_CASE("supervise_anything: an agent that comes back does not run the program
   World world;
   auto agent = world.start_agent("n1");
   REQUIRE(world.wait_for_tick_of("n1"));
-  wait_for_text(*agent, "reload done");  // printed once the cluster exists
+  wait_for_text(*agent, "Reloading PostgreSQL");  // printed once the cluster exists
   const auto before = world.last();
   agent->end(SIGKILL);
   agent = world.start_agent("n1");
