@@ -250,6 +250,8 @@ TEST_CASE("in synchronous mode a query does not keep a standby from following a 
     CHECK(b.observe_until([&](const NodeView&) { return b.perform(rejoin).has_value(); }, 60s));
   }
   SUBCASE("without a comparison") {
+    // The agent, too, starts this task only on a new observation.
+    REQUIRE(b.observe_until([](const NodeView& view) { return view.replays && !view.streaming; }));
     rejoin.kind = ha::TaskKind::follow;
     REQUIRE_OK(b.perform(rejoin));
   }
