@@ -94,6 +94,16 @@ logged n1 'database "shop" has the new extension "hstore"' || die "a trusted ext
 logged n1 '^error: declarations: .*"pageinspect" is not installed.*function public.to_jsonb' || die "an extension was installed beside a user's function"
 answers n1 "SELECT rolsuper FROM pg_authid WHERE rolname = 'shop'" f || die "the owner has become a superuser"
 
+say "neither do the members of an adopted role, or objects that an owner could still create"
+query n1 'CREATE ROLE ops; GRANT ops TO shop' >/dev/null
+cp "$files/declarations" "$work/safe"
+sed -i 's/^  readers:$/&\n  ops: {superuser: true}/; s/late: {owner: shop,/& extensions: [pageinspect],/' "$files/declarations"
+publish
+soon logged n1 '^error: declarations: role "ops": its member "shop" would get the new rights'
+soon logged n1 '^error: declarations: database "late": .*"pageinspect" is not installed, because the role "shop" can create'
+answers n1 "SELECT rolsuper FROM pg_authid WHERE rolname = 'ops'" f || die "an adopted role has become a superuser"
+cp "$work/safe" "$files/declarations"
+
 say "a password, a certificate and a parameter change without a restart"
 until_true 120 row n1 n2 'Replica.*streaming'
 started=$(query n1 'SELECT pg_postmaster_start_time()')
