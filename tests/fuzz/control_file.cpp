@@ -18,9 +18,12 @@ void control_file(std::string_view bytes) {
   std::memcpy(sealed.data() + 8, &version, sizeof version);
   const auto crc = pg::crc32c(std::string_view(sealed).substr(0, crc_offset));
   std::memcpy(sealed.data() + crc_offset, &crc, sizeof crc);
+
+  // With pages of one byte, each byte of the record can get a long page header.
+  constexpr std::uint64_t longest_end = 128 * 41;
   if (const auto data = pg::parse_control_file(sealed); data.has_value())
     must(pg::checkpoint_record_end(*data) >= data->checkpoint ||
-             pg::checkpoint_record_end(*data) < Lsn{4096},
+             pg::checkpoint_record_end(*data) < Lsn{longest_end},
          "a record ends behind its beginning, unless its numbers wrap around");
 }
 
