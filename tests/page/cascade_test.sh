@@ -29,7 +29,7 @@ need "the page draws the cascade" soon draws_cascade
 
 step "lag"
 need "n5 stops its replay" sql n5 'select pg_wal_replay_pause()' >/dev/null
-write_until_lag() { sql n2 'insert into filler select generate_series(1, 3000)' && shows .member 'n5 replica streaming, replay is paused Lag [4-9]\.[0-9] MB'; }
+write_until_lag() { sql n2 'insert into filler select generate_series(1, 3000)' && shows .member 'n5 replica streaming, replay is paused [0-9.:]+ Lag [4-9]\.[0-9] MB'; }
 need "a table" sql n2 'create table filler (id int)'
 need "the page shows the lag" soon write_until_lag
 need "n5 continues" sql n5 'select pg_wal_replay_resume()' >/dev/null
