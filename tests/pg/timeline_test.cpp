@@ -652,3 +652,46 @@ TEST_CASE(
   REQUIRE_OK(a.start_as_primary());
   CHECK(a.observe().accepts_writes());
 }
+
+TEST_CASE("a standby follows at once although two timelines have ended in its next segment") {
+  Bench bench;
+  const auto archive = bench.directory / "archive";
+  std::filesystem::create_directory(archive);
+  Node a(bench, "n1");
+  Node b(bench, "n2");
+  Node c(bench, "n3");
+  Node late(bench, "n4");
+  for (auto* node : {&a, &b, &c, &late}) {
+    node->options.parameters.set("archive_mode", "on")
+        .set("archive_command", fmt::format("cp %p {0}/$$ && mv {0}/$$ {0}/%f", archive));
+    if (node == &late)
+      late.options.recovery_conf.set("restore_command", "cp " + archive + "/%f %p");
+    node->agent();
+  }
+  REQUIRE_OK(a.perform(ha::TaskKind::bootstrap));
+  for (auto* node : {&b, &c, &late}) REQUIRE_OK(node->perform(ha::TaskKind::clone, a));
+  for (auto* node : {&b, &c, &late}) REQUIRE(node->observe_until(Node::streams));
+  REQUIRE_OK(late.stop());
+
+  const auto fail_over = [](Node& from, Node& to) {
+    REQUIRE_OK(from.sql("SELECT pg_logical_emit_message(true, '', '')"));
+    const auto end = from.observe().flushed;
+    REQUIRE(to.observe_until([&](const NodeView& v) { return v.replayed >= end; }));
+    REQUIRE(from.controller->kill_now().has_value());
+    REQUIRE_OK(to.perform(ha::TaskKind::promote));
+  };
+  REQUIRE_OK(c.stop());
+  fail_over(a, b);
+  REQUIRE_OK(c.perform(ha::TaskKind::start, b));
+  fail_over(b, c);
+  const auto history = c.observe().history;
+  REQUIRE(history.size() == 2);
+  constexpr std::uint64_t segment = 16U << 20U;
+  REQUIRE(to_int(history[0].switch_lsn) / segment == to_int(history[1].switch_lsn) / segment);
+
+  REQUIRE_OK(late.perform(ha::TaskKind::start, c));
+  CHECK(late.observe_until([&](const NodeView& v) {
+    c.observe();
+    return v.streaming && to_int(v.timeline) == 3;
+  }));
+}

@@ -101,6 +101,7 @@ class Observer {
   const SystemId& system_id() const noexcept { return system_id_; }
   // The configuration file of the server, if it is not the agent's.
   const std::string& other_file() const noexcept { return other_file_; }
+  ArchiveHealth& archive_health() noexcept { return archive_health_; }
   const ReplayEnd& replay_end() const noexcept { return replay_end_; }
   // True if the upstream has sent WAL for some time.
   bool stream_accepted(const NodeView& view) const;

@@ -83,8 +83,10 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
                              [this](TimelineId line) { return archive.has_timeline(line); });
       marks.keep_history(view.timeline);
       // A commit could prevent the demotion of this site.
-      if (clock.now() < may_write_until && !dynamic.standby_cluster)
+      if (clock.now() < may_write_until && !dynamic.standby_cluster) {
         router_access.look_after(server);
+        observer.archive_health().end_shared_segment(view);
+      }
     }
     if (view.role == NodeView::Role::replica) marks.clean(server);
   }

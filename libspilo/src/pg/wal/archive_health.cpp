@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <chrono>
+#include <utility>
 
 #include "server/postmaster.hpp"
 
@@ -46,6 +47,25 @@ const std::string& ArchiveHealth::problem(pid_t postmaster) {
     background_.spawn(ask(postmaster), "check the WAL archiving");
   }
   return problem_;
+}
+
+void ArchiveHealth::end_shared_segment(const NodeView& view) {
+  // The switch would delay the first commits after the promotion.
+  if (view.history.size() < 2 || view.just_opened) return;
+  if (std::exchange(checked_, view.timeline) == view.timeline) return;
+
+  const auto& before_last = view.history[view.history.size() - 2];
+  background_.spawn(switch_if_at(before_last.switch_lsn), "end a segment of three timelines");
+}
+
+Async<void> ArchiveHealth::switch_if_at(Lsn position) {
+  const auto query = fmt::format(
+      "SELECT pg_switch_wal() WHERE current_setting('archive_mode') <> 'off' AND "
+      "pg_walfile_name('{}') = pg_walfile_name(pg_current_wal_lsn())",
+      to_text(position));
+  const auto switched = co_await session_.ask(query, clock_.now() + 5s);
+  if (switched.has_error()) checked_ = {};  // the next observation tries again
+  co_return Result<void>{};
 }
 
 Async<void> ArchiveHealth::ask(pid_t postmaster) {
