@@ -21,9 +21,10 @@ using namespace std::chrono_literals;
 
 // Before the exchange, `spare` is a link to the new copy of the WAL. Afterwards it is the old
 // directory. In both cases the server does not use these files.
-void remove_spare(const std::string& spare) {
+void remove_spare(const std::string& spare, const std::string& wal_dir) {
   std::error_code failure;
-  if (fs::is_symlink(spare, failure)) fs::remove_all(fs::read_symlink(spare, failure), failure);
+  const auto copy = fs::read_symlink(spare, failure).string();
+  if (is_wal_place(copy, wal_dir)) fs::remove_all(copy, failure);
   fs::remove_all(spare, failure);
 }
 
@@ -51,7 +52,7 @@ std::string move_wal(const std::string& data_dir, const std::string& wal_dir) {
   const auto wal = data_dir + "/pg_wal";
   // Beside the data directory, because a copy of the data must not contain this link.
   const auto spare = data_dir + ".moving-wal";
-  remove_spare(spare);
+  remove_spare(spare, wal_dir);
 
   std::error_code failure;
   if (!fs::is_directory(fs::symlink_status(wal, failure))) return {};
@@ -61,7 +62,7 @@ std::string move_wal(const std::string& data_dir, const std::string& wal_dir) {
       return fmt::format("{}{} exists; restart the container when its node runs", data_dir, sign);
 
   auto problem = copy_and_exchange(wal, spare, free_wal_place(wal_dir));
-  remove_spare(spare);
+  remove_spare(spare, wal_dir);
   return problem;
 }
 

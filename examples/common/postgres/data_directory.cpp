@@ -46,4 +46,10 @@ std::string free_wal_place(const std::string& wal_dir) {
   return out;
 }
 
+bool is_wal_place(const std::string& path, const std::string& wal_dir) {
+  return path == wal_dir ||
+         (path.starts_with(wal_dir + ".") &&
+          path.find_first_not_of("0123456789", wal_dir.size() + 1) == std::string::npos);
+}
+
 }  // namespace appliance

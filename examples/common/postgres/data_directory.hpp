@@ -17,5 +17,7 @@ bool had_system_id(const std::string& data_dir, const std::string& system_id);
 // Returns `wal_dir` if it is empty or missing, and otherwise a new name beside it. The WAL in
 // `wal_dir` then belongs to other data, such as those that a new copy will replace.
 std::string free_wal_place(const std::string& wal_dir);
+// True if free_wal_place() can return `path`.
+bool is_wal_place(const std::string& path, const std::string& wal_dir);
 
 }  // namespace appliance
