@@ -105,7 +105,9 @@ Result<OpenedStore> open_store(boost::asio::any_io_executor executor,
   out.description = fmt::format(
       "kubernetes {}, namespace {}", options.access.server.origin(), options.name_space);
   out.outside_credentials = credentials_text(options.access);
+  const bool has_plugin = !options.access.plugin.command.empty();
   auto store = std::make_unique<KubernetesStore>(std::move(executor), clock, std::move(options));
+  if (has_plugin) out.log_in = std::bind_front(&KubernetesStore::log_in, store.get());
   if (!request.client.empty()) out.registry = store->label_pod();
   out.use_credentials = [used = store.get()](const config::StoreOptions& changed) -> Result<void> {
     auto next = access_of(config::Section(changed.own_settings, ""));

@@ -31,9 +31,10 @@ class Api {
   }
   Async<std::unique_ptr<net::LineStream>> watch(std::string path, TimePoint deadline);
   void use_credentials(Access access);
+  // call() and watch() do this themselves.
+  Async<void> update_credentials(TimePoint deadline);
 
  private:
-  Async<void> update_credentials(TimePoint deadline);
   Result<void> use_certificates();
   net::HttpRequest request_for(const std::string& method,
                                const std::string& path,

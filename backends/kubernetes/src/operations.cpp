@@ -246,5 +246,8 @@ Async<dcs::Index> KubernetesStore::changed_since(dcs::Index seen, TimePoint dead
 void KubernetesStore::use_credentials(Access access) {
   impl_->api.use_credentials(std::move(access));
 }
+Async<void> KubernetesStore::log_in(TimePoint deadline) {
+  return impl_->api.update_credentials(deadline);
+}
 
 }  // namespace spilo::kubernetes

@@ -24,6 +24,15 @@ for line in sys.stdin:
 print(most)' "$2"
 }
 
+# The plugin stands for a person who logs in with a browser, and takes longer than a read of the store may take.
+scenario_slow_login() {
+  shared_cluster
+  printf '{"status": {"token": "%s"}}' "$(<"$WORK/kubernetes/node.token")" >"$WORK/login.json"
+  sed "s|user: {token: \"[^\"]*\"}|user: {exec: {command: sh, args: [-c, 'sleep 12; cat $WORK/login.json']}}|" "$WORK/kubernetes/node.conf" >"$WORK/login.conf"
+  need "the kubeconfig has the plugin" grep -q exec: "$WORK/login.conf"
+  check "spiloctl waits for the login" env KUBECONFIG="$WORK/login.conf" "$BIN/spiloctl" -d "kubernetes://default${USE_ENDPOINTS:+?use_endpoints=true}" list demo
+}
+
 # A switchover and a failover. The dead leader can't remove its own label.
 scenario_traffic_follows() {
   shared_cluster

@@ -53,6 +53,9 @@ struct OpenedStore {
   std::function<Async<std::set<std::string>>(TimePoint deadline)> clusters = {};
   // Makes connections that the watches of many clusters share. Empty: each watch uses its own `store`.
   std::function<std::unique_ptr<dcs::Feed>(dcs::FeedReader&)> feed = {};
+  // Gets the credentials of `store`, which may wait for a person. Without this call, the first request
+  // gets them within its own deadline. Empty: the store has no such login.
+  std::function<Async<void>(TimePoint deadline)> log_in = {};
 };
 
 // Does not connect yet. With must_exist it only checks that the SQLite file exists. The executor

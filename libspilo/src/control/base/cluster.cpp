@@ -19,6 +19,8 @@ namespace {
 
 using namespace std::chrono_literals;
 
+constexpr Duration to_log_in = 3min;  // a person may have to log in with a browser
+
 // Advice for the user if a store or a node cannot be used.
 std::string cure_for(const Error& error, bool node) {
   if (error.is(errc::denied))
@@ -101,6 +103,13 @@ Cluster::Cluster(Caller& caller, const Settings& settings, const std::string& sc
                            cure_for(opened.error(), false)),
                opened.error());
   where_ = opened->description;
+  if (opened->log_in) {
+    const auto admitted = caller.wait(opened->log_in(caller.in(to_log_in)));
+    if (admitted.has_error())
+      throw Stop(Exit::error,
+                 fmt::format("The login to {} has failed: {}", where_, admitted.error().text()),
+                 admitted.error());
+  }
   owned_ = std::make_unique<CountedStore>(caller, std::move(opened->store));
   store_ = std::make_unique<ClusterStore>(*owned_, caller.clock());
 }

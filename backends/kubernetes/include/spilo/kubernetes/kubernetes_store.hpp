@@ -81,6 +81,9 @@ class KubernetesStore final : public dcs::Store {
   // Options::pod. A leader first removes the leader's label from all other Pods. Call this once.
   std::unique_ptr<ServiceRegistry> label_pod();
 
+  // Runs the kubeconfig's login plugin, unless its last credentials are still valid.
+  Async<void> log_in(TimePoint deadline);
+
   struct Impl;
 
  private:
