@@ -274,7 +274,10 @@ void Cluster::switch_over(int leader) {
     // The switchover has begun, but is not complete yet. The measurement waits for the new primary
     // anyway.
     if (answer->body().find("operation may still be in progress") != std::string::npos) return true;
-    refused = fmt::format("POST /switchover: {} {}", answer->status(), answer->body());
+    refused = fmt::format("POST /switchover: {} {}. {}",
+                          answer->status(),
+                          answer->body(),
+                          answer->header("X-Spilo-Reason"));
     // The leader refuses if no candidate answers in time, which can happen on a busy machine. In
     // this case the switchover has not begun, so try again.
     if (answer->status() != 412) throw Failure(refused);

@@ -149,6 +149,29 @@ TEST_CASE("a promotion does not wait for queries that hold up the replay") {
   CHECK(cluster.works(*other));
 }
 
+TEST_CASE(
+    "before a switchover, a standby ends the queries of clients, but not those of its agent") {
+  Cluster cluster;
+  auto& a = cluster.a;
+  bool is_agents = false;
+  SUBCASE("a client") {}
+  SUBCASE("the agent") {
+    is_agents = true;
+  }
+  const auto blocking = cluster.reader(fmt::format(
+      "SELECT set_config('application_name', '{}', false)", is_agents ? "libspilo" : "report"));
+  REQUIRE_OK(a.sql("DELETE FROM t"));
+  REQUIRE_OK(a.sql("VACUUM (TRUNCATE false) t"));
+  REQUIRE(cluster.replay_waits_for("RecoveryConflictSnapshot"));
+  REQUIRE(cluster.b.observe_until([](const NodeView& view) { return view.replays; }));
+
+  ha::Task follow{.kind = ha::TaskKind::follow, .upstream = a.as_upstream()};
+  follow.synchronous = follow.unchanged = true;
+  REQUIRE_OK(cluster.b.perform(follow));
+  CHECK(cluster.works(*blocking) == is_agents);
+  CHECK(cluster.b.observe().streaming);
+}
+
 TEST_CASE("a promotion does not wait for a reader of a system catalogue that keeps the agent out") {
   Cluster cluster;
   auto& b = cluster.b;

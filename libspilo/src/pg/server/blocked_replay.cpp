@@ -17,7 +17,8 @@ namespace {
 
 // Ends the sessions that the startup process waits for. If it waits for a lock, pg_locks shows their
 // locks. If it waits for a snapshot or a buffer, PostgreSQL does not report the sessions. So end the
-// one with the oldest snapshot, and repeat this until the startup process goes on.
+// one with the oldest snapshot, and repeat this until the startup process goes on. The agent's own
+// queries end soon, and a failed observation would make this node unfit to lead.
 constexpr const char* end_blockers = R"(
 WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type = 'startup'),
   blockers AS (
@@ -30,7 +31,9 @@ WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type
           'BufferPin', 'BufferCleanup') AND a.backend_type = 'client backend'
         AND a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
       ORDER BY age(a.backend_xmin) DESC LIMIT 1))
-SELECT pid FROM blockers WHERE pg_terminate_backend(pid))";
+SELECT pid FROM blockers LEFT JOIN pg_stat_activity USING (pid)
+WHERE CASE WHEN usename = session_user AND application_name = current_setting('application_name')
+  THEN false ELSE pg_terminate_backend(pid) END)";
 
 // Returns a row if the startup process has WAL to replay, and no setting or person holds it back.
 constexpr const char* has_replay_backlog = R"(
