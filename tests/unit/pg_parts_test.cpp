@@ -322,6 +322,7 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
       set(first, std::uint32_t{1000});
       set(first + 17, std::uint8_t{10});  // a resource manager that has no switch to a new segment
       set(first + 1000, static_cast<std::uint32_t>(at + page_size - first - 1000));
+      set(first + 1008, begin + first);  // its predecessor
       set(first + 1017, std::uint8_t{10});
     }
     REQUIRE(write_file(wal + name, all, 0600).has_value());
@@ -350,6 +351,14 @@ TEST_CASE("a standby's WAL is removed from the end of the common timeline on") {
   CHECK_FALSE(exists(wal + "000000010000000000000004"));
   CHECK_FALSE(exists(wal + "000000010000000000000005"));
   CHECK(exists(wal + "000000020000000000000004"));
+
+  // The second record is left from an earlier use of the file, and is a switch of the segment.
+  auto reused = put("000000010000000000000003", 0x300000, 1);
+  reused[1040 + 10] = 0x10;
+  reused[1040 + 16] = 0x40;
+  reused[1040 + 17] = 0;
+  REQUIRE(write_file(wal + "000000010000000000000003", reused, 0600).has_value());
+  CHECK(log_end(directory.path(), control) == Lsn{0x300000 + 1040});
 
   // The last page has only the last 16 bytes of a long record. This is no switch of the segment.
   auto tail = put("000000010000000000000003", 0x300000, 2);

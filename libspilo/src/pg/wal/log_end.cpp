@@ -117,9 +117,14 @@ std::uint64_t end_on_page(const Segment& segment, std::uint64_t number, std::uin
     const bool is_last = next + sizeof(rest) > page.size() || at<std::uint32_t>(page, next) == 0;
     if (is_last && may_end_switch(segment, number, rest)) return segment_end;
   }
-  while (next < page.size()) {
+  for (std::uint64_t previous = 0; next < page.size();) {
     const auto length = at<std::uint32_t>(page, next);
-    if (length < record_header) return begin + next;
+    // A standby writes only the bytes that it receives. The rest of the page can have the records of
+    // a reused file, which name another predecessor.
+    const bool is_stale =
+        previous != 0 && next + 16 <= page.size() && at<std::uint64_t>(page, next + 8) != previous;
+    if (length < record_header || is_stale) return begin + next;
+    previous = begin + next;
     const bool whole = next + record_header <= page.size();
     const bool switches = whole && at<std::uint8_t>(page, next + 17) == 0 &&
                           (at<std::uint8_t>(page, next + 16) & 0xF0) == switch_record;
