@@ -1,5 +1,5 @@
 # Sourced by recipes.sh inside its namespaces: the machines of the manual's examples. Machine N has the address 10.0.0.N, and its own /etc,
-# /run, /tmp and /var/lib. All machines share /mnt.
+# /run, /tmp, /dev/shm and /var/lib. All machines share /mnt.
 declare -a holder # for each machine, a process that keeps its namespaces
 
 start_machine() {
@@ -7,7 +7,7 @@ start_machine() {
   mkdir -p "/mnt/machine$1"/{etc,overlay}
   read -r pid < <(unshare --net --mount bash -ec '
     mount -t overlay -o "lowerdir=/etc,upperdir=$0/etc,workdir=$0/overlay" overlay /etc
-    for directory in /run /tmp /var/lib /var/log /var/spool /usr/local/bin; do mount -t tmpfs tmpfs $directory; done
+    for directory in /run /tmp /dev/shm /var/lib /var/log /var/spool /usr/local/bin; do mount -t tmpfs tmpfs $directory; done
     install -d -o postgres /run/postgresql /var/lib/postgresql /var/log/pgbackrest
     rm -rf /etc/spilo /etc/pgbackrest
     echo $$
