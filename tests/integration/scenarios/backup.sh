@@ -121,7 +121,7 @@ scenario_backup_tablespace() {
 
   kill "${BACKUP_SERVICE[@]}"
   stop_agent n1
-  check "a target after the archive's end fails" backup_refuses "the recovery failed" n1 restore --port "$SECOND_PORT" --time "$(date -uIs)" "$WORK/second"
+  check "a target after the archive's end fails" backup_refuses "the recovery failed" n1 restore --port "$SECOND_PORT" --time "$(date -u +%FT%T.%6NZ)" "$WORK/second"
   check "and can be discarded" backup_on n1 discard "$WORK/second"
 }
 
