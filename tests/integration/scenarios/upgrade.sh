@@ -155,12 +155,13 @@ scenario_upgrade_refused() {
 
   need "a logical slot" sql "$OLD" "select from pg_create_logical_replication_slot('feed', 'test_decoding')"
   need "a view on a column that the new version lacks" shop "$OLD" -c "create view checkpoints as select checkpoints_timed from pg_stat_bgwriter"
-  need "an index with a collation of ICU" shop "$OLD" -c 'create index on stock ((amount::text) collate "de-x-icu")'
+  # Debian's build has an older ICU than the new version. That of conda-forge has none.
+  has_icu() { [[ ${PROGRAMS_15:-} = /usr/lib/* ]]; }
+  ! has_icu || need "an index with a collation of ICU" shop "$OLD" -c 'create index on stock ((amount::text) collate "de-x-icu")'
   upgrade_succeeds --check
   check "it notes the slot that will be lost" ctl_named feed
   check "it notes the view" ctl_named checkpoints_timed
-  # Debian's build has an older ICU than the new version.
-  [[ ${PROGRAMS_15:-} != /usr/lib/* ]] || check "it notes the collation" ctl_named "de-x-icu changes its version in database shop"
+  ! has_icu || check "it notes the collation" ctl_named "de-x-icu changes its version in database shop"
   still_as_before "$server"
 }
 
