@@ -6,6 +6,7 @@
 #include <functional>
 #include <optional>
 
+#include "pg/datadir/writers.hpp"
 #include "pg/pair.hpp"
 #include "pg/user_programs.hpp"
 #include "spilo/guard/end_server.hpp"
@@ -476,6 +477,38 @@ TEST_CASE("a program that outlives its agent does not write into the next data d
     CHECK(wait_until([&] { return !writer_lives(bench); }, std::chrono::seconds(60)));
     CHECK_FALSE(std::filesystem::exists(dir));
   }
+}
+
+TEST_CASE("a program that writes to the same path in a container is not ended") {
+  Bench bench;
+  const auto dir = bench.directory / "data";
+  const auto image = bench.directory / "image";
+  std::filesystem::create_directories(dir);
+  std::filesystem::create_directories(image + dir);
+  const auto with_root = [&](const std::string& root) -> std::vector<std::string> {
+    return {"env",
+            "SPILO_WRITES_TO=" + dir,
+            "unshare",
+            "--map-root-user",
+            "python3",
+            "-uc",
+            "import os, signal, sys; os.chroot(sys.argv[1]); print('ready'); signal.pause()",
+            root};
+  };
+  Process theirs(with_root(image), bench.directory / "theirs.log");
+  Process ours(with_root("/"), bench.directory / "ours.log");
+  for (auto* process : {&theirs, &ours})
+    REQUIRE(wait_until([&] { return !process->log().empty(); }, 2min));
+  if (theirs.log().starts_with("unshare")) {
+    MESSAGE("skipped: no namespaces here: " << theirs.log());
+    return;
+  }
+  REQUIRE(ours.running());
+
+  pg::end_writers_of(dir);
+
+  CHECK(ours.wait(1min));
+  CHECK(theirs.running());
 }
 
 TEST_CASE("the configuration in an incomplete restore is not the cluster's") {

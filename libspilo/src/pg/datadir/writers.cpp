@@ -2,12 +2,14 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <csignal>
 #include <cstdlib>
 #include <set>
 #include <vector>
 
 #include "base/files.hpp"
+#include "spilo/guard/end_server.hpp"
 #include "spilo/pg/command.hpp"
 
 namespace spilo::pg {
@@ -32,11 +34,29 @@ bool writes_there(const std::string& process, const std::string& directory) {
              std::string::npos;
 }
 
+// True if `path` leads this process and the agent through no common directory. The agent of a host
+// sees the processes of all containers, and these often use the same path for their own data.
+bool has_other_files(const std::string& process, std::string path) {
+  for (path = from_root(path);; path = parent_of(path)) {
+    guard::DirectoryId ours;
+    guard::DirectoryId theirs;
+    const int problem =
+        guard::directory_id(fmt::format("{}/root{}", process, path).c_str(), theirs);
+    if (problem != 0 && problem != ENOENT) return false;
+    if (problem == 0 && guard::directory_id(path.c_str(), ours) == 0 && ours == theirs)
+      return false;
+    if (path == parent_of(path)) return true;
+  }
+}
+
 std::vector<pid_t> writers_of(const std::string& directory) {
   std::vector<pid_t> out;
-  for (const auto& name : names_in("/proc"))
-    if (name[0] >= '1' && name[0] <= '9' && writes_there("/proc/" + name, directory))
+  for (const auto& name : names_in("/proc")) {
+    if (name[0] < '1' || name[0] > '9') continue;
+    const auto process = "/proc/" + name;
+    if (writes_there(process, directory) && !has_other_files(process, directory))
       out.push_back(static_cast<pid_t>(std::atol(name.c_str())));
+  }
   return out;
 }
 
