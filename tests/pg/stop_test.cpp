@@ -2,9 +2,11 @@
 #include <csignal>
 #include <filesystem>
 #include <fstream>
+#include <thread>
 
 #include "node.hpp"
 #include "pair.hpp"
+#include "pg/server/postmaster.hpp"
 #include "support/process.hpp"
 
 using namespace std::chrono_literals;
@@ -168,6 +170,33 @@ TEST_CASE("a restart does not wait for an archive_command that hangs") {
   CHECK(node.observe_until([&](const NodeView&) {
     return node.value("SELECT archived_count > 0 FROM pg_stat_archiver") == "t";
   }));
+}
+
+TEST_CASE("a slow logging collector writes the last lines of a stopped server") {
+  Bench bench;
+  Node node(bench, "n1");
+  node.options.parameters.set("logging_collector", true);
+  node.options.parameters.set("log_filename", "server.log");
+  node.agent();
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  const auto& data_dir = node.options.data_dir;
+  const pid_t postmaster = guard::postmaster_pid(data_dir.c_str());
+  pid_t collector = 0;
+  for (const pid_t child : pg::children_of(postmaster))
+    if (slurp("/proc/" + std::to_string(child) + "/cmdline").find("logger") != std::string::npos)
+      collector = child;
+  REQUIRE(collector != 0);
+
+  ::kill(collector, SIGSTOP);
+  const std::jthread resume([&] {
+    wait_until([&] { return pg::process_state(postmaster) == 0; }, 2min);
+    ::kill(collector, SIGCONT);
+  });
+  REQUIRE_OK(node.stop());
+
+  CHECK(slurp(data_dir + "/log/server.log").find("database system is shut down") !=
+        std::string::npos);
+  CHECK(node.logged.find("left processes behind") == std::string::npos);
 }
 
 TEST_CASE("a checkpoint does not wait for a replica that hangs and needs too much WAL") {

@@ -1,6 +1,7 @@
 #include "server/postmaster.hpp"
 
 #include <fmt/format.h>
+#include <poll.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -9,6 +10,7 @@
 #include <algorithm>
 #include <cerrno>
 #include <charconv>
+#include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -37,6 +39,16 @@ bool is_blank(const Result<std::string>& text) {
 bool is_new(const std::string& path) {
   struct stat status {};
   return ::stat(path.c_str(), &status) != 0 || std::abs(std::time(nullptr) - status.st_mtime) < 10;
+}
+
+// Before a postmaster removes postmaster.pid, it waits for all its children except the logging
+// collector. That process then writes the last lines, such as the reason for a refused start, and ends.
+void await_logging_collector(const std::string& data_dir) {
+  const auto limit = std::chrono::steady_clock::now() + std::chrono::milliseconds(500);
+  while (::access((data_dir + "/postmaster.pid").c_str(), F_OK) != 0 && errno == ENOENT &&
+         guard::server_processes_exist(data_dir.c_str()) &&
+         std::chrono::steady_clock::now() < limit)
+    ::poll(nullptr, 0, 1);
 }
 
 }  // namespace
@@ -302,6 +314,7 @@ void Postmaster::ended(pid_t pid) {
   receiver_.stop();
   stopping_ = false;
   other_server_();
+  if (pid != 0 && pid != clean_end_of_) await_logging_collector(places_.data_dir());
   if (const auto file = live(); file && file->pid != pid) return;
   // Do not clean up if postmaster.pid can't be read: the file might name a running server.
   const auto file = read_file(places_.data_dir() + "/postmaster.pid");
