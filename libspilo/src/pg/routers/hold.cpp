@@ -30,7 +30,7 @@ SELECT format('pid %s (user %s, database %s%s, %s, open for %s s)', pid, to_json
   count(*) OVER ()
 FROM pg_stat_activity
 WHERE backend_type = 'client backend' AND xact_start < now() - interval '{} ms' AND datname <> '{}'
-  AND NOT (usename = session_user AND application_name = current_setting('application_name'))
+  AND NOT ({})
 ORDER BY xact_start LIMIT 3)";
 
 // PostgreSQL reads its lock table only if the database exists.
@@ -125,7 +125,8 @@ Async<void> Hold::drain(PostmasterFile postmaster) {
 Async<std::string> Hold::long_transactions() {
   const bool cancelled = co_await is_cancelled();
   if (cancelled) co_return Error(errc::cancelled);
-  auto sql = fmt::format(long_transactions_sql, configured(drain_timeout) / 1ms, router_database);
+  auto sql = fmt::format(
+      long_transactions_sql, configured(drain_timeout) / 1ms, router_database, is_own_session);
   const auto rows = co_await server_.session.ask(std::move(sql), answer_deadline());
   if (rows.has_error()) co_return rows.error();
   if (rows->empty()) co_return std::string();

@@ -32,8 +32,7 @@ WITH startup AS (SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type
         AND a.backend_xmin IS NOT NULL AND a.pid <> pg_backend_pid()
       ORDER BY age(a.backend_xmin) DESC LIMIT 1))
 SELECT pid FROM blockers LEFT JOIN pg_stat_activity USING (pid)
-WHERE CASE WHEN usename = session_user AND application_name = current_setting('application_name')
-  THEN false ELSE pg_terminate_backend(pid) END)";
+WHERE CASE WHEN {} THEN false ELSE pg_terminate_backend(pid) END)";
 
 // Returns a row if the startup process has WAL to replay, and no setting or person holds it back.
 constexpr const char* has_replay_backlog = R"(
@@ -46,7 +45,8 @@ SELECT 1 FROM pg_stat_activity WHERE backend_type = 'startup'
 // Queries on a standby can hold up its replay: for max_standby_streaming_delay, by default 30 s, or
 // without a limit. PostgreSQL waits for them even during a promotion, while no client can write.
 Async<bool> BlockedReplay::end_blocking_sessions(Connection* connection, TimePoint deadline) {
-  const auto ended = co_await connection->query(end_blockers, deadline);
+  const auto sql = fmt::format(end_blockers, is_own_session);
+  const auto ended = co_await connection->query(sql, deadline);
   if (ended.has_error()) co_return ended.error();
   if (ended->empty()) co_return false;
 

@@ -16,6 +16,10 @@ namespace spilo::pg {
 // The address of the local server, its database, and the superuser's account.
 ConnectParams local_login(const PgOptions& options, const PostmasterFile& file);
 
+// An SQL condition that is true for the agent's own rows of pg_stat_activity.
+inline constexpr const char* is_own_session =
+    "usename = session_user AND application_name = current_setting('application_name')";
+
 class LocalSession {
  public:
   LocalSession(const PgOptions& options,
