@@ -26,6 +26,7 @@ for part in lib share; do
 done
 mkdir "/usr/lib/postgresql/$old/bin"
 cp "$majors_root/$old/bin/"{initdb,pg_*,postgres,psql,vacuumdb} "/usr/lib/postgresql/$old/bin"
+cp "$majors_root/$old/share/postgresql.conf.sample" "/usr/share/postgresql/$old" # image_root.sh edits it
 
 dpkg-deb -x "$1" "$parts/package"
 PROGRAMS="$parts/package" "$top/examples/appliance/image_root.sh" "$2" "$old" "$new"
