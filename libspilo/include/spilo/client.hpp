@@ -62,6 +62,8 @@ struct HandoverOptions {
   TimeLimit limit = std::chrono::seconds(30);
   /// For a switchover: fail instead of terminating a long transaction. The leader then continues.
   bool no_terminate = false;
+  /// For a switchover without a candidate: choose the best member of this zone. Empty: of any zone.
+  std::string site = {};
 };
 
 /// Options of Client::restart() and Client::schedule_restart(). The member tests the conditions when
@@ -197,6 +199,9 @@ class Client {
     /// Its tags, such as {"nofailover", "true"}. A value that is not a string is written as JSON.
     std::map<std::string, std::string> tags = {};
     std::optional<Time> scheduled_restart = {};  ///< See schedule_restart().
+    std::string site = {};                       ///< Its zone. Empty: none.
+    /// What it lacks to do a primary's whole job: a logical slot, a library or a locale.
+    std::vector<std::string> unfit = {};
     /// Compares all fields.
     bool operator==(const Member&) const = default;
   };

@@ -210,6 +210,7 @@ ha::Identity read_identity(const json::Value& document,
   out.node = postgresql.name;
   out.scope = postgresql.scope;
   check_name(out.node.str(), report);
+  out.zone = top.text("site");
   auto tags = top.object("tags");
   check_tags(tags, out.node.str(), report);
   out.tags = parse_tags(tags);

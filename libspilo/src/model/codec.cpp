@@ -129,6 +129,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.can_fence = data.get_bool("can_fence");
   out.can_upgrade = data.get_bool("can_upgrade");
   out.data_unusable = data.get_bool("data_unusable");
+  out.zone = data.get_string("site");
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
     for (const auto& other : *reaches->as_array())
@@ -178,6 +179,7 @@ std::string dump_member(const Member& member) {
   if (member.can_fence) out.set("can_fence", true);
   if (member.can_upgrade) out.set("can_upgrade", true);
   if (member.data_unusable) out.set("data_unusable", true);
+  if (!member.zone.empty()) out.set("site", member.zone);
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {
     auto reaches = json::Value::array();
@@ -325,6 +327,7 @@ ClusterStatus parse_status(std::string_view text) {
     for (const auto& name : *names->as_array()) out.two_phase_slots.push_back(name.scalar_text());
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
+  out.zone = data.get_string("current_site");
   out.timeline = timeline_of(data.find("timeline"));
   if (const auto* lost = data.find("lost_slots"); lost != nullptr && lost->is_object())
     for (const auto& [name, timeline] : *lost->as_object())
@@ -349,6 +352,7 @@ std::string dump_status(const ClusterStatus& status) {
   }
   if (!status.replayed.empty()) out.set("replayed", dump_positions(status.replayed));
   if (!status.paused.empty()) out.set("paused", status.paused.str());
+  if (!status.zone.empty()) out.set("current_site", status.zone);
   if (status.timeline != TimelineId{}) out.set("timeline", number(status.timeline));
   if (!status.two_phase_slots.empty()) {
     auto list = json::Value::array();

@@ -5,6 +5,10 @@
 // some commits, and a member whose promotion fails stands back.
 #pragma once
 
+#include <algorithm>
+#include <compare>
+#include <cstddef>
+
 #include "spilo/model/cluster_view.hpp"
 #include "spilo/model/peer_status.hpp"
 #include "spilo/model/tags.hpp"
@@ -60,6 +64,35 @@ bool is_eligible(const Source& source) noexcept {
 inline bool is_barred(const PeerStatus& answer) noexcept {
   const auto obstacle = obstacle_to_lead(standing_of(answer));
   return obstacle == Obstacle::tagged || obstacle == Obstacle::unguarded;
+}
+
+// How much the operator wants a member to lead. A greater value is better.
+struct Preference {
+  std::ptrdiff_t zone = 0;  // 0: its zone is not in preferred_sites
+  int priority = 0;         // failover_priority
+  auto operator<=>(const Preference&) const = default;
+};
+
+inline Preference preference_of(const Member& key, const DynamicConfig& config) {
+  const auto& zones = config.preferred_sites;
+  return {zones.end() - std::ranges::find(zones, key.zone), key.tags.failover_priority};
+}
+
+// Breaks a tie between members with the same WAL position. A greater value goes first.
+struct Rank {
+  bool fit = true;
+  std::ptrdiff_t zone = 0;  // Preference::zone
+  bool in_leaders_zone = false;
+  int priority = 0;
+  auto operator<=>(const Rank&) const = default;
+};
+
+inline Rank rank_of(const Member& key, const DynamicConfig& config, const ClusterStatus& status) {
+  const auto preference = preference_of(key, config);
+  return {.fit = key.unfit.empty(),
+          .zone = preference.zone,
+          .in_leaders_zone = !key.zone.empty() && key.zone == status.zone,
+          .priority = preference.priority};
 }
 
 }  // namespace spilo

@@ -101,6 +101,7 @@ struct Identity {
     bool no_agreement = false;      // revokes although no other member finds the leader silent
     bool no_second_answer = false;  // believes the first answer after a stall of the network
     bool no_arming = false;         // counts the silence of a leader that has not answered steadily
+    bool keeps_local_voters = false;  // a new leader lets voters of its own zone confirm alone
     bool operator==(const Plant&) const = default;
   } plant;
   // True if no agent has managed this data directory before. Then no store has a record of the
@@ -108,6 +109,7 @@ struct Identity {
   bool new_to_stores = false;
   bool can_upgrade = false;     // as Member::can_upgrade
   bool logs_heartbeats = true;  // false: an idle node does not repeat its last line in the log
+  std::string zone = {};        // the setting `site`; empty: none
   bool operator==(const Identity&) const = default;
 };
 

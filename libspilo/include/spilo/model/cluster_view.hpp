@@ -97,6 +97,9 @@ struct Member {
   bool branched_early = false;
   bool can_fence = false;    // as NodeView::can_fence; libspilo only
   bool can_upgrade = false;  // its agent takes part in a major upgrade; libspilo only
+  std::string zone = {};     // the field `site`; empty: none
+  // What this replica lacks to do a primary's whole job, such as a library. libspilo only.
+  std::vector<std::string> unfit = {};
   bool operator==(const Member&) const = default;
 };
 
@@ -166,6 +169,11 @@ struct ClusterStatus {  // key `status`
   // The leader's logical slots that have `two_phase`. A subscription sets this option at its start. libspilo only.
   std::vector<std::string> two_phase_slots;
   std::map<Lsn, Lsn> padding{};  // the leader's NodeView::padding. libspilo only.
+  std::string zone = {};         // the field `current_site`: the leader's zone; empty: none
+  // The leader's logical slots that have the flag `failover`. libspilo only.
+  std::vector<std::string> failover_slots = {};
+  // LogicalSlot::restart of the leader's logical slots. libspilo only.
+  std::map<std::string, Lsn> slot_restarts = {};
   bool operator==(const ClusterStatus&) const = default;
 };
 

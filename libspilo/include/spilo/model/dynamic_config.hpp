@@ -56,6 +56,10 @@ struct StandbyCluster {
   bool operator==(const StandbyCluster&) const = default;
 };
 
+// The zones from which the leader chooses its synchronous standbys. "Remote" is another zone than the
+// leader's. A member without a zone is neither local nor remote.
+enum class CrossZone { any, remote_only, prefer_remote, local_only, prefer_local };
+
 struct DynamicConfig {
   Timing timing;
   std::int64_t maximum_lag_on_failover = 1048576;              // bytes
@@ -94,6 +98,12 @@ struct DynamicConfig {
   // The limit for a primary that runs but does not answer, and for a planned restart of a primary.
   // No value: primary_start_timeout.
   std::optional<Duration> primary_response_timeout = {};
+  CrossZone synchronous_cross_site = CrossZone::any;
+  std::vector<std::string> preferred_sites = {};  // the zones that should lead, the best one first
+  // How long a preferred member must be healthy before the leader switches over to it. 0: never.
+  Duration failback_after{};
+  // Whether logical consumers wait for the synchronous standbys. No value: not set.
+  std::optional<bool> manage_synchronized_standby_slots = {};
   bool operator==(const DynamicConfig&) const = default;
 };
 

@@ -180,6 +180,11 @@ struct NodeView {
   std::map<Lsn, Lsn> padding{};
   std::string archive_problem;  // why WAL does not reach the archive; empty: it does, or need not
   bool delays_replay = false;   // replica: recovery_min_apply_delay is set
+  // The libraries and locales that the databases use, and that this machine lacks.
+  std::vector<std::string> lacks = {};
+  // The slots in synchronized_standby_slots, as PostgreSQL shows it.
+  std::vector<std::string> awaited_slots = {};
+  bool synchronizes_slots = false;  // sync_replication_slots is on
 
   bool accepts_writes() const noexcept { return running() && role == Role::primary; }
   bool running() const noexcept { return process == Process::running; }

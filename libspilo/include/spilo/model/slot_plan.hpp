@@ -33,6 +33,7 @@ struct LogicalSlot {
   bool lost = false;       // invalidated: its reader cannot continue
   Lsn restart{};           // the slot keeps the WAL from here on; an open transaction holds it back
   bool two_phase = false;  // the reader gets a prepared transaction before its commit
+  bool failover = false;   // its consumer waits for the slots in synchronized_standby_slots
   bool operator==(const LogicalSlot&) const = default;
 };
 

@@ -86,6 +86,8 @@ struct PublicStatus {
   TimePoint exclusive_until{};
   ha::Outcome outcome = ha::Outcome::routine;  // what `summary` means
   ha::LeaderProbe leader_probe = ha::LeaderProbe::off;
+  // On a leader that a preferred member outranks: when failback is due, or what prevents it.
+  std::string failback = {};
 };
 
 // Use it from one strand only.

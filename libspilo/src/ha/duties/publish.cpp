@@ -111,6 +111,7 @@ Member member_of(const Situation& s) {
   me.proxy_url = s.id.proxy_url;
   me.version = s.id.version;
   me.tags = s.id.tags;
+  me.zone = s.id.zone;
   me.can_upgrade = s.id.can_upgrade;
   me.state = state_of(s);
   me.role = role_of(s);

@@ -69,6 +69,7 @@ void keep_status(Plan& plan) {
   ClusterStatus status = plan.cluster->status;
   status.optime = plan.node->last_lsn();
   status.padding = plan.node->padding;
+  status.zone = plan.id.zone;
   // Received WAL can end with an incomplete record, which a restarted server no longer reports.
   // Omit this record, or lags_behind() would let no restarted member lead.
   if (plan.leads_standby && plan.cluster->term.own_history && !plan.node->replays &&
