@@ -11,6 +11,25 @@ using namespace spilo::config;
 using namespace spilo::test;
 using namespace std::chrono_literals;
 
+TEST_CASE("config: the zone comes from `site` or from its variable") {
+  const auto with = [](const std::string& zone) { return std::string(least) + "site: " + zone; };
+  CHECK(loaded(least).identity.zone.empty());
+  CHECK(loaded(with("eu-1a")).identity.zone == "eu-1a");
+  CHECK(loaded(with("''")).identity.zone.empty());
+  CHECK(loaded(with("2")).identity.zone == "2");
+  CHECK(shown(load_text(with("2")).problems) == "");
+  CHECK(loaded(with("a"), {{"PATRONI_SITE", "b"}}).identity.zone == "b");
+  CHECK(loaded(least, {{"PATRONI_SITE", "b"}, {"SPILO_SITE", "c"}}).identity.zone == "c");
+  // A Pod without the topology label gets an empty variable.
+  CHECK(loaded(with("a"), {{"PATRONI_SITE", ""}}).identity.zone == "a");
+
+  for (const char* bad : {"[a]", "no", "'a,b'", "' a'", R"("a\r")"}) {
+    CAPTURE(bad);
+    CHECK(shown(load_text(with(bad)).problems).find("error: site: must") != std::string::npos);
+  }
+  CHECK_FALSE(load_text(least, {{"PATRONI_SITE", "a\n"}}).config.has_value());
+}
+
 TEST_CASE("config: each error has its cure") {
   struct Row {
     std::string text;

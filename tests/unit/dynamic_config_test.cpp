@@ -202,6 +202,47 @@ TEST_CASE("what counts otherwise than it is written is accepted and told") {
         "has no effect here; it belongs to the file of each node, as tags.nofailover");
 }
 
+TEST_CASE("dynamic configuration: preferred_sites and failback_after") {
+  struct Row {
+    std::string written;
+    std::vector<std::string> zones;
+    const char* problem = "";
+  };
+  const Row rows[] = {
+      {R"(["b", "a"])", {"b", "a"}},
+      {R"("b, a")", {"b", "a"}},
+      {R"([1, "it's \"2\""])", {"1", "it's \"2\""}},
+      {"1", {"1"}},
+      {R"(["", "a"])", {"a"}},
+      {R"("")", {}},
+      {"[]", {}},
+      {"null", {}},
+      {"true", {}, "must be a list of zones such as"},
+      {R"({"a": 1})", {}, "must be a list of zones such as"},
+      {R"(["a", false])", {"a"}, "put it in quotes"},
+      {R"(["a,b"])", {"a,b"}, "must not contain a comma"},
+      {R"(["a\n"])", {"a\n"}, R"(the zone "a\n" must not contain a control character)"},
+      {R"(["a "])", {"a "}, "remove the space"},
+  };
+  for (const auto& row : rows) {
+    CAPTURE(row.written);
+    const auto document = parsed(R"({"preferred_sites":)" + row.written + "}");
+    CHECK(parse_dynamic_config(document)->preferred_sites == row.zones);
+    const auto problems = validate_dynamic_config(document);
+    REQUIRE(problems.size() == (*row.problem == '\0' ? 0 : 1));
+    for (const auto& one : problems) CHECK(one.message.find(row.problem) != std::string::npos);
+  }
+
+  CHECK(parse_dynamic_config(parsed(R"({"failback_after":300})"))->failback_after == 5min);
+  CHECK(parse_dynamic_config(parsed(R"({"failback_after":"1h"})"))->failback_after == 1h);
+  CHECK(parse_dynamic_config(parsed(R"({"failback_after":-1})"))->failback_after == 0s);
+  CHECK(validate_dynamic_config(parsed(R"({"failback_after":true})")).size() == 1);
+  CHECK(adjusted_settings(parsed(R"({"failback_after":9})")).empty());
+  CHECK(
+      adjusted_settings(parsed(R"({"failback_after":9,"standby_cluster":{"host":"x"}})")).size() ==
+      1);
+}
+
 TEST_CASE("dynamic configuration: silence_timeout") {
   const auto with = [](const std::string& value) {
     return parsed(R"({"synchronous_mode":"quorum","silence_timeout":)" + value + "}");

@@ -4,6 +4,7 @@
 
 #include "address.hpp"
 #include "model/known_tags.hpp"
+#include "model/zone_name.hpp"
 #include "own_tags.hpp"
 #include "readers.hpp"
 #include "spilo/model/codec.hpp"
@@ -211,6 +212,8 @@ ha::Identity read_identity(const json::Value& document,
   out.scope = postgresql.scope;
   check_name(out.node.str(), report);
   out.zone = top.text("site");
+  if (const auto problem = zone_name_problem(out.zone); !problem.empty())
+    report.error("site", std::string(problem));
   auto tags = top.object("tags");
   check_tags(tags, out.node.str(), report);
   out.tags = parse_tags(tags);

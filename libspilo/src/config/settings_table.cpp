@@ -323,7 +323,7 @@ constexpr Key bootstrap[] = {
 constexpr Key node_keys[] = {
     {"scope", Kind::name, "required", "name of the cluster"},
     {"name", Kind::name, "required", "name of the node; unique in the cluster"},
-    {"site", Kind::text, "", "the node's availability zone"},
+    {"site", Kind::name, "", "the node's availability zone; empty: none"},
     {"namespace", Kind::name, "`/service/`", "where the store keeps its clusters"},
     {"store_plugin",
      Kind::name,

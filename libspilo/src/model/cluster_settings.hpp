@@ -112,6 +112,15 @@ inline constexpr ClusterSetting cluster_settings[] = {
      "seconds for an orderly stop of the primary in synchronous mode; 0: no limit",
      &DynamicConfig::primary_stop_timeout},
     {"primary_race_backoff", "0", "known to Patroni; libspilo needs no pause between elections"},
+    {"preferred_sites",
+     "",
+     "the zones that should lead, the best one first, such as `[a, b]`. Among members with the "
+     "same WAL, an election follows this order"},
+    {"failback_after",
+     "0",
+     "seconds for which a preferred member must be healthy before the leader switches over to it, "
+     "such as 300; 0: no failback",
+     &DynamicConfig::failback_after},
     {"max_timelines_history",
      "0",
      "rows of the key `history`; 0: all",

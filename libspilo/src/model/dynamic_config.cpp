@@ -4,6 +4,7 @@
 #include <variant>
 
 #include "cluster_settings.hpp"
+#include "core/comma_list.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/postgresql_section.hpp"
 #include "spilo/model/spelling.hpp"
@@ -131,6 +132,19 @@ void read_ignored_slots(const json::Value& document, DynamicConfig& out) {
   }
 }
 
+// Reads a list, or one text with commas. An empty name would match each member without a zone.
+std::vector<std::string> preferred_sites_of(const json::Value& document) {
+  const auto* value = present(document, "preferred_sites");
+  if (value == nullptr) return {};
+  if (value->is_string() || value->is_int()) return split_list(value->scalar_text());
+
+  std::vector<std::string> out;
+  if (const auto* items = value->as_array())
+    for (const auto& item : *items)
+      if (item.is_int() || (item.is_string() && is_set(item))) out.push_back(item.scalar_text());
+  return out;
+}
+
 // Reads ttl, loop_wait or retry_timeout. Returns false if the value can't be used.
 bool read_seconds(const json::Value& document,
                   std::string_view key,
@@ -236,6 +250,7 @@ std::optional<DynamicConfig> parse_dynamic_config(const json::Value& document) {
     out.copies_without_leader =
         std::ranges::any_of(parse_replica_methods(*postgresql), &DirectoryMethod::no_leader);
   }
+  out.preferred_sites = preferred_sites_of(document);
   read_permanent_slots(document, out);
   read_ignored_slots(document, out);
   out.document = document;

@@ -19,6 +19,7 @@
 #include "spilo/model/shared_parameters.hpp"
 #include "spilo/model/spelling.hpp"
 #include "unknown_keys.hpp"
+#include "zone_name.hpp"
 
 namespace spilo {
 namespace {
@@ -156,6 +157,27 @@ void check_lines(Checker& check, const json::Value& section, const std::string& 
       check.say(
           fmt::format("postgresql.{}", key),
           fmt::format("must be a list of lines, but one {}; put it in quotes", described(line)));
+}
+
+void check_failback(Checker& check, const DynamicConfig& counts) {
+  constexpr const char* key = "preferred_sites";
+  const auto is_name = [](const json::Value& one) { return one.is_string() || one.is_int(); };
+  if (const auto* value = check.get(key); value != nullptr && !is_name(*value)) {
+    const auto* items = value->as_array();
+    if (items == nullptr)
+      check.say(key,
+                fmt::format("must be a list of zones such as [a, b], but {}", described(*value)));
+    else if (const auto odd = std::ranges::find_if_not(*items, is_name); odd != items->end())
+      check.say(
+          key,
+          fmt::format("must be a list of zones, but one {}; put it in quotes", described(*odd)));
+  }
+  for (const auto& zone : counts.preferred_sites)
+    if (const auto problem = zone_name_problem(zone); !problem.empty())
+      check.say(key, fmt::format("the zone {} {}", json::dump(json::Value(zone)), problem));
+
+  if (counts.failback_after > Duration{} && counts.standby_cluster)
+    check.adjust("failback_after", "has no effect while standby_cluster is set");
 }
 
 // Checks the list of replica methods. The nodes would treat an invalid list as empty, and create
@@ -335,6 +357,7 @@ Checker checked(const json::Value& document) {
   check_scalars(check, counts);
   check_silence_timeout(check, counts);
   check_modes(check);
+  check_failback(check, counts);
   check_slots(check);
   check_standby_cluster(check);
   check_postgresql(check);
