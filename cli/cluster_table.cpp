@@ -281,6 +281,8 @@ std::string service_info(const json::Value& document, WallTime now) {
           out += fmt::format(" {}: {}\n", member.get_string("name"), problem);
       out += backup_lines(member, now);
     }
+  if (const auto problem = document.get_string("zone_problem"); !problem.empty())
+    out += " Now: " + problem + "\n";
   out += verification_lines(document, now);
   if (document.get_bool("pause")) out += " Maintenance mode: on\n";
   if (const auto* list = document.find("members"); list && list->as_array())

@@ -94,8 +94,9 @@ Exit why(App& app, const VerbOptions& options) {
   else
     print_story(app, story, options.extended);
   auto of_cluster = overview.outage();
-  if (const auto upgrade = picture.document.get_string("upgrade"); !upgrade.empty())
-    of_cluster.insert(0, "Now: " + upgrade + "\n");
+  for (const char* key : {"zone_problem", "upgrade"})
+    if (const auto text = picture.document.get_string(key); !text.empty())
+      of_cluster.insert(0, "Now: " + text + "\n");
   if (options.format != Format::json && options.format != Format::yaml) {
     for (const auto& decision : present)
       app.say(fmt::format("Now: {}: {}", decision.node, decision.last_sentence));

@@ -7,6 +7,7 @@
 
 #include "spilo/model/codec.hpp"
 #include "upgrade.hpp"
+#include "zones.hpp"
 
 namespace spilo {
 namespace {
@@ -106,6 +107,8 @@ json::Value cluster_document(const ClusterView& view, const Scope& scope, Docume
   }
   if (const auto record = upgrade::parse_record(view.upgrade); record.runs())
     document.set("upgrade", upgrade::describe(record, view));
+  if (const auto fallback = zone_fallback(view); !fallback.empty())
+    document.set("zone_problem", fallback);
   document.set("scope", scope.str());
   return document;
 }

@@ -78,6 +78,10 @@ inline constexpr ClusterSetting cluster_settings[] = {
      &DynamicConfig::synchronous_node_count,
      "nodes",
      1},
+    {"synchronous_cross_site",
+     "`any`",
+     "the [zones](../zones.md#commits) of the standbys that commits wait for: `remote_only`, "
+     "`prefer_remote`, `local_only`, `prefer_local` or `any`"},
     {"fast_failover",
      "`true`",
      "in a synchronous mode, a leader whose server and agent both refuse connections is replaced "

@@ -8,6 +8,7 @@
 #include "spilo/model/codec.hpp"
 #include "spilo/model/postgresql_section.hpp"
 #include "spilo/model/spelling.hpp"
+#include "zones.hpp"
 
 namespace spilo {
 namespace {
@@ -245,6 +246,8 @@ std::optional<DynamicConfig> parse_dynamic_config(const json::Value& document) {
     out.quorum_mode = is_quorum(*mode);
     out.synchronous_mode = out.quorum_mode || parse_switch(*mode).value_or(false);
   }
+  out.synchronous_cross_site =
+      parse_cross_zone(document.get_string("synchronous_cross_site")).value_or(CrossZone::any);
   if (const auto* postgresql = document.find("postgresql")) {
     out.use_slots = flag(*postgresql, "use_slots", out.use_slots);
     out.copies_without_leader =

@@ -20,6 +20,7 @@
 #include "spilo/model/spelling.hpp"
 #include "unknown_keys.hpp"
 #include "zone_name.hpp"
+#include "zones.hpp"
 
 namespace spilo {
 namespace {
@@ -143,6 +144,23 @@ void check_modes(Checker& check) {
   const auto* mode = check.filled("synchronous_mode");
   if (mode == nullptr || parse_switch(*mode) || is_quorum(*mode)) return;
   check.say("synchronous_mode", fmt::format("must be on, off or quorum, but {}", described(*mode)));
+}
+
+void check_cross_zone(Checker& check, const DynamicConfig& counts) {
+  constexpr const char* key = "synchronous_cross_site";
+  const auto* value = check.filled(key);
+  if (value == nullptr) return;
+  const auto* text = value->as_string();
+  if (text == nullptr || !parse_cross_zone(*text))
+    return check.say(
+        key,
+        fmt::format("must be any, remote_only, prefer_remote, local_only or prefer_local, but {}",
+                    described(*value)));
+
+  if (lower_case(*text) == "balanced")
+    check.adjust(key, "balanced is not supported; prefer_remote is used");
+  if (counts.synchronous_cross_site != CrossZone::any && !counts.synchronous_mode)
+    check.adjust(key, "has no effect without a synchronous mode. Set synchronous_mode to quorum");
 }
 
 void check_lines(Checker& check, const json::Value& section, const std::string& key) {
@@ -358,6 +376,7 @@ Checker checked(const json::Value& document) {
   check_silence_timeout(check, counts);
   check_modes(check);
   check_failback(check, counts);
+  check_cross_zone(check, counts);
   check_slots(check);
   check_standby_cluster(check);
   check_postgresql(check);

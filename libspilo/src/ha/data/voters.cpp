@@ -2,6 +2,7 @@
 // positions. A name alone proves nothing, because the data of a node can be replaced by a copy or a
 // snapshot.
 #include "data/parts.hpp"
+#include "model/zones.hpp"
 
 namespace spilo::ha::data {
 namespace {
@@ -65,6 +66,21 @@ Lsn kept_by(const WalSender& sender) {
                                              : std::max(sender.replay_lsn, sender.flush_lsn);
 }
 
+// Omits standbys until those of this zone can't confirm a commit alone. A new leader inherits such
+// voters. The count stays, so what `sync` says about all voters stays true. A voter without a member
+// key may be in any zone.
+void require_second_zone(const Situation& s, SyncNames& names) {
+  const ZoneRule zones(s.config, s.id.zone);
+  if (!zones.requires_second_zone() || s.id.plant.keeps_local_voters) return;
+  NodeSet kept;
+  for (const auto& member : s.cluster->members)
+    if (names.names.contains(member.name) && zones.is_remote(member)) kept.insert(member.name);
+  // With fewer names than `count`, may_lack() could not rely on the count.
+  for (const auto& name : names.names)
+    if (!kept.empty() && count_of(kept) < names.count) kept.insert(name);
+  names.names = std::move(kept);
+}
+
 }  // namespace
 
 Lsn shared_part(const Situation& s, const LogPosition& end) {
@@ -110,6 +126,7 @@ SyncNames names_for(const Situation& s, const Voters& voters) {
                 .count = count_of(voters.names) - voters.quorum,
                 .names = voters.names};
   if (s.config.synchronous_mode_strict) out.count = std::max(out.count, 1);
+  require_second_zone(s, out);
   return out.count > 0 ? out : SyncNames{};
 }
 

@@ -94,6 +94,8 @@ CopySource copy_source(Inquiry& s) {
     });
   });
   if (sources.empty()) return {leader_of(s), {}};
+  const auto is_far = [&](const Member* source) { return source->zone != s.id.zone; };
+  if (!s.id.zone.empty() && !std::ranges::all_of(sources, is_far)) std::erase_if(sources, is_far);
   // Choose by this node's name, so that several new members do not all copy from the same source.
   return {at(s, sources[std::hash<std::string>{}(s.id.node.str()) % sources.size()]), {}};
 }

@@ -5,9 +5,12 @@ namespace spilo::ha {
 namespace store {
 namespace {
 
-// Whether `stored` lets a commit wait for fewer standbys than `known` does.
+// Whether `stored` lets a commit wait for fewer standbys or zones than `known` does.
 bool protects_less(const DynamicConfig& stored, const DynamicConfig& known) {
   if (!known.synchronous_mode) return false;
+  if (known.synchronous_cross_site == CrossZone::remote_only &&
+      stored.synchronous_cross_site != CrossZone::remote_only)
+    return true;
   return !stored.synchronous_mode || stored.synchronous_node_count < known.synchronous_node_count ||
          (known.synchronous_mode_strict && !stored.synchronous_mode_strict);
 }
@@ -44,6 +47,7 @@ DynamicConfig local_config(const Identity& identity, const StoreFacts& facts) {
     config.quorum_mode = last->quorum_mode;
     config.synchronous_mode_strict = last->synchronous_mode_strict;
     config.synchronous_node_count = last->synchronous_node_count;
+    config.synchronous_cross_site = last->synchronous_cross_site;
   }
   if (!stored && facts.cluster) take_mode_from(facts.cluster->sync, config);
   return config;

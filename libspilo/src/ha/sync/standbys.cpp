@@ -1,12 +1,17 @@
 // Chooses the standbys that commits are to wait for.
+#include "model/zones.hpp"
 #include "sync/sync.hpp"
 
 namespace spilo::ha::sync {
 namespace {
 
+bool is_admitted(const Situation& s, const Member& member) {
+  return !member.tags.nosync && ZoneRule(s.config, s.id.zone).admits(member);
+}
+
 // Whether commits on this node can wait for `member` if it streams from here.
 bool may_confirm(const Situation& s, const Member& member) {
-  return member.name != s.id.node && member.state == "running" && !member.tags.nosync;
+  return member.name != s.id.node && member.state == "running" && is_admitted(s, member);
 }
 
 // Whether commits can wait for `member` although its server is still starting. A standby accepts no
@@ -14,16 +19,26 @@ bool may_confirm(const Situation& s, const Member& member) {
 // transaction ends only when a standby confirms its commit.
 bool may_confirm_early(const Situation& s, const Member& member) {
   const bool starts = member.state == "starting" || member.state == "restarting";
-  return s.config.synchronous_mode_strict && starts && !member.tags.nosync;
+  return s.config.synchronous_mode_strict && starts && is_admitted(s, member);
 }
 
 bool can_be_elected(const Standby& one) {
   return is_eligible(*one.member);
 }
 
-void prefer_candidates(std::vector<Standby>& standbys) {
-  // clang 14 can't compile std::ranges::stable_partition, so use the older function.
-  std::stable_partition(standbys.begin(), standbys.end(), can_be_elected);
+// The standbys of the preferred zones come first, and within each group those that can be elected.
+void prefer_candidates(const Situation& s, std::vector<Standby>& standbys) {
+  const ZoneRule zones(s.config, s.id.zone);
+  std::ranges::stable_sort(standbys, std::ranges::greater(), [&](const Standby& one) {
+    return std::pair(zones.prefers(*one.member), can_be_elected(one));
+  });
+}
+
+// A member that should lead must become a voter, because a switchover needs one. Without a wish for
+// a certain leader, failover_priority does not move the voters.
+std::pair<Preference, bool> wish_to_lead(const Situation& s, const Member& member) {
+  if (s.config.preferred_sites.empty() && s.config.failback_after == Duration{}) return {};
+  return {preference_of(member, s.config), member.unfit.empty()};
 }
 
 // Returns the standbys of a server that refuses the agent's login. The agent can't list the
@@ -37,7 +52,7 @@ std::vector<Standby> standbys_untold(const Situation& s) {
     if (may_confirm(s, member) && from_us && member.replication_state == "streaming")
       out.push_back({&member, nullptr});
   }
-  prefer_candidates(out);
+  prefer_candidates(s, out);
   return out;
 }
 
@@ -135,20 +150,22 @@ std::vector<Standby> standbys_of(const Situation& s) {
   // waiting for the same standbys.
   const auto rank = [&](const Standby& one) {
     return std::tuple(one.member->tags.sync_priority,
+                      wish_to_lead(s, *one.member),
                       std::string_view(one.sender->sync_state),
                       s.node->confirmed_by(*one.sender));
   };
   std::ranges::stable_sort(out, std::ranges::greater(), rank);
-  prefer_candidates(out);
+  prefer_candidates(s, out);
   return out;
 }
 
 SyncNames wanted_names(const Situation& s, const std::vector<Standby>& standbys) {
   const auto most = static_cast<std::size_t>(std::max(s.config.synchronous_node_count, 1));
+  const ZoneRule zones(s.config, s.id.zone);
   SyncNames out;
   for (const auto& one : standbys) {
     const bool enough = out.names.size() >= most;
-    if (!enough || (s.config.quorum_mode && can_be_elected(one)))
+    if (!enough || (s.config.quorum_mode && can_be_elected(one) && zones.prefers(*one.member)))
       out.names.insert(one.member->name);
   }
   if (out.names.empty()) return out;

@@ -2,6 +2,7 @@
 // a standby by its application_name alone, so an external server can confirm commits under the name
 // of a member. And PostgreSQL lists a standby as streaming for up to wal_sender_timeout (a minute)
 // after the network to it has failed.
+#include "model/zones.hpp"
 #include "sync/sync.hpp"
 
 namespace spilo::ha::sync {
@@ -234,14 +235,23 @@ void watch_unmanaged_names(Plan& plan) {
       plan.node->sync_names_text);
 }
 
+// Whether the connection works, and its zone does not prevent it from replacing a silent standby.
+bool could_confirm(const Situation& s, const WalSender& sender) {
+  const auto* member = s.cluster->member(NodeName(sender.application_name));
+  return sender.state == "streaming" && !is_silent(s, sender) &&
+         (member == nullptr || ZoneRule(s.config, s.id.zone).admits(*member));
+}
+
 // Reports in the member key that commits wait for standbys that are missing or silent.
 void report_waiting_commits(Plan& plan) {
   const auto cause = ignores_names(plan) ? "; " + plan.mem.sync_problem : std::string();
+  const auto place = ZoneRule(plan.config, plan.id.zone).required_place();
+  const auto waiting = place.empty() ? "commits wait" : "commits wait for a standby " + place;
   const int needed = plan.node->sync_names.count;
   const bool too_few = lacks_standbys(plan, needed, plan.memory.too_few_standbys_since);
   if (lacks_standbys(plan, std::min(needed, 1), plan.memory.no_standby_since)) {
     plan.memory.unconfirmed = true;
-    plan.memory.sync_problem = "commits wait: no synchronous standby is connected";
+    plan.memory.sync_problem = waiting + ": no synchronous standby is connected";
     const auto failed = plan.f.failed_writes.find(InFlight::sync);
     if (failed != plan.f.failed_writes.end() && failed->second.in_a_row > 2)
       plan.memory.sync_problem +=
@@ -251,19 +261,16 @@ void report_waiting_commits(Plan& plan) {
   }
   const auto silent = missing_confirmations(plan);
   if (auto& problem = plan.memory.sync_problem; silent.empty() && too_few)
-    problem =
-        fmt::format("commits wait: too few standbys match synchronous_standby_names = '{}'{}{}",
-                    plan.node->sync_names_text,
-                    problem.empty() ? "" : "; ",
-                    problem);
+    problem = fmt::format("{}: too few standbys match synchronous_standby_names = '{}'{}{}",
+                          waiting,
+                          plan.node->sync_names_text,
+                          problem.empty() ? "" : "; ",
+                          problem);
   if (silent.empty()) return;
-  plan.memory.unconfirmed = std::ranges::none_of(plan.node->wal_senders, [&](const auto& sender) {
-    return sender.state == "streaming" && !is_silent(plan, sender);
-  });
-  plan.memory.sync_problem = fmt::format("commits wait: {} confirmed nothing for {:.0f}s{}",
-                                         silent,
-                                         in_seconds(patience(plan)),
-                                         cause);
+  plan.memory.unconfirmed = std::ranges::none_of(
+      plan.node->wal_senders, [&](const auto& sender) { return could_confirm(plan, sender); });
+  plan.memory.sync_problem = fmt::format(
+      "{}: {} confirmed nothing for {:.0f}s{}", waiting, silent, in_seconds(patience(plan)), cause);
 }
 
 }  // namespace
