@@ -47,6 +47,8 @@ endforeach()
 foreach(mode on strict quorum)
   spilo_seeds(sim_fence_${mode} 100 20000 --fence ${mode})
 endforeach()
+# Whole zones fail.
+spilo_seeds(sim_zones 30 2000 --zones)
 # With a sanitizer each simulation takes longer, so there are only six. ThreadSanitizer also checks that simulations in different threads share no
 # data.
 add_test(NAME sim_seeds_sanitized COMMAND spilo-sim --seed 5001 --seeds 6)
@@ -106,6 +108,10 @@ foreach(plant vote-while-receiving fence-not-durable one-vote-too-few follow-wit
   spilo_fence_plant(${plant} quorum)
 endforeach()
 spilo_fence_plant(complete-too-early on)
+
+# A new leader lets the voters of its own zone confirm commits.
+add_test(NAME sim_plant_keeps-local-voters COMMAND spilo-sim --zones --plant keeps-local-voters --seeds 200 --expect "zones: ")
+set_tests_properties(sim_plant_keeps-local-voters PROPERTIES LABELS sim TIMEOUT 400)
 
 # The mistakes that make silence_timeout replace a healthy leader.
 foreach(plant no-agreement no-second-answer no-arming)

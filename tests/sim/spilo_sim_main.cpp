@@ -18,6 +18,7 @@
 
 #include "spilo/testing/sim_swarm.hpp"
 #include "testing/schedules/fence_schedule.hpp"
+#include "testing/schedules/zone_schedule.hpp"
 
 using namespace spilo;
 using namespace spilo::testing;
@@ -38,6 +39,7 @@ struct Arguments {
   bool verbose = false;
   bool keep_going = false;
   std::string fence;  // a synchronous mode; empty: the long schedules
+  bool zones = false;
 };
 
 struct Totals {
@@ -111,7 +113,11 @@ class Runs {
       outcome.plan = plan.text();
       if (sink) sink(outcome.plan);
     };
-    if (args_.fence.empty()) {
+    if (args_.zones) {
+      const auto plan = draw_zone_plan(seed, nodes, args_.plant == zone_plant);
+      announce(plan);
+      outcome.report = run_zone_schedule(plan, outcome.counts, sink);
+    } else if (args_.fence.empty()) {
       auto plan = draw_plan(seed, nodes, *parse_plant(args_.plant));
       for (const auto& name : args_.faults) give_fault(plan, name);
       announce(plan);
@@ -142,6 +148,7 @@ void print_failure(std::uint64_t seed, const Outcome& outcome, const Arguments& 
   fmt::print("FAILED {}\n", outcome.plan);
   for (const auto& text : report.violations) fmt::print("  {}\n", text);
   std::string faults = args.fence.empty() ? "" : " --fence " + args.fence;
+  if (args.zones) faults = " --zones";
   for (const auto& name : args.faults) faults += " --fault " + name;
   fmt::print("  to see all of it: spilo-sim --seeds 1 --seed {} --trace{}{}{}\n",
              seed,
@@ -169,11 +176,16 @@ int main(int argc, char** argv) {
                                "Run short schedules of failovers in this synchronous mode. They "
                                "check that no acknowledged commit is lost, even without a guard")
                     ->check(CLI::IsMember({"on", "strict", "quorum"}));
+  auto* zones =
+      app.add_flag(
+             "--zones", args.zones, "Run schedules in which whole zones fail, on random layouts")
+          ->excludes(fence);
   app.add_option("--plant",
                  args.plant,
-                 fmt::format("A mistake to put in: {}. With --fence: {}",
+                 fmt::format("A mistake to put in: {}. With --fence: {}. With --zones: {}",
                              plant_names(),
-                             fmt::join(fence_plant_names(), ", ")));
+                             fmt::join(fence_plant_names(), ", "),
+                             zone_plant));
   app.add_option("--fault",
                  args.faults,
                  "A kind of fault that every run is to have, whatever the seed says: pause, "
@@ -183,7 +195,7 @@ int main(int argc, char** argv) {
         SwarmWeights weights;
         return set_weight(weights, name, 1) ? std::string() : "there is no fault named " + name;
       })
-      ->excludes(fence);
+      ->excludes(fence, zones);
   app.add_option(
          "--jobs",
          args.jobs,
@@ -199,8 +211,10 @@ int main(int argc, char** argv) {
   app.add_flag("--keep-going", args.keep_going, "Go on after a failure");
   try {
     app.parse(argc, argv);
-    const bool known = args.fence.empty() ? parse_plant(args.plant).has_value()
-                                          : std::ranges::count(fence_plant_names(), args.plant) > 0;
+    const bool known = args.zones ? args.plant == zone_plant
+                       : args.fence.empty()
+                           ? parse_plant(args.plant).has_value()
+                           : std::ranges::count(fence_plant_names(), args.plant) > 0;
     if (!known && args.plant != "none")
       throw CLI::ValidationError("--plant", "there is no plant named " + args.plant);
   } catch (const CLI::ParseError& error) {

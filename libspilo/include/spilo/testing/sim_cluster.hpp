@@ -59,6 +59,8 @@ class SimCluster {
     // True: an agent that starts without the store runs the stand-in of a real node until the store
     // answers. False: its supervisor runs at once.
     bool stand_in = false;
+    std::vector<std::string> zones = {};      // by node; none if there is no entry
+    std::string synchronous_cross_site = {};  // empty: not set
   };
 
   explicit SimCluster(Options options);

@@ -245,6 +245,7 @@ ha::Identity SimCluster::identity(std::size_t host) const {
   id.plant = options_.plant;
   if (host < options_.failover_priority.size())
     id.tags.failover_priority = options_.failover_priority[host];
+  if (host < options_.zones.size()) id.zone = options_.zones[host];
   if (hosts_[host]->tags) id.tags = *hosts_[host]->tags;
   // If the node has kept a copy of the cluster's configuration, use this copy and not the first
   // configuration. A real node does the same when it starts again.
@@ -265,6 +266,8 @@ ha::Identity SimCluster::identity(std::size_t host) const {
     id.bootstrap_dcs.set("synchronous_mode_strict", options_.synchronous_mode_strict);
     id.bootstrap_dcs.set("synchronous_node_count", std::int64_t{options_.synchronous_node_count});
   }
+  if (!options_.synchronous_cross_site.empty())
+    id.bootstrap_dcs.set("synchronous_cross_site", options_.synchronous_cross_site);
   if (options_.standby)
     id.bootstrap_dcs.set("standby_cluster", json::Value::object().set("host", outside_->name()));
   return id;
