@@ -57,20 +57,24 @@ class Row:
     of_standby: bool = False
     with_etcd: bool = False  # etcd's leader is on the machine of the fault
     loaded: bool = False
-    remote: bool = False  # twelve further writers have no local router
+    remote: bool = False  # the writers have no local router
     settings: dict[str, Any] = field(default_factory=dict)
 
 
 NO_SILENCE: dict[str, Any] = {"silence_timeout": None}
 TTL_3 = NO_SILENCE | {"ttl": 3, "loop_wait": 1, "retry_timeout": 1}
 ROWS = {
-    "leader": Row("the leader's machine is lost, idle", remote=True),
+    "leader": Row("the leader's machine is lost, idle"),
+    "leader-remote": Row("the leader's machine is lost, idle, without a local router", remote=True),
     "leader-load": Row("the leader's machine is lost, under load", loaded=True),
     "etcd": Row("the leader's machine is lost with etcd's leader, idle", with_etcd=True),
     "etcd-load": Row(
         "the leader's machine is lost with etcd's leader, under load", with_etcd=True, loaded=True
     ),
-    "standby": Row("a standby's machine is lost", of_standby=True, remote=True),
+    "standby": Row("a standby's machine is lost", of_standby=True),
+    "standby-remote": Row(
+        "a standby's machine is lost, without a local router", of_standby=True, remote=True
+    ),
     "ttl3-leader": Row(
         "`ttl: 3`, no `silence_timeout`: etcd's leader is lost with the primary",
         with_etcd=True,
@@ -97,7 +101,7 @@ FLOORS = {False: "PostgreSQL alone is killed, idle", True: "PostgreSQL alone is 
 IDLE = "CPU in an idle minute"
 TEXTS = {name: row.text for name, row in ROWS.items()}
 TEXTS |= {"alone": FLOORS[False], "alone-load": FLOORS[True], "idle": IDLE}
-REMOTE, RETURN = ", without a local router", ": until the old leader streams again"
+RETURN = ": until the old leader streams again"
 
 
 class Benchmark:
@@ -147,10 +151,10 @@ class Benchmark:
     def play(self, row: Row) -> None:
         site = self.site
         leader, victim = self.prepare(row)
-        groups = {row.text: writers_for("local router", [site.local_string])}
         if row.remote:
-            groups[row.text + REMOTE] = writers_for("remote router", remote_strings(site))
-        writers = [writer for group in groups.values() for writer in group]
+            writers = writers_for("remote router", remote_strings(site))
+        else:
+            writers = writers_for("local router", [site.local_string])
 
         stops = None
         with ExitStack() as fault, ExitStack() as turn:
@@ -172,9 +176,8 @@ class Benchmark:
         self.acks += acks_of(writers)
         lost = len(lost_rows(primary_string, self.acks))
         fails_over = not row.of_standby and row.fault not in (hang, disk_hang)
-        for text, group in groups.items():
-            floor = FLOORS[row.loaded] if fails_over else ""
-            self.note_outage(Round(text, floor, 0, lost=lost, stops=stops), group, details)
+        floor = FLOORS[row.loaded] if fails_over else ""
+        self.note_outage(Round(row.text, floor, 0, lost=lost, stops=stops), writers, details)
         if row.fault is kill:
             self.note(Round(row.text + RETURN, FLOORS[True] + RETURN, returned))
 
