@@ -34,6 +34,12 @@ Members::Members(const std::string& run_dir) : path_(run_dir + "/members") {
   Endpoint endpoint;
   for (int part = 0; file >> endpoint.host >> endpoint.port >> part;)
     members_.push_back({endpoint, static_cast<Member::Part>(part)});
+
+  // The loop has stopped in the line before the zones, as that of an earlier release does.
+  file.clear();
+  std::string rest_of_line;
+  std::getline(file, rest_of_line);
+  for (auto& member : members_) std::getline(file, member.zone);
 }
 
 void Members::update(const spilo::Expected<spilo::Client::State>& state) {
@@ -42,15 +48,17 @@ void Members::update(const spilo::Expected<spilo::Client::State>& state) {
   about_store_.clear();
 
   // A new Pod can get the address of a member whose key has not expired yet.
-  std::map<Endpoint, Member::Part> parts;
-  for (const auto& member : state->members) {
-    if (!has_address(member)) continue;
-    auto& part = parts[{member.host, member.port}];
-    part = std::max(part, part_of(member));
+  std::map<Endpoint, Member> by_address;
+  for (const auto& listed : state->members) {
+    if (!has_address(listed)) continue;
+    const Member member{
+        .endpoint = {listed.host, listed.port}, .part = part_of(listed), .zone = listed.site};
+    auto& kept = by_address[member.endpoint];
+    if (member.part >= kept.part) kept = member;
   }
 
   std::vector<Member> members;
-  for (const auto& [endpoint, part] : parts) members.push_back({endpoint, part});
+  for (const auto& [endpoint, member] : by_address) members.push_back(member);
   members_ = keep_departed(members_, keep_leader(members_, std::move(members)));
   save();
 }
@@ -68,6 +76,8 @@ void Members::save() try {
     const auto& [host, port] = member.endpoint;
     text += fmt::format("{} {} {}\n", host, port, static_cast<int>(member.part));
   }
+  text += "zones follow\n";
+  for (const auto& member : members_) text += member.zone.substr(0, member.zone.find('\n')) + '\n';
   if (text == saved_) return;
   write_private(path_, text);
   saved_ = std::move(text);

@@ -34,6 +34,7 @@ Client::Member listed_member(const spilo::json::Value& row) {
   member.host = row.get_string("host");
   member.port = static_cast<int>(row.get_int("port").value_or(0));
   member.api_url = row.get_string("api_url");
+  member.site = row.get_string("site");
   if (const auto* tags = row.find("tags"); tags != nullptr && tags->is_object())
     for (const auto& [name, value] : *tags->as_object())
       member.tags[name] = value.is_string() ? *value.as_string() : spilo::json::dump(value);

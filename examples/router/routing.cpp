@@ -60,10 +60,15 @@ Routes Routing::decide(const std::vector<Server>& servers, const Policy& policy,
   const Server* leader = found == servers.end() ? nullptr : &*found;
   decide_writes(leader, policy, now);
 
-  Endpoints candidates;
-  for (const auto& server : servers)
-    if (can_read(server, leader, policy)) candidates.insert(server.member.endpoint);
-  readers_ = best_group(candidates, readers_, policy.several_readers);
+  Endpoints local;
+  Endpoints others;
+  for (const auto& server : servers) {
+    const bool is_local = !policy.zone.empty() && server.member.zone == policy.zone;
+    if (can_read(server, leader, policy))
+      (is_local ? local : others).insert(server.member.endpoint);
+  }
+  readers_ = best_group(local.empty() ? others : local, readers_, policy.several_readers);
+  reserve_ = local.empty() ? Endpoints() : others;
 
   if (readers_.empty()) return {write_, write_};
   return {write_, {readers_, Phase::serving}};
@@ -93,7 +98,8 @@ void Routing::decide_writes(const Server* leader, const Policy& policy, Time now
 
 bool Routing::can_read(const Server& server, const Server* leader, const Policy& policy) const {
   using enum Observation::Status;
-  const bool in_use = readers_.contains(server.member.endpoint);
+  const bool in_use =
+      readers_.contains(server.member.endpoint) || reserve_.contains(server.member.endpoint);
   // Without a primary no replica streams, and no lag is known.
   if (write_.phase != Phase::serving)
     return in_use && server.seen.status != unreachable && server.seen.status != stopping;

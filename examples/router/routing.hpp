@@ -28,6 +28,7 @@ struct Member {
   Endpoint endpoint;
   Part part = Part::none;  // a reader streams, and has no tag `noloadbalance`
   bool lost_lock = false;  // it counts as the leader only because no other member leads
+  std::string zone = {};   // empty: none
 
   bool leads() const { return part == Part::leader || part == Part::standby_leader; }
   bool operator==(const Member&) const = default;
@@ -56,6 +57,7 @@ struct Policy {
   Duration failover_timeout{};
   std::int64_t max_lag = 0;
   bool several_readers = true;
+  std::string zone = {};  // the router's own, whose replicas go first; empty: none
 };
 
 enum class Phase {
@@ -104,6 +106,7 @@ class Routing {
   Route write_;
   std::optional<Time> paused_since_;
   Endpoints readers_;
+  Endpoints reserve_;  // could serve reads, but the router's own zone has a replica
 };
 
 }  // namespace router

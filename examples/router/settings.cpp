@@ -9,6 +9,7 @@
 #include <span>
 
 #include "access.hpp"
+#include "common/library/model.hpp"
 #include "credentials.hpp"
 #include "pooler_file.hpp"
 #include "spilo/config/yaml.hpp"
@@ -282,14 +283,21 @@ Account account_of(const Given& given, const Values& variables) {
   return account;
 }
 
-std::string scope_in(const std::vector<std::string>& documents, const Values& variables) {
-  std::string scope;
-  for (const auto& document : documents)
-    if (const auto node = entries_of(YAML::Load(document))["scope"].value; node.IsScalar())
-      scope = node.Scalar();
-  for (const char* name : {"PATRONI_SCOPE", "SPILO_SCOPE"})
-    if (variables.contains(name) && !variables.at(name).empty()) scope = variables.at(name);
-  return scope;
+// Reads a setting outside the section `router`, which a node's file has, too.
+std::string top_level_text(const std::string& key,
+                           const std::vector<std::string>& documents,
+                           const Values& variables) {
+  std::string text;
+  for (const auto& document : documents) {
+    const auto node = entries_of(YAML::Load(document))[key].value;
+    if (node.IsSequence() || node.IsMap()) fail("`{}` must be a single value", key);
+    if (node.IsScalar()) text = node.Scalar();
+  }
+  for (const char* prefix : {"PATRONI", "SPILO"})
+    if (const auto at = variables.find(variable_of(key, prefix, ""));
+        at != variables.end() && !at->second.empty())
+      text = at->second;
+  return text;
 }
 
 void read_nodes(const Given& given, Settings& settings) {
@@ -375,6 +383,9 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
   settings.policy.failover_timeout =
       std::chrono::seconds(given.number("failover_timeout", 1, 3600));
   settings.policy.max_lag = given.bytes("max_lag");
+  settings.policy.zone = top_level_text("site", documents, variables);
+  if (const auto problem = spilo::zone_name_problem(settings.policy.zone); !problem.empty())
+    fail("site (SPILO_SITE) {}", problem);
   // PgBouncer compares a server's certificate with the whole list of hosts, as if it were one name.
   settings.policy.several_readers =
       settings.account.sslmode != "verify-full" || !settings.place.ports.contains(Service::read);
@@ -387,7 +398,7 @@ Settings parse_settings(const std::vector<std::string>& documents, const Values&
                                    ? settings.max_clients
                                    : given.number("session_pool_size", 1, 100'000);
   if (!given.has_store()) {
-    settings.scope = scope_in(documents, variables);
+    settings.scope = top_level_text("scope", documents, variables);
     read_nodes(given, settings);
   }
   settings.binary = given.text("pgbouncer_binary");
@@ -435,6 +446,8 @@ std::string describe_settings() {
          "With `nodes`, that section is `postgresql.authentication.proxy`, and its variables "
          "begin\n"
          "with SPILO_PROXY_.\n"
+         "With the top-level setting `site`, or SPILO_SITE, reads prefer the replicas of that "
+         "zone.\n"
          "Each setting is also a variable, such as SPILO_ROUTER_WRITE_PORT. There, separate the\n"
          "entries of `access` and `pgbouncer` by semicolons or line breaks.";
 }

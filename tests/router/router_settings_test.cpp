@@ -41,6 +41,15 @@ TEST_CASE("router: variables override the file") {
   CHECK(settings.pgbouncer == Values{{"verbose", "1"}, {"server_lifetime", "5"}});
 }
 
+TEST_CASE("router: its zone is the top-level setting site") {
+  CHECK(router_settings("{}", {}).policy.zone.empty());
+  CHECK(router_settings("site: a", {{"PATRONI_SITE", ""}}).policy.zone == "a");
+  CHECK(router_settings("site: a", {{"PATRONI_SITE", "b"}}).policy.zone == "b");
+  CHECK(router_settings("{}", {{"PATRONI_SITE", "b"}, {"SPILO_SITE", "c"}}).policy.zone == "c");
+  CHECK_THROWS_WITH(router_settings("site: [a]", {}), doctest::Contains("a single value"));
+  CHECK_THROWS_WITH(router_settings("site: a,b", {}), doctest::Contains("name one zone"));
+}
+
 TEST_CASE("router: without a store, it has the role proxy and knows no secrets") {
   const std::string file =
       "{scope: demo, postgresql: {authentication: {proxy: {password: p, sslrootcert: /ca}}},"

@@ -107,6 +107,30 @@ TEST_CASE_FIXTURE(RoutedCluster, "router: a lagging replica returns at half the 
   }
 }
 
+TEST_CASE_FIXTURE(RoutedCluster, "router: reads use the router's zone if a replica there serves") {
+  a.member.zone = "x";
+  b.member.zone = "y";
+  CHECK(routes() == "a, bc");  // a router without a zone shares none with c
+  policy.zone = "x";
+  CHECK(routes() == "a, bc");
+  policy.zone = "y";
+  CHECK(routes() == "a, b");
+
+  SUBCASE("it lags, and catches up") {
+    b.seen.position = 0;
+    CHECK(routes() == "a, c");
+    b.seen.position = 1000;
+    CHECK(routes() == "a, b");
+  }
+  SUBCASE("it is lost while there is no primary") {
+    a.seen.status = Status::unreachable;
+    c.member.part = Part::none;
+    CHECK(routes() == "a waiting, b");
+    b.seen.status = Status::unreachable;
+    CHECK(routes() == "a waiting, c");
+  }
+}
+
 TEST_CASE_FIXTURE(RoutedCluster, "router: reads fall back to the primary and share its hold") {
   b.seen.status = Status::stopping;
   c.seen.position = 0;

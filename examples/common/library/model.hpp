@@ -4,3 +4,4 @@
 #include "model/etcd_version.hpp"
 #include "model/session_timeouts.hpp"
 #include "model/verification.hpp"
+#include "model/zone_name.hpp"
