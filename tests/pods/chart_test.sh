@@ -41,6 +41,7 @@ refused clone.release=old,clone.host=old "keep one of them"
 refused "backups.claim=shared,clone.release=db,clone.time=2026-05-06 07:08:00+00" backups.suffix
 refused "clone.time=2026-05-06 07:08:00+00" "without clone.release"
 refused env.SCOPE=other "is set by the chart"
+refused env.PATRONI_SITE=a "all nodes into one zone"
 refused env.AWS_SECRET_ACCESS_KEY=key envSecret
 refused env.PGPASSWORD_SUPERUSER=word passwordSecret
 refused nodes=3 "begin it with a letter" 1db
@@ -81,6 +82,9 @@ shows() {
 }
 shows nodes.yaml resources.limits.memory=1.5Gi 'sizeLimit: "384Mi"'
 shows nodes.yaml resources=null 'sizeLimit: "1024Mi"'
+for template in nodes.yaml router.yaml; do
+  shows $template router.enabled=true "{name: PATRONI_SITE, valueFrom: {fieldRef: {fieldPath: \"metadata.labels['topology.kubernetes.io/zone']\"}}}"
+done
 shows files.yaml roles.readers.login=false,databases.shop.initialSql=SELECT '\"readers\":{\"login\":false}' '\"initial_sql\":\"SELECT\"'
 shows files.yaml roles.gone=null '\"roles\":{}'
 shows roles.yaml roles.shop.login=true "immutable: true"

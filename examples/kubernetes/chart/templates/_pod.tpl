@@ -59,6 +59,11 @@ securityContext: {{ include "spilo.containerSecurity" . }}
 terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
+{{/* The variable with the Pod's zone, as an item of `env`. It is empty if Kubernetes has not copied the label from the machine. */}}
+{{- define "spilo.zoneVariable" -}}
+- {name: PATRONI_SITE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+{{- end }}
+
 {{/* (list ROOT CONTAINERS): the user's containers as items of a list. A container gets the chart's security context unless it has one. */}}
 {{- define "spilo.usersContainers" -}}
 {{- range last . }}

@@ -58,6 +58,9 @@
   {{- if or (hasKey $out $name) (has $name (list "SPILO_CONFIGURATION" "AGENT_CONFIGURATION_FILE" "DECLARATIONS" "DECLARATIONS_FILE")) }}
     {{- fail (printf "env.%s is set by the chart; use the values settings, parameters, roles, databases, backups and clone" $name) }}
   {{- end }}
+  {{- if has $name (list "PATRONI_SITE" "SPILO_SITE") }}
+    {{- fail (printf "env.%s would put all nodes into one zone; the chart takes the zone from each Pod's label topology.kubernetes.io/zone" $name) }}
+  {{- end }}
   {{- if and (regexMatch "PASSWORD|PASSPHRASE|SECRET|TOKEN|_KEY$" $name) (not (hasSuffix "_FILE" $name)) }}
     {{- fail (printf "env.%s would put a secret into a ConfigMap; put it into the Secret that envSecret or passwordSecret names" $name) }}
   {{- end }}

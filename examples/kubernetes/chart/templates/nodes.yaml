@@ -54,6 +54,7 @@ spec:
             {{- end }}
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- include "spilo.zoneVariable" . | nindent 12 }}
             - {name: PGPASSWORD_APP, valueFrom: {configMapKeyRef: {name: {{ $name }}-files, key: PGPASSWORD_APP, optional: true}}}
             # The paths stand beside their mounts: an old Pod whose container restarts already reads the new ConfigMap.
             - {name: AGENT_CONFIGURATION_FILE, value: /etc/spilo/files/agent.json}

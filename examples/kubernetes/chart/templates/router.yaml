@@ -101,6 +101,7 @@ spec:
           env:
             - name: SPILO_ROUTER_PASSWORD
               valueFrom: {secretKeyRef: {name: {{ include "spilo.routerSecret" $ | quote }}, key: SPILO_ROUTER_PASSWORD}}
+            {{- include "spilo.zoneVariable" $ | nindent 12 }}
           ports:
             {{- range $ports }}
             - {name: {{ .name }}, containerPort: {{ .port }}}
