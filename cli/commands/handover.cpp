@@ -68,6 +68,8 @@ void ask_consent(App& app,
                  const HandoverRequest& request) {
   const auto [lost, slots] = losses_of(cluster, view, request);
   for (const auto& slot : slots) app.note("Warning: " + slot);
+  if (const auto undone = undone_by_failback(view, request); !undone.empty())
+    app.note("Warning: " + undone);
   if (options.force && !lost.empty() && !app.options().compat) app.note(lost + ".");
   if (options.force) return;
   // Without a question, the drain names these sessions.

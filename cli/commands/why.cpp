@@ -97,6 +97,8 @@ Exit why(App& app, const VerbOptions& options) {
   for (const char* key : {"zone_problem", "upgrade"})
     if (const auto text = picture.document.get_string(key); !text.empty())
       of_cluster.insert(0, "Now: " + text + "\n");
+  if (const auto failback = state_of_failback(cluster, picture.view); !failback.empty())
+    of_cluster.insert(0, "Now: " + failback + "\n");
   if (options.format != Format::json && options.format != Format::yaml) {
     for (const auto& decision : present)
       app.say(fmt::format("Now: {}: {}", decision.node, decision.last_sentence));

@@ -440,3 +440,28 @@ TEST_CASE("failover stops if the leader is lost while its question is open") {
   CHECK(ran.code == 3);
   CHECK_MESSAGE(has(ran.err, "while the question was open"), ran.err);
 }
+
+TEST_CASE("a switchover warns that failback will undo it, and `why` tells the time left") {
+  CliWorld world;
+  StubApi n1([](const StubApi::Request& request) {
+    const char* status = R"({"spilo":{"failback":"failback to n2 in 9 s"}})";
+    return std::pair(200, std::string(request.path == "/patroni" ? status : "[]"));
+  });
+  world.put_cluster(n1.url());
+  const auto warning = [&](const std::string& candidate) {
+    return world.ctl({"switchover"}, "\n" + candidate + "\n\nn\n").err;
+  };
+  world.put_member("n2", "http://127.0.0.1:1", R"(,"site":"a")");
+  world.put("config", R"({"preferred_sites":["a"]})");
+  CHECK_FALSE(has(warning("n3"), "failback"));
+  CHECK_FALSE(has(world.ctl({"why"}).out, "failback"));
+
+  world.put("config", R"({"preferred_sites":["a"],"failback_after":300})");
+  CHECK(has(warning("n3"), "failback will undo this switchover, because n2 is preferred"));
+  CHECK_FALSE(has(warning("n2"), "failback"));
+  CHECK_FALSE(has(warning(""), "failback"));
+  CHECK(has(world.ctl({"why"}).out, "Now: failback to n2 in 9 s"));
+
+  world.put_member("n1", n1.url(), R"(,"site":"a","tags":{"failover_priority":2})");
+  CHECK(has(warning(""), "because n1 is preferred"));
+}

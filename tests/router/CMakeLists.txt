@@ -20,11 +20,14 @@ spilo_router_story(newest_long newest access certificates reads switchover=10 ho
 spilo_router_story(sessions three_drivers=2 session_state session_survey update without_pooling)
 spilo_router_story(sessions_long session_drivers=20 session_state=2 session_boundaries session_cancels
   session_warnings session_locks=5 session_reads random_sessions=25 session_crash session_logins hung_proxy)
+spilo_router_story(failback zones zone_reads failback failback_crashes=2)
+set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
+spilo_router_story(failback_long zones failback_minutes=10)
 spilo_router_story(session_costs session_costs=2)
 spilo_router_story(upgrade upgrade session_state)
 spilo_router_story(recipes drivers=5 migration recipes throughput=5)
 
 add_test(NAME router_demo COMMAND ${CMAKE_SOURCE_DIR}/examples/router/demo.sh --build ${CMAKE_BINARY_DIR})
 set_tests_properties(router_demo PROPERTIES LABELS slow TIMEOUT 900)
-spilo_long(router_sessions_long router_session_costs
+spilo_long(router_sessions_long router_session_costs router_failback_long
   router_newest_long router_planned router_faults router_upgrade router_recipes router_demo)

@@ -48,6 +48,7 @@ Expected<Client::Explanation> explain_cluster(front::ClientCaller& caller) {
   for (std::string line; std::getline(outage >> std::ws, line);) out.notes.push_back(line);
   out.notes.push_back(picture.document.get_string("upgrade"));
   out.notes.push_back(picture.document.get_string("zone_problem"));
+  out.notes.push_back(control::state_of_failback(cluster, picture.view));
   out.notes.push_back(control::missing_fence(picture.view));
   std::erase(out.notes, std::string());
   return out;

@@ -4,6 +4,7 @@
 
 #include <boost/asio/this_coro.hpp>
 
+#include "failback/watch.hpp"
 #include "impl.hpp"
 #include "member_addresses.hpp"
 #include "os/forks.hpp"
@@ -228,12 +229,14 @@ awaitable<int> Node::Impl::supervise(ClusterView view) {
   if (stop_asked) supervisor->post(ha::StopAsked{});
   const auto addresses = background->start(node::keep_addresses(board, *peers, *api, clock));
   const auto certificates = background->start(watch_certificates());
+  const auto failback = background->start(failback::watch(board, *cluster_store, logger));
   upgrade_calls->start(node::attend_upgrades(*upgrades));
   if (guard && earlier_guard) guard->inherit(earlier_guard->duty());
   earlier_guard.reset();
   const auto status = co_await supervisor->run();
   background->cancel(addresses);
   background->cancel(certificates);
+  background->cancel(failback);
   co_await end_upgrade_calls();
   co_return status.has_value() ? *status : 1;
 }

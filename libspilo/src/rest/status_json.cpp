@@ -102,6 +102,7 @@ json::Value own_part(const PublicStatus& status, Instant at) {
     out.set("configuration_problem", status.node->configuration_problem);
   if (!status.sync_problem.empty()) out.set("sync_problem", status.sync_problem);
   if (!status.disk_problem.empty()) out.set("disk_problem", status.disk_problem);
+  if (!status.failback.empty()) out.set("failback", status.failback);
   if (server_answers(status) && status.node->delays_replay) out.set("delays_replay", true);
   if (server_answers(status)) out.set("logical_slots", logical_slots_json(*status.node));
   if (holds_lock(status, at)) {

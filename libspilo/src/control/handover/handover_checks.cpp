@@ -114,6 +114,32 @@ Losses losses_of(Cluster& cluster, const ClusterView& view, const HandoverReques
   return out;
 }
 
+std::string undone_by_failback(const ClusterView& view, const HandoverRequest& request) {
+  const auto& config = view.config;
+  if (!config || config->failback_after == Duration{} || config->standby_cluster) return {};
+
+  // Without a named candidate, assume that the best one takes over.
+  const Member* best = nullptr;
+  const Member* next = nullptr;
+  const auto keep_better = [&](const Member*& kept, const Member& member) {
+    if (kept == nullptr || preference_of(member, *config) > preference_of(*kept, *config))
+      kept = &member;
+  };
+  for (const auto& member : view.members) {
+    if (!is_eligible(member.tags)) continue;
+    keep_better(best, member);
+    if (request.candidate.empty() ? !is_leader(member, view)
+                                  : member.name.str() == request.candidate)
+      keep_better(next, member);
+  }
+  if (next == nullptr || preference_of(*next, *config) == preference_of(*best, *config)) return {};
+  return fmt::format(
+      "failback will undo this {}, because {} is preferred. To keep the new leader, change "
+      "preferred_sites or failover_priority, or run `spiloctl edit-config -s failback_after=0`.",
+      request.action(),
+      best->name.str());
+}
+
 std::vector<std::string> sessions_lost_by_switchover(Cluster& cluster, const ClusterView& view) {
   const auto* leader = view.member(NodeName(holder(view)));
   if (leader == nullptr) return {};

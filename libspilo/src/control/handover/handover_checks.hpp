@@ -35,6 +35,9 @@ struct Losses {
 // Asks the members what a request would lose. The request must have passed check_candidate().
 Losses losses_of(Cluster& cluster, const ClusterView& view, const HandoverRequest& request);
 
+// Returns a warning if failback will move the leadership away from the new leader. Otherwise "".
+std::string undone_by_failback(const ClusterView& view, const HandoverRequest& request);
+
 // Asks the leader which sessions its routers could not move now. Returns the warnings.
 std::vector<std::string> sessions_lost_by_switchover(Cluster& cluster, const ClusterView& view);
 

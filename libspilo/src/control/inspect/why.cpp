@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
+#include "control/base/member_word.hpp"
 #include "control/inspect/phase_watch.hpp"
 
 namespace spilo::control {
@@ -30,6 +31,14 @@ Why ask_why(Cluster& cluster, const std::vector<Member>& members) {
   }
   sort_decisions(out.story);
   return out;
+}
+
+std::string state_of_failback(Cluster& cluster, const ClusterView& view) {
+  const auto* leader = view.member(NodeName(holder(view)));
+  if (leader == nullptr || !view.config || view.config->failback_after == Duration{}) return {};
+  const auto status = status_in(ask_all(cluster, {*leader}, "/patroni", 3s).front());
+  const auto* text = status.find_path("spilo.failback");
+  return text == nullptr ? std::string() : text->scalar_text();
 }
 
 std::string missing_fence(const ClusterView& view) {

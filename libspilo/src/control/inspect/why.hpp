@@ -15,6 +15,10 @@ struct Why {
 };
 Why ask_why(Cluster& cluster, const std::vector<Member>& members);
 
+// Asks the leader when it fails back, or what prevents that. Empty: no member outranks the leader, or
+// failback is off.
+std::string state_of_failback(Cluster& cluster, const ClusterView& view);
+
 // Returns a sentence if members keep `fast_failover` from working. Only a read of the store shows this.
 std::string missing_fence(const ClusterView& view);
 
