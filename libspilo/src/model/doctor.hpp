@@ -33,6 +33,11 @@ inline constexpr Check paused{"paused"};
 inline constexpr Check fsync{"fsync"};
 inline constexpr Check full_page_writes{"full-page-writes"};
 
+inline constexpr Check zone_missing{"zone-missing"};
+inline constexpr Check zone_commits{"zone-commits"};
+inline constexpr Check zone_leader{"zone-leader"};
+inline constexpr Check zone_store{"zone-store"};
+
 inline constexpr Check max_connections{"max-connections"};
 inline constexpr Check alter_system{"alter-system", Level::advice};
 inline constexpr Check unknown_setting{"unknown-setting", Level::advice};

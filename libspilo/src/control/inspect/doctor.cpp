@@ -7,6 +7,7 @@
 #include <tuple>
 
 #include "control/base/member_word.hpp"
+#include "control/inspect/zone_checks.hpp"
 #include "model/silence_timeout.hpp"
 #include "model/unknown_keys.hpp"
 #include "spilo/model/codec.hpp"
@@ -267,6 +268,7 @@ std::vector<doctor::Finding> examine(Cluster& cluster, const ClusterView& view) 
   }
   for (auto& one : findings_of_slots(view, answers)) out.push_back(std::move(one));
   for (auto& one : findings_of_silence(view, answers)) out.push_back(std::move(one));
+  for (auto& one : findings_of_zones(view, answers)) out.push_back(std::move(one));
 
   std::ranges::sort(out, {}, [](const doctor::Finding& one) {
     return std::tie(one.level, one.code, one.problem, one.fix, one.member);

@@ -86,6 +86,7 @@ awaitable<net::HttpResponse> Examination::answer() {
 
   auto document = json::Value::object();
   document.set("findings", findings_json(out.all));
+  document.set("store_voters", store_voters_json(store, servers));
   document.set("leader_probe", leader_probe_name(board_.get()->leader_probe));
   if (server.has_value()) document.set("logical_slots", logical_slots_json(*server));
   co_return rest::json_reply(200, document);

@@ -8,6 +8,7 @@
 #include "spilo/core/base64.hpp"
 #include "spilo/net/http.hpp"
 #include "spilo/net/server_choice.hpp"
+#include "spilo/rest/access.hpp"
 
 namespace spilo::doctor {
 namespace {
@@ -36,6 +37,18 @@ HttpStore http_store(const config::StoreOptions& store) {
 
 net::HttpClientOptions options_of(const config::TlsFiles& tls) {
   return {.tls = {tls.ca_file, tls.cert_file, tls.key_file, tls.key_password, tls.verify}};
+}
+
+std::string host_in_address(const std::string& address) {
+  return rest::host_of(address.find("://") == address.npos ? "http://" + address : address);
+}
+
+// A member that has never started has no URL for clients.
+std::string host_of_etcd_member(const json::Value& member) {
+  for (const char* key : {"clientURLs", "peerURLs"})
+    if (const auto* urls = member.find(key); urls && urls->is_array() && !urls->as_array()->empty())
+      return host_in_address(urls->as_array()->front().scalar_text());
+  return {};
 }
 
 // Questions to one server, on connections that the node's lease does not use.
@@ -68,9 +81,11 @@ class StoreProbe {
       if (login.find("token") != nullptr) list.header("Authorization", login.get_string("token"));
     }
     const auto listed = co_await document(std::move(list));
-    if (const auto* members = listed.find("members"); members != nullptr && members->is_array())
-      out.voters = static_cast<std::size_t>(std::ranges::count_if(
-          *members->as_array(), [](const json::Value& one) { return !one.get_bool("isLearner"); }));
+    if (const auto* members = listed.find("members"); members != nullptr && members->is_array()) {
+      for (const auto& one : *members->as_array())
+        if (!one.get_bool("isLearner")) out.voter_hosts.push_back(host_of_etcd_member(one));
+      out.voters = out.voter_hosts.size();
+    }
 
     auto range = json::Value::object();
     range.set("key", base64("/" + key)).set("count_only", true).set("serializable", true);
@@ -88,6 +103,8 @@ class StoreProbe {
     if (!peers.is_array()) co_return out;
 
     out.voters = peers.as_array()->size();
+    for (const auto& peer : *peers.as_array())
+      out.voter_hosts.push_back(host_in_address(peer.scalar_text()));
     out.open = co_await is_open(net::HttpRequest("GET", "/v1/kv/" + net::escaped(key) + query));
     co_return out;
   }
@@ -120,6 +137,17 @@ class StoreProbe {
 };
 
 }  // namespace
+
+json::Value store_voters_json(const config::StoreOptions& store,
+                              const std::vector<StoreServer>& servers) {
+  auto out = json::Value::array();
+  if (const auto* zookeeper = std::get_if<config::ZookeeperSection>(&store.section))
+    for (const auto& server : zookeeper->hosts) out.push(json::Value(host_in_address(server)));
+  if (const auto most = std::ranges::max_element(servers, {}, &StoreServer::voters);
+      most != servers.end())
+    for (const auto& host : most->voter_hosts) out.push(json::Value(host));
+  return out;
+}
 
 std::optional<Duration> election_timeout_in(const json::Value& variables) {
   const auto* words = variables.find("cmdline");

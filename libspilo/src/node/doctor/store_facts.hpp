@@ -19,7 +19,12 @@ struct StoreServer {
   std::optional<std::size_t> voters = {};         // of its cluster
   std::optional<bool> open = {};                  // it shows the cluster's keys without credentials
   std::optional<Duration> election_timeout = {};  // of etcd, if its command line has it
+  std::vector<std::string> voter_hosts = {};      // one for each voter; "": unknown
 };
+
+// The hosts of the store's voters, as far as the servers or the node's file tell them.
+json::Value store_voters_json(const config::StoreOptions& store,
+                              const std::vector<StoreServer>& servers);
 
 // `variables` is etcd's page /debug/vars. etcd shows its timings nowhere else.
 std::optional<Duration> election_timeout_in(const json::Value& variables);
