@@ -4,6 +4,8 @@
 #include <charconv>
 #include <set>
 
+#include "spilo/model/spelling.hpp"
+
 namespace setup {
 namespace {
 
@@ -40,6 +42,25 @@ void check_sql_name(Objections& out, std::string_view option, const std::string&
     out.add("{} '{}': this name is reserved. Choose another", option, name);
 }
 
+// A zone is also a part of a bundle's file name.
+void check_zone(Objections& out, const Machine& machine) {
+  if (!machine.zone.empty() && !is_word(machine.zone, "-_.ABCDEFGHIJKLMNOPQRSTUVWXYZ", 63))
+    out.add(
+        "{}: '{}' can't name a zone. Use at most 63 letters, digits, dots, hyphens and underscores",
+        machine.name,
+        machine.zone);
+}
+
+// Removes @ZONE from the end of the text, and returns the zone.
+std::string take_zone(std::string& text) {
+  const auto at = text.find('@');
+  if (at == text.npos) return {};
+  auto zone = text.substr(at + 1);
+  if (zone.empty()) fail("'{}': write a zone after the @, such as n1=10.0.0.1@a", text);
+  text.resize(at);
+  return zone;
+}
+
 bool is_network(const std::string& text) {
   const auto slash = text.find('/');
   if (slash == text.npos || !ip_address(text.substr(0, slash))) return false;
@@ -60,6 +81,14 @@ void check_machines(Objections& out, const Cluster& cluster) {
   std::set<std::string> addresses;
   for (const auto& machine : cluster.machines) {
     check_name(out, "machine", machine.name);
+    check_zone(out, machine);
+    // The nodes compare zones exactly, and would take a misspelt zone for a further one.
+    for (const auto& other : cluster.machines)
+      if (machine.zone < other.zone &&
+          spilo::lower_case(machine.zone) == spilo::lower_case(other.zone))
+        out.add("the zones of {} and {} differ only in case. Spell them alike",
+                machine.name,
+                other.name);
     if (!is_reachable_address(machine.address))
       out.add("{}: other machines can't reach '{}'. Use the machine's address in your network",
               machine.name,
@@ -104,23 +133,33 @@ Words Cluster::addresses(bool Machine::*flag) const {
 }
 
 Machine parse_machine(const std::string& text) {
-  const auto equals = text.find('=');
-  const auto address = equals == text.npos ? std::nullopt : ip_address(text.substr(equals + 1));
+  auto rest = text;
+  auto zone = take_zone(rest);
+  const auto equals = rest.find('=');
+  const auto address = equals == rest.npos ? std::nullopt : ip_address(rest.substr(equals + 1));
   if (!address)
     fail(
-        "'{}': write a machine as NAME=ADDRESS, such as n1=10.0.0.1. Use an IP address without a "
+        "'{}': write a machine as NAME=ADDRESS, such as n1=10.0.0.1, or n1=10.0.0.1@a in zone a. "
+        "Use an IP address without a "
         "port, so that a failure of DNS can't stop the cluster",
         text);
-  return {text.substr(0, equals), *address};
+  return {.name = rest.substr(0, equals), .address = *address, .zone = std::move(zone)};
 }
 
 void place_etcd(Cluster& cluster) {
   if (!cluster.store.empty()) return;
 
-  for (auto& machine : cluster.machines) {
-    if (cluster.addresses(&Machine::etcd).size() < etcd_members) machine.etcd = true;
+  auto& machines = cluster.machines;
+  // The first machine of the zone with the fewest members is next. An unknown zone may be any.
+  const auto turn = [&](const Machine& one) {
+    const auto beside = [&](const Machine& other) { return other.etcd && other.zone == one.zone; };
+    return std::tuple(one.etcd, std::ranges::count_if(machines, beside), one.zone.empty());
+  };
+  while (cluster.addresses(&Machine::etcd).size() < std::min(etcd_members, machines.size()))
+    std::ranges::min_element(machines, {}, turn)->etcd = true;
+
+  for (const auto& machine : machines)
     if (machine.etcd) cluster.founders.push_back(machine.name + '=' + peer_url(machine.address));
-  }
 }
 
 bool add_machine(Cluster& cluster, Machine machine) {
@@ -133,13 +172,22 @@ bool add_machine(Cluster& cluster, Machine machine) {
 }
 
 std::string replace_machine(Cluster& cluster, const std::string& text) {
-  auto& machine = *machine_named(cluster, text.substr(0, text.find('=')));
+  auto rest = text;
+  const auto zone = take_zone(rest);
+  auto& machine = *machine_named(cluster, rest.substr(0, rest.find('=')));
   if (machine.etcd) cluster.retired.push_back(machine.address);
 
-  if (text != machine.name) machine.address = parse_machine(text).address;
+  if (rest != machine.name) machine.address = parse_machine(text).address;
+  if (!zone.empty()) machine.zone = zone;
   machine.joins = true;
   if (machine.etcd) std::erase(cluster.retired, machine.address);
   return machine.name;
+}
+
+void move_machine(Cluster& cluster, const std::string& text) {
+  const auto equals = text.find('=');
+  if (equals == text.npos) fail("--zones '{}': write NAME=ZONE, such as n1=a", text);
+  machine_named(cluster, text.substr(0, equals))->zone = text.substr(equals + 1);
 }
 
 void remove_machine(Cluster& cluster, const std::string& name) {
@@ -165,13 +213,16 @@ void check_cluster(const Cluster& cluster) {
 
 std::string cluster_text(const Cluster& cluster) {
   Value machines;
-  for (const auto& machine : cluster.machines)
-    machines.push(Value()
-                      .set("name", machine.name)
-                      .set("address", machine.address)
-                      .set("postgres", machine.postgres)
-                      .set("etcd", machine.etcd)
-                      .set("joins", machine.joins));
+  for (const auto& machine : cluster.machines) {
+    auto entry = Value()
+                     .set("name", machine.name)
+                     .set("address", machine.address)
+                     .set("postgres", machine.postgres)
+                     .set("etcd", machine.etcd)
+                     .set("joins", machine.joins);
+    if (!machine.zone.empty()) entry.set("zone", machine.zone);
+    machines.push(std::move(entry));
+  }
 
   auto document = Value()
                       .set("name", cluster.name)
@@ -224,7 +275,8 @@ Cluster parse_cluster(const std::string& text, const std::string& path) {
                             text_at(one, "address"),
                             one.get_bool("postgres"),
                             one.get_bool("etcd"),
-                            one.get_bool("joins")});
+                            one.get_bool("joins"),
+                            text_at(one, "zone")});
   return out;
 }
 

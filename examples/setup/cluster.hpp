@@ -20,7 +20,8 @@ struct Machine {
   std::string address;
   bool postgres = true;
   bool etcd = false;
-  bool joins = false;  // it came later, so it must never found an etcd cluster
+  bool joins = false;     // it came later, so it must never found an etcd cluster
+  std::string zone = {};  // empty: none
   bool operator==(const Machine&) const = default;
 
   bool is_application() const { return !postgres && !etcd; }
@@ -60,14 +61,16 @@ struct Cluster {
   Words addresses(bool Machine::*flag = nullptr) const;
 };
 
-// Reads NAME=ADDRESS.
+// Reads NAME=ADDRESS or NAME=ADDRESS@ZONE.
 Machine parse_machine(const std::string& text);
-// Gives etcd to the first machines until it has three members, unless the user has a store.
+// Gives etcd three members, in as many zones as possible, unless the user has a store.
 void place_etcd(Cluster& cluster);
 // Returns false if the cluster has this machine already.
 bool add_machine(Cluster& cluster, Machine machine);
-// Reads NAME or NAME=ADDRESS, and returns the name.
+// Reads NAME or NAME=ADDRESS, each also with @ZONE, and returns the name.
 std::string replace_machine(Cluster& cluster, const std::string& text);
+// Reads NAME=ZONE. An empty zone removes the machine's zone.
+void move_machine(Cluster& cluster, const std::string& text);
 void remove_machine(Cluster& cluster, const std::string& name);
 void check_cluster(const Cluster& cluster);
 

@@ -13,6 +13,7 @@
 #include "setup/app_router.hpp"
 #include "setup/etcd_files.hpp"
 #include "setup/node_file.hpp"
+#include "setup/zones.hpp"
 
 namespace setup {
 namespace {
@@ -124,6 +125,7 @@ Directory Directory::open(const std::string& path) {
         out.path_,
         cluster_source);
   out.cluster = parse_cluster(*text, out.path_ + cluster_source);
+  out.former_cross_site_ = suitable_cross_site(out.cluster);
   return out;
 }
 
@@ -201,6 +203,7 @@ void Directory::save(bool dry_run) {
   std::vector<Bundle> bundles;
   for (const auto& machine : cluster.machines) bundles.push_back(bundle_of(machine));
   bundles.push_back(bundle_of(app_router));
+  for (const auto& zone : zones_of(cluster)) bundles.push_back(bundle_of(app_router_in(zone)));
 
   const auto last = parse_mapping(source(checksums_source).value_or(""), path_ + checksums_source);
   const auto written = checksums_in(&last);
@@ -215,6 +218,8 @@ void Directory::save(bool dry_run) {
   plan.writes.insert(plan.writes.begin(), sources.begin(), sources.end());
 
   print_changes(path_, plan);
+  for (const auto& warning : zone_warnings(cluster, first_node(), former_cross_site_))
+    fmt::print(stderr, "warning: {}\n", warning);
   if (dry_run) return fmt::print("This was a dry run: nothing was changed.\n");
 
   ::umask(077);
@@ -328,6 +333,10 @@ Value Directory::node_of(const Machine& machine) const {
   return node;
 }
 
+Value Directory::first_node() const {
+  return node_of(*std::ranges::find_if(cluster.machines, &Machine::postgres));
+}
+
 Value Directory::app_router_of_nodes() const {
   std::vector<Value> nodes;
   for (const auto& machine : cluster.machines)
@@ -347,7 +356,8 @@ Bundle Directory::bundle_of(const Machine& machine) const {
   for (const auto& former : cluster.former_cas)
     out.former_authorities.push_back(sha256_text(former));
   if (machine.is_application()) {
-    const auto document = app_router_of_nodes();
+    auto document = app_router_of_nodes();
+    if (!machine.zone.empty()) document.set("site", machine.zone);
     out.connection = app_router_addresses(cluster, document);
     out.files = app_router_files(document, trusted_cas());
     out.units = {router_unit(machine)};
@@ -386,7 +396,7 @@ Files Directory::generate(const std::vector<Bundle>& bundles) const {
   for (auto bundle : bundles) {
     bundle.revision = cluster.revision;
     for (const auto& file : bundle_files(bundle))
-      out.push_back({"/bundles/" + bundle.machine.name + file.path, file.content});
+      out.push_back({"/bundles/" + bundle_name(bundle.machine) + file.path, file.content});
   }
 
   const auto password = with_backslashes(passwords().application, ":");
@@ -418,6 +428,9 @@ void Directory::print_next_steps() const {
                day_after(certificate_days));
   if (is_new_)
     fmt::print("Keep {} secret, and keep a copy: it has the CA's key and all passwords.\n", path_);
+  if (const auto mode = text_at(first_node(), cross_site_key);
+      is_new_ && !cluster.rebuilt && !mode.empty())
+    fmt::print("synchronous_cross_site is {}. The manual's page on zones explains it.\n", mode);
   if (is_new_ && cluster.silence_timeout)
     fmt::print(
         "\nsilence_timeout is on: a leader whose machine is silent for {} is replaced at once.\n"
@@ -441,6 +454,10 @@ void Directory::print_next_steps() const {
   fmt::print("  {} -> each application's machine: sudo spilo-setup install {}\n",
              shell_word(path_ + "/bundles/" + app_router.name),
              app_router.name);
+  for (const auto& zone : zones_of(cluster))
+    fmt::print("  {} -> instead, to prefer the replicas of zone {} for reads\n",
+               shell_word(path_ + "/bundles/" + bundle_name(app_router_in(zone))),
+               zone);
 
   print_ca_steps();
   print_addresses();

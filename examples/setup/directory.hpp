@@ -55,6 +55,7 @@ class Directory {
   std::string connection() const;
   Passwords passwords() const;
   Value node_of(const Machine& machine) const;
+  Value first_node() const;
   Value app_router_of_nodes() const;
   Bundle bundle_of(const Machine& machine) const;
   Files generate(const std::vector<Bundle>& bundles) const;
@@ -64,6 +65,7 @@ class Directory {
 
   std::string path_;
   bool is_new_ = false;
+  std::optional<std::string> former_cross_site_;  // what suited the machines before this command
   Words renewals_;
   std::map<std::string, std::string> new_sources_;  // by their path in the directory
 };

@@ -21,6 +21,7 @@ struct Arguments {
   Cluster cluster;  // its name, and the values of the options
   Words machines;
   Words etcd_only;
+  Words zones;
   bool etcd = false;
   bool no_silence_timeout = false;
   std::string machine;
@@ -51,9 +52,10 @@ void describe_changeable(CLI::App& command, Cluster& cluster) {
 }
 
 void describe_machines(CLI::App& command, Arguments& arguments) {
-  command.add_option("machines", arguments.machines, "Database machines, as NAME=ADDRESS");
+  command.add_option("machines", arguments.machines, "Database machines, as NAME=ADDRESS[@ZONE]");
   command
-      .add_option("--etcd-only", arguments.etcd_only, "A machine with etcd alone, as NAME=ADDRESS")
+      .add_option(
+          "--etcd-only", arguments.etcd_only, "A machine with etcd alone, as NAME=ADDRESS[@ZONE]")
       ->allow_extra_args(false);
 }
 
@@ -101,8 +103,9 @@ void describe_recover(CLI::App& command, Arguments& arguments) {
 
 void describe_rebuild(CLI::App& command, Arguments& arguments) {
   command.add_option("directory", arguments.directory, "Where to write")->required();
-  command.add_option(
-      "machines", arguments.machines, "Machines whose names it can't find, as NAME=ADDRESS");
+  command.add_option("machines",
+                     arguments.machines,
+                     "Machines whose names or zones it can't find, as NAME=ADDRESS[@ZONE]");
   describe_root(
       command, arguments.install, "Read a copy of the machine's files, below this directory");
 }
@@ -148,12 +151,18 @@ void describe(CLI::App& app, Arguments& arguments) {
   describe_machines(add, arguments);
   add.add_flag("--etcd", arguments.etcd, "The database machines also become members of etcd");
   auto& replace = change("replace", "Give the place of a lost machine to a new one");
-  replace.add_option("machine", arguments.machine, "NAME, or NAME=ADDRESS for another address")
+  replace
+      .add_option("machine",
+                  arguments.machine,
+                  "NAME, or NAME=ADDRESS for another address. Add @ZONE for another zone")
       ->required();
   change("remove", "Remove a machine").add_option("name", arguments.machine)->required();
   auto& renew = change("renew", "Give each machine a new key and certificate");
   auto& update = change("update", "Write the bundles again, after a change of settings.yml");
   describe_changeable(update, arguments.cluster);
+  update.add_option("--zones", arguments.zones, "Zones of machines, as NAME=ZONE, with commas")
+      ->delimiter(',')
+      ->allow_extra_args(false);
   auto& change_ca = change("change-ca", "Change to a new CA in three steps, without an outage");
   change_ca
       .add_option("--step",
@@ -225,6 +234,7 @@ Directory changed_directory(const CLI::App& command, const Arguments& arguments)
   if (name == "remove") remove_machine(cluster, arguments.machine);
   if (name == "change-ca") directory.change_ca(static_cast<CaStep>(arguments.ca_step));
   if (name == "update") {
+    for (const auto& text : arguments.zones) move_machine(cluster, text);
     if (command.count("--clients") > 0) cluster.clients = arguments.cluster.clients;
     if (command.count("--names") > 0) cluster.names = arguments.cluster.names;
     if (command.count("--repository") > 0) cluster.repository = arguments.cluster.repository;

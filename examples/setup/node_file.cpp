@@ -11,6 +11,7 @@
 #include "common/system/lookup.hpp"
 #include "common/system/resources.hpp"
 #include "os/distribution.hpp"
+#include "setup/zones.hpp"
 #include "spilo/config/installed_postgres.hpp"
 #include "spilo/config/load.hpp"
 #include "spilo/config/sample.hpp"
@@ -205,6 +206,9 @@ Value node_document(const Cluster& cluster, const Machine& machine, const Passwo
   auto document = parse_mapping(fmt::vformat(node_template, values), "the template of a node");
   if (cluster.silence_timeout)
     spilo::json::merge_patch(document, nested(silence_timeout_key, usual_silence_timeout));
+  if (!machine.zone.empty()) document.set("site", machine.zone);
+  if (const auto mode = suitable_cross_site(cluster); !mode.empty())
+    spilo::json::merge_patch(document, nested(cross_site_key, mode));
   if (cluster.store.empty()) document.set("etcd3", etcd_section(cluster));
   if (!cluster.pooling) document.find("router")->set("pooling", false);
   if (cluster.repository.empty()) return document;
@@ -230,6 +234,11 @@ void apply_settings(Value& document, const Value& settings, const std::string& p
                           "postgresql.authentication.proxy.username"})
     if (text_at(merged, key) != text_at(document, key))
       fail("{}: spilo-setup chooses {} itself. Remove it from this file", path, key);
+
+  if (document.find("site") != nullptr && text_at(merged, "site") != text_at(document, "site"))
+    fail(
+        "{}: remove `site`. To change a zone, use `spilo-setup update DIRECTORY --zones NAME=ZONE`",
+        path);
 
   // The user's rules follow ours, so that they can't lock out the members.
   for (const char* key : {"postgresql.pg_hba", "router.access"}) {

@@ -13,7 +13,7 @@
 namespace setup {
 namespace {
 
-using Names = std::map<std::string, std::string>;  // by address
+using Identities = std::map<std::string, Machine>;  // names and zones, by address
 
 constexpr const char* rule_lists[] = {"postgresql.pg_hba", "router.access"};
 
@@ -49,14 +49,14 @@ Words client_networks(const Value& node, std::size_t machines) {
 }
 
 // No file has all names. A later source is newer than an earlier one.
-Names known_names(const Record& record, const Words& members, const std::string& root) {
-  Names out;
+Identities known_machines(const Record& record, const Words& members, const std::string& root) {
+  Identities out;
   constexpr std::string_view founders = "ETCD_INITIAL_CLUSTER=";
   for (const char* path : {etcd_settings, etcd_join_file})
     for (const auto& line : split(read_if_present(root + path).value_or(""), '\n'))
       if (line.starts_with(founders))
         for (const auto& entry : split(line.substr(founders.size()), ','))
-          out[address_in(entry)] = entry.substr(0, entry.find('='));
+          out[address_in(entry)].name = entry.substr(0, entry.find('='));
 
   if (root.empty()) {
     std::string problem;
@@ -64,11 +64,12 @@ Names known_names(const Record& record, const Words& members, const std::string&
                         .members = members};
     const EtcdMembership etcd(bundle, credentials_in("", bundle.machine));
     for (const auto& member : etcd.discover(problem).value_or(EtcdMembership::Members{}))
-      if (!member.name.empty()) out[address_in(member.peer_url)] = member.name;
+      if (!member.name.empty()) out[address_in(member.peer_url)].name = member.name;
     for (const auto& row : listed_members(node_path(record.name), problem).value_or(Array{}))
-      out[address_in(row.get_string("Host"))] = row.get_string("Member");
+      out[address_in(row.get_string("Host"))] = {.name = row.get_string("Member"),
+                                                 .zone = row.get_string("Site")};
   }
-  out[record.address] = record.name;
+  out[record.address].name = record.name;
   return out;
 }
 
@@ -88,17 +89,20 @@ std::vector<Machine> machines_of(const Value& node,
   }
 
   Objections objections;
-  auto names = known_names(record, members, root);
+  auto known = known_machines(record, members, root);
+  known[record.address].zone = text_at(node, "site");
   for (const auto& text : given) {
     const auto machine = parse_machine(text);
     if (std::ranges::count(out, machine.address, &Machine::address) == 0)
       objections.add(
           "this machine's files know no machine at {}. Add it later, with `spilo-setup add`",
           machine.address);
-    names[machine.address] = machine.name;
+    known[machine.address].name = machine.name;
+    if (!machine.zone.empty()) known[machine.address].zone = machine.zone;
   }
   for (auto& machine : out) {
-    machine.name = names[machine.address];
+    machine.name = known[machine.address].name;
+    machine.zone = known[machine.address].zone;
     machine.joins = true;
     if (machine.name.empty())
       objections.add("the name of the machine at {0} is not known. Add NAME={0} to the command",
@@ -196,7 +200,9 @@ Directory rebuilt_directory(const std::string& path,
   const auto node = parse_mapping(read_file(file), file);
   const auto cluster = cluster_of(node, *record, machines, root);
   const auto passwords = passwords_in(node);
-  auto generated = node_document(cluster, {record->name, record->address}, passwords);
+  const Machine own{
+      .name = record->name, .address = record->address, .zone = text_at(node, "site")};
+  auto generated = node_document(cluster, own, passwords);
   // The version of the data chooses bin_dir, so fit_to_machine() needs their real place.
   const auto usual_place =
       nested("postgresql.data_dir", spilo::usual_data_directory(cluster.name, root));

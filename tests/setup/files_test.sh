@@ -369,6 +369,51 @@ END
   setup install demo/bundles/n2 --root n2
 }
 
+test_zones() {
+  setup create demo n1=10.0.0.1@a n2=10.0.0.2@a n3=10.0.0.3@b n4=10.0.0.4@b n5=10.0.0.5@1
+  lacks "$work/out" warning
+  has demo/bundles/n1/$node 'site: a'
+  has demo/bundles/n1/$node 'synchronous_cross_site: remote_only'
+  has demo/bundles/app_router@b/etc/spilo/app_router.yml 'site: b'
+  lacks demo/bundles/app_router/etc site:
+  [ "$(cd demo/bundles && echo */etc/spilo-etcd)" = "$(echo n{1,3,5}/etc/spilo-etcd)" ]
+  unchanged setup create demo n1=10.0.0.1@a n2=10.0.0.2@a n3=10.0.0.3@b n4=10.0.0.4@b n5=10.0.0.5@1
+  mkdir n1 app
+  setup install demo/bundles/n1 --root n1
+  setup install demo/bundles/app_router@b --root app
+  setup rebuild again n2=10.0.0.2@a n3=10.0.0.3@b n4=10.0.0.4@b n5=10.0.0.5@1 --root n1
+  diff <(sort demo/bundles/n3/etc/spilo/n3.yml) <(sort again/bundles/n3/etc/spilo/n3.yml)
+
+  refuses 'write a zone after the @' add demo n6=10.0.0.6@
+  refuses "can't name a zone" add demo n6=10.0.0.6@../x
+  refuses 'differ only in case' add demo n6=10.0.0.6@A
+  refuses 'write NAME=ZONE' update demo --zones a
+  echo 'site: c' >demo/settings.n2.yml
+  refuses --zones update demo
+  rm demo/settings.n2.yml
+
+  setup add demo n6=10.0.0.6
+  says 'have no zone: n6'
+  setup replace demo n3=10.0.0.7
+  has demo/bundles/n3/etc/spilo/n3.yml 'site: b'
+  setup remove demo n6
+  setup replace demo n5@b
+  says 'synchronous_cross_site=prefer_remote` first'
+  says "zone b has 2 of etcd's 3 members"
+  [ ! -e demo/bundles/app_router@1 ]
+
+  setup create two n1=fd00::1@a n2=fd00::2@a n3=fd00::3@b --etcd-only w=fd00::4@c
+  has two/bundles/n1/$node 'synchronous_cross_site: prefer_remote'
+  says 'without zone a, commits wait'
+  lacks "$work/out" "etcd's"
+
+  setup create later "${three[@]}"
+  lacks later/bundles/n1/$node site
+  setup update later --zones n1=a,n2=b,n3=c
+  says synchronous_cross_site=remote_only
+  has later/bundles/n1/$node 'site: a'
+}
+
 for name in $(compgen -A function test_); do
   echo "== $name"
   mkdir "$work/$name" && cd "$work/$name"
