@@ -25,6 +25,17 @@ TEST_CASE("decide: an empty data directory") {
     creator.state = "initializing new cluster";
     creator.conn_url = "postgres://n2";
   };
+  const auto offers_in_two_zones = [&](Case& c, const char* own) {
+    empty(c);
+    c.id.zone = own;
+    auto& members = c.cluster().members;
+    members[2].tags.clonefrom = true;
+    members.push_back(members[2]);
+    members[2].zone = "a";
+    members[3].zone = "b";
+    members[3].name = NodeName("n4");
+    for (const char* name : {"n3", "n4"}) c.answered(name, 1000).streaming = true;
+  };
   check({
       {"an empty node copies the leader", empty, "clone", {"start-task clone upstream=n2"}},
       {"an empty node first asks a member with the tag clonefrom for its position",
@@ -42,6 +53,14 @@ TEST_CASE("decide: an empty data directory") {
        },
        "clone",
        {"start-task clone upstream=n3"}},
+      {"an empty node prefers a member with the tag clonefrom in its own zone",
+       [&](Case& c) { offers_in_two_zones(c, "a"); },
+       "clone",
+       {"start-task clone upstream=n3"}},
+      {"an empty node in the other zone prefers the other member",
+       [&](Case& c) { offers_in_two_zones(c, "b"); },
+       "clone",
+       {"start-task clone upstream=n4"}},
       {"an empty node copies the leader if the member with the tag clonefrom lags",
        [&](Case& c) {
          empty(c);

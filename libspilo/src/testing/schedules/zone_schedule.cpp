@@ -170,7 +170,11 @@ class ZoneSchedule final : public ServerWatcher {
     if (survives && promised_) faults.emplace_back("disks");
     const auto fault = rng_.pick(faults);
     strike(zone, fault);
-    if (!survives) return run_for(rng_.between(1000ms, 8000ms));
+    // A leader that has taken its revoked key again can replace its only voter by a standby that is
+    // cut off, too. Then no member is known to have each commit, and the leader can't hand over.
+    const bool may_wait =
+        fault == "split" && plan_.silence_timeout && plan_.cluster.synchronous_mode == "on";
+    if (!survives || may_wait) return run_for(rng_.between(1000ms, 8000ms));
 
     // Commits that were under way can still be acknowledged.
     run_for(400ms);
@@ -247,6 +251,7 @@ ZonePlan draw_zone_plan(std::uint64_t seed, std::optional<std::size_t> nodes, bo
   cluster.synchronous_node_count = rng.chance(300) ? 2 : 1;
   cluster.plant.keeps_local_voters = planted;
   plan.silence_timeout = rng.chance(500);
+  cluster.checks_leases = !plan.silence_timeout;  // a replaced primary runs until its lease ends
   plan.lag = rng.chance(500);
 
   const bool promised = planted || rng.chance(550);
