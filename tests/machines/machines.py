@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, ContextManager, TypeVar
 
 NODES = (1, 2, 3)
 APPLICATION = 9
@@ -88,18 +88,23 @@ class Site:
     `disks` is the directory for the images of their disks. Empty: their files are in memory.
     """
 
+    nodes: tuple[int, ...] = NODES
+
     def __init__(self, disks: str) -> None:
         os.chdir(WORK)  # the printed strings have relative paths
         self.disks = disks
         self.answers = open(4)
         self.sessions: dict[tuple[int, int], http.client.HTTPSConnection] = {}
-        self.order("make_cluster", disks)
+        self.make_cluster()
         self.local_string = (WORK / "local.string").read_text().strip()
         self.remote_string = (WORK / "remote.string").read_text().strip()
         self.tls = ssl.create_default_context(cafile=WORK / "demo/ca.crt")
         self.tls.load_cert_chain(WORK / "demo/certificates/n1.pem")
         self.defaults: dict[str, Any] = self.ask(1, "/config")
         self.changes: dict[str, Any] = {}
+
+    def make_cluster(self) -> None:
+        self.order("make_cluster", self.disks)
 
     def order(self, *words: object) -> None:
         """Lets run.sh run a command. If that fails, run.sh ends this program."""
@@ -163,20 +168,20 @@ class Site:
         )
 
     def is_armed(self) -> bool:
-        """Both standbys would act on the silence of the leader."""
-        states = [self.ask(node, "/patroni")["spilo"].get("leader_probe") for node in NODES]
-        return states.count("armed") == 2
+        """All standbys would act on the silence of the leader."""
+        states = [self.ask(node, "/patroni")["spilo"].get("leader_probe") for node in self.nodes]
+        return states.count("armed") == len(self.nodes) - 1
 
     def await_whole(self) -> int:
         """Returns the leader."""
-        wait_until("both standbys stream", self.is_whole)
+        wait_until("all standbys stream", self.is_whole)
         return self.grant(1)[1]
 
     def await_armed(self) -> int:
         """Returns the leader."""
         self.await_whole()
         if self.setting("silence_timeout"):
-            wait_until("both standbys are armed", self.is_armed)
+            wait_until("all standbys are armed", self.is_armed)
         return self.await_whole()
 
     def move_etcd_leader(self, node: int) -> None:
@@ -245,15 +250,22 @@ class Site:
 
     def cut(self, links: set[Link]) -> None:
         """Only these links are then cut. A machine boots without cuts."""
-        for machine in (*NODES, APPLICATION):
+        for machine in (*self.nodes, APPLICATION):
             if os.path.exists(f"/run/netns/machine{machine}"):
                 self.filter(machine, [f"-s {address(a)}" for a, b in links if b == machine])
 
 
+AnySite = TypeVar("AnySite", bound=Site)
+
+
+def started(options: argparse.Namespace, disks: str) -> ContextManager[Site]:
+    return started_as(Site, options, disks)
+
+
 @contextmanager
-def started(options: argparse.Namespace, disks: str) -> Iterator[Site]:
+def started_as(kind: type[AnySite], options: argparse.Namespace, disks: str) -> Iterator[AnySite]:
     try:
-        yield Site(disks)
+        yield kind(disks)
     except Failure as failure:
         sys.exit(f"FAILED: {failure}")
     finally:

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# run.sh BIN outages|steady|history [OPTION…]: runs that program of this folder on the machines of
+# run.sh BIN outages|steady|history|zones [OPTION…]: runs that program of this folder on the machines of
 # spilo-setup. Each program has --help. This script owns the machines, and runs the program's
 # orders: the functions below, and those of the files that it sources.
 # Exit status 77 (skipped): the machines need root or sudo, and systemd-nspawn.
 set -Eeuo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
 case ${2:-} in
-  outages | steady | history) program=$top/tests/machines/$2.py ;;
+  outages | steady | history | zones) program=$top/tests/machines/$2.py ;;
   *) sed -n '2,5s/^# //p' "$0" >&2 && exit 2 ;;
 esac
 as_root=()
@@ -65,22 +65,32 @@ give_disk() {
 }
 
 # make_cluster [DIRECTORY]: the five commands of the manual, and the application's machine 9.
-make_cluster() {
+make_cluster() { make_zones "$*" "" "" ""; }
+
+# make_zones DIRECTORY ZONE…: the same with one machine for each ZONE, which may be empty.
+make_zones() {
+  local n zones=("${@:2}") machines=()
   # The machines of a test have no memory of their own, from which spilo-setup could size the cache.
   echo 'postgresql: {parameters: {shared_buffers: 256MB}}' >settings.yml
   [ ! -x "$newer_root/usr/bin/etcd" ] || other_etcd=$newer_root/usr/bin/etcd
-  for n in 1 2 3; do
-    new_machine $n "n$n"
-    [ $# = 0 ] || give_disk $n "$*"
+  for n in $(seq ${#zones[@]}); do
+    new_machine "$n" "n$n"
+    [ -z "$1" ] || give_disk "$n" "$1"
+    machines+=("n$n=10.0.0.$n${zones[n - 1]:+@${zones[n - 1]}}")
   done
-  setup create demo n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3 --repository /mnt/backups \
-    --settings settings.yml
+  setup create demo "${machines[@]}" --repository /mnt/backups --settings settings.yml
   install_all
   echo "$connection" >remote.string
-  healthy 2>/dev/null
+  [ -n "${zones[0]}" ] || healthy 2>/dev/null # only the standbys of other zones are voters
   soon has_backup 1
   new_application
   echo "$local_connection" >local.string
+}
+
+unplug() { for n in "$@"; do ip link set "cable$n" nomaster; done; }
+passes_zone_checks() {
+  ctl doctor >doctor.out || [ $? = 4 ]
+  ! grep zone- doctor.out >&2 || die "doctor objects to the zones"
 }
 
 mkfifo orders answers
