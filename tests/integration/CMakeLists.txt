@@ -129,6 +129,20 @@ foreach(store zookeeper consul kubernetes)
   fence(fence ${store} 5 ${with_a_server} lost_machine)
 endforeach()
 
+# The consumers of logical slots. Each run has a few rounds on one version.
+function(consumers name major environment)
+  add_test(NAME integration_${name} COMMAND ${CMAKE_SOURCE_DIR}/tests/newer/with_major.sh ${major}
+    ${CMAKE_CURRENT_SOURCE_DIR}/scenario.sh $<TARGET_FILE_DIR:spilod> etcd ${ARGN})
+  set_tests_properties(integration_${name} PROPERTIES LABELS slow TIMEOUT 2400 COST 60 SKIP_RETURN_CODE 77 ENVIRONMENT "${environment}")
+endfunction()
+consumers(consumers 18 "SWITCHOVERS=1;KILLS=1" consumers)
+foreach(major 17 18)
+  consumers(consumers_on_${major} ${major} "SWITCHOVERS=20;KILLS=10" consumers consumer_cases)
+  spilo_long(integration_consumers_on_${major})
+endforeach()
+scenarios(consumer_plugin sqlite consumer_plugin)
+set_tests_properties(integration_consumer_plugin_sqlite PROPERTIES SKIP_RETURN_CODE 77)
+
 # Major upgrades of PostgreSQL. Each run has one upgrade and one way back.
 function(major_upgrade name store environment)
   set(command ${CMAKE_CURRENT_SOURCE_DIR}/scenario.sh $<TARGET_FILE_DIR:spilod> ${store} ${ARGN})

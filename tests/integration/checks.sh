@@ -38,6 +38,7 @@ finish() {
     done
     printf -- '---- FAILED: %s\n' "${failures[@]}"
   fi
+  ! declare -F consumers_end >/dev/null || consumers_end
   [ -z "$WORK" ] || cluster_destroy
   ! declare -F upgrade_processes_end >/dev/null || upgrade_processes_end
   ! declare -F proxies_end >/dev/null || proxies_end

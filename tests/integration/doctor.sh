@@ -137,11 +137,11 @@ postgresql:
   node_start "$node"
 done
 
-# The version of etcd and the right to a real-time priority depend on the machine.
+# The versions of etcd and PostgreSQL, and the right to a real-time priority depend on the machine.
 only_the_store_remains() {
   nap 1
   examine
-  [ "$(cut -f 1,2 <<<"$FOUND" | grep -vE '^(code|store-version|guard-priority)' | uniq | xargs)" = "store-members problem store-tls advice" ]
+  [ "$(cut -f 1,2 <<<"$FOUND" | grep -vE '^(code|store-version|consumer-version|guard-priority)' | uniq | xargs)" = "store-members problem store-tls advice" ]
 }
 check "the corrected mistakes are gone" soon only_the_store_remains
 check "accepted findings give 0" ctl doctor --accept store-members,store-version --accept guard-priority

@@ -7,6 +7,7 @@ endfunction()
 newer(lifecycle 60 $<TARGET_FILE:pg_tests> --source-file=*/lifecycle*)
 newer(replication 60 $<TARGET_FILE:pg_tests> --source-file=*/replication*)
 newer(slot_files 30 $<TARGET_FILE:pg_tests> --source-file=*/slot_files*)
+newer(consumers 10 $<TARGET_FILE:pg_tests> --source-file=*/consumers*)
 newer(etcd 60 $<TARGET_FILE:conformance_etcd> --test-case=*three*)
 newer(zookeeper 70 $<TARGET_FILE:conformance_zookeeper> --test-case=*three*)
 # These scenarios also run a Patroni node, which raises a ttl below 20 s to 20 s. So our nodes use 20 s, too.

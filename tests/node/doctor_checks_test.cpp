@@ -28,6 +28,43 @@ TEST_CASE("doctor: the servers of etcd") {
   CHECK(with(1, {url}) == "store-members? store-open? store-version? ");
 }
 
+TEST_CASE("doctor: what logical consumers can rely on") {
+  ClusterView view;
+  auto& config = view.config.emplace();
+  config.synchronous_mode = true;
+  config.logical_slots = {{.name = "feed", .plugin = "wal2json", .failover = true}};
+  view.sync.voters = {NodeName("n-2")};
+  NodeView leader;
+  leader.server_version = 180001;
+  leader.logical_slots = config.logical_slots;
+  leader.slots["n_2"] = Lsn{900};
+  leader.awaited_slots = {"n_2"};
+  const auto after = [&](auto change) {
+    auto changed = leader;
+    change(changed);
+    Findings out;
+    check_consumers(out, view, changed);
+    return codes_in(out);
+  };
+  CHECK(after([](NodeView&) {}) == "");
+  CHECK(after([](NodeView& v) { v.awaited_slots.clear(); }) == "consumer-ahead ");
+  CHECK(after([](NodeView& v) { v.logical_slots[0].failover = false; }) == "consumer-ahead ");
+  CHECK(after([](NodeView& v) { v.awaited_slots.emplace_back("n1"); }) == "consumer-stalled ");
+  CHECK(after([](NodeView& v) { v.server_version = 160015; }) == "consumer-version ");
+  CHECK(after([](NodeView& v) { v.server_version = 170006; }) == "consumer-version ");
+  CHECK(after([](NodeView& v) { v.logical_slots[0].lost = true; }) == "slot-lost ");
+  CHECK(after([](NodeView& v) { v.logical_slots.clear(); }) == "");
+  view.status.lost_slots["feed"] = TimelineId{1};
+  CHECK(after([](NodeView& v) { v.logical_slots.clear(); }) == "slot-lost ");
+
+  pg::ServerFacts server;
+  Findings out;
+  check_plugins(out, config, server);
+  server.admitted_plugins = std::vector<std::string>{"pgoutput"};
+  check_plugins(out, config, server);
+  CHECK(codes_in(out) == "slot-plugin ");
+}
+
 TEST_CASE("doctor: the election timeout of etcd") {
   DynamicConfig config;
   const auto with = [&](const std::string& words, std::size_t voters = 3) {

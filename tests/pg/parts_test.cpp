@@ -51,6 +51,7 @@ TEST_CASE("parts: the server process, its sessions, checkpoints, slots and log")
   pg::Slots slots(parts.options,
                   parts.dynamic,
                   parts.places,
+                  parts.programs,
                   parts.postmaster,
                   parts.session,
                   parts.clock,

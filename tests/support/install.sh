@@ -1,5 +1,5 @@
-# Sourced by other scripts: installs what a fresh Debian 12, Debian 13 or Ubuntu 24.04 lacks, as root or with sudo. `boost` and `server`
-# (PostgreSQL) are not names of packages: which packages they stand for depends on the release.
+# Sourced by other scripts: installs what a fresh Debian 12, Debian 13 or Ubuntu 24.04 lacks, as root or with sudo. `boost`, `server`
+# (PostgreSQL) and `wal2json` are not names of packages: which packages they stand for depends on the release.
 source "$(dirname "${BASH_SOURCE[0]}")/../../examples/postgres_programs.sh"
 source "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 build_packages=(cmake make ninja-build g++ pkg-config boost libpq-dev
@@ -12,7 +12,7 @@ basic_packages=(lld openssl curl python3 etcd-server libzookeeper-java default-j
 # out the one for etcd. So python3-etcd is in this list.
 full_packages=(clang libclang-rt-dev clang-format clang-tidy shellcheck mypy iproute2 iptables e2fsprogs mount haproxy pgbouncer locales pgbackrest
   patroni python3-etcd python3-consul python3-kazoo python3-psycopg2 patchelf git lintian doxygen podman runc netavark aardvark-dns docker-compose
-  php-cli php-pgsql black flake8 eslint python3-pip "${wheel_packages[@]}"
+  php-cli php-pgsql black flake8 eslint python3-pip wal2json "${wheel_packages[@]}"
   mmdebstrap less nano systemd-container etcd-client "${pod_packages[@]}")
 # Only for tests with the label `long`.
 long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java libhikaricp-java python3-psycopg nodejs keepalived
@@ -21,6 +21,7 @@ long_packages=(spin python3-yaml default-jdk-headless libpostgresql-jdbc-java li
 is_installed() {
   case "$1" in
     boost) compgen -G '/usr/lib/*/cmake/boost_url-*' >/dev/null && compgen -G '/usr/lib/*/cmake/boost_json-*' >/dev/null ;;
+    wal2json) compgen -G '/usr/lib/postgresql/*/lib/wal2json.so' >/dev/null ;;
     server) postgres_programs >/dev/null ;;
     *) dpkg-query -W -f '${Status}' "$1" 2>/dev/null | grep >/dev/null 'ok installed' ;;
   esac
@@ -56,6 +57,7 @@ install_packages() {
     case "$package" in
       boost) read -ra boost < <(boost_packages) && names+=("${boost[@]}") ;;
       server) names+=(postgresql) ;;
+      wal2json) names+=("$(apt-cache depends postgresql | grep -o -m1 'postgresql-[0-9]\+')-wal2json") ;;
       *) names+=("$package") ;;
     esac
   done

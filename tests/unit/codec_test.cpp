@@ -207,7 +207,8 @@ TEST_CASE("status, failsafe and term") {
   CHECK(codec::dump_status(codec::parse_status(paused)) == paused);
   CHECK(codec::dump_status(ClusterStatus{}) == R"({"optime":0})");
   const std::string_view with_timeline =
-      R"({"optime":67395656,"timeline":3,"two_phase_slots":["s"]})";
+      R"({"optime":67395656,"timeline":3,"two_phase_slots":["s"],)"
+      R"("failover_slots":["t"],"slot_restarts":{"s":7}})";
   CHECK(codec::dump_status(codec::parse_status(with_timeline)) == with_timeline);
   CHECK(codec::parse_status("67395656").optime == Lsn{67395656});
   CHECK(codec::parse_status("\"67395656\"").optime == Lsn{67395656});

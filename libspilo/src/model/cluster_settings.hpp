@@ -29,6 +29,7 @@ struct ClusterSetting {
   // is the default. No field: the setting has its own code.
   std::variant<std::monostate,
                Field<bool>,
+               Field<std::optional<bool>>,
                Field<int>,
                Field<std::int64_t>,
                Field<Duration>,
@@ -143,6 +144,12 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"ignore_slots",
      "",
      "slots of other programs that are left alone: a list of `{name, type, database, plugin}`"},
+    {"manage_synchronized_standby_slots",
+     "",
+     "[logical consumers](../replication.md#logical-slots) wait for the synchronous standbys; "
+     "needs "
+     "PostgreSQL 17 or later. If not set, it is on while `slots` lists a logical slot",
+     &DynamicConfig::manage_synchronized_standby_slots},
     {"standby_cluster",
      "",
      "the cluster follows another one: `host`, `port`, `primary_slot_name`, `restore_command`, "

@@ -323,8 +323,13 @@ ClusterStatus parse_status(std::string_view text) {
       if (const auto* name = item.as_string(); name && !name->empty())
         out.retain_slots.push_back(*name);
   }
-  if (const auto* names = data.find("two_phase_slots"); names != nullptr && names->as_array())
-    for (const auto& name : *names->as_array()) out.two_phase_slots.push_back(name.scalar_text());
+  for (auto [key, list] : {std::pair("two_phase_slots", &out.two_phase_slots),
+                           std::pair("failover_slots", &out.failover_slots)})
+    if (const auto* names = data.find(key); names != nullptr && names->as_array())
+      for (const auto& name : *names->as_array()) list->push_back(name.scalar_text());
+  if (const auto* restarts = data.find("slot_restarts"); restarts && restarts->is_object())
+    for (const auto& [name, position] : *restarts->as_object())
+      out.slot_restarts[name] = lsn_of(&position);
   out.replayed = replayed_in(data);
   out.paused = NodeName(data.get_string("paused"));
   out.zone = data.get_string("current_site");
@@ -354,10 +359,16 @@ std::string dump_status(const ClusterStatus& status) {
   if (!status.paused.empty()) out.set("paused", status.paused.str());
   if (!status.zone.empty()) out.set("current_site", status.zone);
   if (status.timeline != TimelineId{}) out.set("timeline", number(status.timeline));
-  if (!status.two_phase_slots.empty()) {
+  for (const auto& [key, names] : {std::pair("two_phase_slots", &status.two_phase_slots),
+                                   std::pair("failover_slots", &status.failover_slots)}) {
     auto list = json::Value::array();
-    for (auto name : status.two_phase_slots) list.push(std::move(name));
-    out.set("two_phase_slots", std::move(list));
+    for (auto name : *names) list.push(std::move(name));
+    if (!names->empty()) out.set(key, std::move(list));
+  }
+  if (!status.slot_restarts.empty()) {
+    auto restarts = json::Value::object();
+    for (const auto& [name, position] : status.slot_restarts) restarts.set(name, number(position));
+    out.set("slot_restarts", std::move(restarts));
   }
   if (!status.lost_slots.empty()) {
     auto lost = json::Value::object();

@@ -31,6 +31,9 @@ struct ScalarReader {
   void operator()(ClusterSetting::Field<bool> field) const {
     out.*field = parse_switch(value).value_or(out.*field);
   }
+  void operator()(ClusterSetting::Field<std::optional<bool>> field) const {
+    out.*field = parse_switch(value);
+  }
   void operator()(ClusterSetting::Field<std::int64_t> field) const {
     out.*field = std::max(least, parse_integer(value).value_or(out.*field));
   }

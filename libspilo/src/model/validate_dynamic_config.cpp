@@ -93,6 +93,9 @@ struct ScalarCheck {
   void operator()(ClusterSetting::Field<bool>) const {
     if (check.filled(setting.name) != nullptr) check.boolean(setting.name);
   }
+  void operator()(ClusterSetting::Field<std::optional<bool>>) const {
+    (*this)(ClusterSetting::Field<bool>{});
+  }
   void operator()(ClusterSetting::Field<int> field) const { check.whole(setting, counts.*field); }
   void operator()(ClusterSetting::Field<std::int64_t> field) const {
     check.whole(setting, counts.*field);
@@ -118,6 +121,10 @@ void check_scalars(Checker& check, const DynamicConfig& counts) {
     check.adjust("synchronous_node_count",
                  "is not reliable with use_slots: false, because PostgreSQL can count two "
                  "connections of one standby as two standbys");
+  if (counts.manage_synchronized_standby_slots.value_or(false) &&
+      !(counts.synchronous_mode && counts.use_slots))
+    check.adjust("manage_synchronized_standby_slots",
+                 "has no effect without synchronous_mode and postgresql.use_slots");
   const auto* backoff = check.get("primary_race_backoff");
   if (backoff != nullptr && parse_duration(*backoff).value_or(seconds(1)) > Duration::zero())
     check.adjust("primary_race_backoff",

@@ -68,6 +68,7 @@
 #include "wal/timeline_marks.hpp"
 #include "wal/timelines.hpp"
 #include "wal/unarchived_wal.hpp"
+#include "wal/unneeded_wal.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -372,7 +373,7 @@ struct PgController::Impl {
       dynamic, places, programs, postmaster, session, checkpoints, configuration, clock};
   Timelines timelines{places, postmaster, session, clock};
   TimelineMarks marks{places, postmaster, session, timelines, writer, clock, background, log};
-  Slots slots{options, dynamic, places, postmaster, session, clock, background, log};
+  Slots slots{options, dynamic, places, programs, postmaster, session, clock, background, log};
   OtherServers others{options, places, programs, clock, log};
   UpstreamLog upstream_log{options, places, others, clock, log};
   KeptFiles kept_files{places, data, clock, log, tell};
@@ -395,6 +396,7 @@ struct PgController::Impl {
                     log,
                     tell};
   UnarchivedWal unarchived_wal{places, programs, configuration, clock, background, log, tell};
+  UnneededWal unneeded_wal{places, session, clock, background, log};
   NewCluster new_cluster{options, places, copy, programs, postmaster, session, clock, log, tell};
   RecentPadding recent_padding{places, clock, background};
   RouterAccess router_access{options, postmaster, session, clock, background, log};

@@ -7,6 +7,7 @@
 #include <optional>
 
 #include "control/base/member_word.hpp"
+#include "model/logical_consumers.hpp"
 #include "spilo/model/shell_word.hpp"
 
 namespace spilo::control {
@@ -36,15 +37,6 @@ std::vector<LogicalSlot> slots_of(Cluster& cluster, const Member& member) {
 
 bool has_slot(const std::vector<LogicalSlot>& slots, const LogicalSlot& slot) {
   return std::ranges::count(slots, slot.name, &LogicalSlot::name) > 0;
-}
-
-// The nodes use only the first of these sections that is not empty.
-const char* section_of_slots(const json::Value& document) {
-  for (const char* key : {"permanent_replication_slots", "permanent_slots"}) {
-    const auto* section = document.find(key);
-    if (section != nullptr && section->is_object() && !section->as_object()->empty()) return key;
-  }
-  return "slots";
 }
 
 std::string how_to_keep(const Cluster& cluster,

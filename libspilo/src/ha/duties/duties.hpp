@@ -30,6 +30,20 @@ void answer_failsafe(Plan& plan);
 // ---- gather.cpp
 void gather(Plan& plan);
 
+// ---- logical_slots.cpp
+// Adds the logical slots to `next`. The primary creates missing slots. A replica moves its copies
+// to the positions of the slots' consumers. Returns true if there is something to do.
+bool plan_logical_slots(const Situation& s, SlotPlan& next);
+void warn_of_withheld(Plan& plan);
+// Whether `node` keeps copies of the logical slots while it is a replica.
+bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags);
+// Returns this position of each listed logical slot that this server has, by slot name.
+std::map<std::string, Lsn> logical_positions(const Situation& s, Lsn LogicalSlot::*position);
+// Returns the next value of ClusterStatus::lost_slots.
+std::map<std::string, TimelineId> lost_slots(const Situation& s);
+// Returns the logical slots of which this replica has no copy. It gets them when it starts.
+std::vector<std::string> slots_to_copy(const Situation& s);
+
 // ---- publish.cpp
 void publish(Plan& plan);
 // Notes the end of a write of our member key. `session`: empty if the write has failed.
@@ -38,16 +52,12 @@ void note_published(Update& u, SessionId session, bool failed);
 void forget_published(Update& u);
 
 // ---- slots.cpp
-// Whether `node` keeps copies of the logical slots while it is a replica.
-bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags);
 // Returns how far the reader of each replication slot on the leader has got, by slot name. Under
 // the slot name of the leader itself, returns the position from which the leader would need WAL as
 // a replica.
 std::map<std::string, Lsn> slot_positions(const Situation& s);
-// Returns the next value of ClusterStatus::lost_slots.
-std::map<std::string, TimelineId> lost_slots(const Situation& s);
-// Returns the logical slots of which this replica has no copy. It gets them when it starts.
-std::vector<std::string> slots_to_copy(const Situation& s);
+// Returns advice for a full disk, which names a logical slot that keeps much WAL.
+std::string how_to_free_space(const Situation& s);
 void remember_slots(Plan& plan);
 void keep_slots(Plan& plan);
 // The next read after our grant in a restored store shows only the backup's `retain_slots`.

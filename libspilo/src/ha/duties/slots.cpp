@@ -1,5 +1,6 @@
-// Which replication slots a node keeps, so that no member loses WAL that it still needs.
+// Which physical slots a node keeps, so that no member loses WAL that it still needs.
 #include "duties/duties.hpp"
+#include "model/logical_consumers.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -60,6 +61,15 @@ bool crowds_disk(const Situation& s, const std::string& slot) {
   return kept != s.node->slots.end() && crowds_disk(s, kept->second);
 }
 
+// The agent would create a listed slot again after pg_drop_replication_slot().
+std::string how_to_drop(const DynamicConfig& config, const std::string& slot) {
+  const bool listed = std::ranges::count(config.permanent_slots, slot) > 0 ||
+                      std::ranges::count(config.logical_slots, slot, &LogicalSlot::name) > 0;
+  if (!listed || !config.use_slots) return {};
+  return fmt::format(
+      " with `spiloctl edit-config -s {}.{}=null`", section_of_slots(config.document), slot);
+}
+
 // The agent never makes a configured, ignored or logical slot give up its WAL. So only a person can
 // keep such a slot from filling the disk.
 void warn_of_crowding(Plan& plan) {
@@ -78,17 +88,22 @@ void warn_of_crowding(Plan& plan) {
     if (std::ranges::count(plan.mem.slots_crowding, name) == 0)
       plan.emit(Warn{fmt::format(
           "the slot {} keeps more WAL than the disk has free space, and can fill the disk. Let its "
-          "reader catch up at the leader, end old transactions, drop the slot, or set "
-          "max_slot_wal_keep_size",
-          name)});
+          "consumer catch up at the leader, end old transactions, set max_slot_wal_keep_size, or "
+          "drop the slot{}",
+          name,
+          how_to_drop(plan.config, name))});
   plan.memory.slots_crowding = std::move(names);
 }
 
 // Whether a slot must give up its WAL before this WAL fills the disk. A slot that the cluster's
-// `slots` names keeps its WAL. So do the slots of a paused leader.
+// `slots` names keeps its WAL. So do the slots of a paused leader, and those for which logical
+// consumers wait: their position tells PostgreSQL what the standby has.
 bool gives_way(const Situation& s, const std::string& slot) {
   const bool kept_by_pause = s.paused && leader_of_slots(s) == s.id.node;
-  return !kept_by_pause && std::ranges::count(s.config.permanent_slots, slot) == 0 &&
+  const bool awaited = s.node->accepts_writes() &&
+                       holds_consumers(s.config, s.node->server_version / 10000) &&
+                       std::ranges::count(s.node->awaited_slots, slot) > 0;
+  return !kept_by_pause && !awaited && std::ranges::count(s.config.permanent_slots, slot) == 0 &&
          std::ranges::count(s.node->wal_senders, slot, &WalSender::slot) == 0 &&
          crowds_disk(s, slot);
 }
@@ -165,143 +180,6 @@ std::vector<WantedSlot> wanted_slots(const Situation& s) {
   return wanted.take();
 }
 
-bool fits(const LogicalSlot& matcher, const LogicalSlot& slot) {
-  const auto same = [](const std::string& wanted, const std::string& given) {
-    return wanted.empty() || wanted == given;
-  };
-  return same(matcher.name, slot.name) && same(matcher.database, slot.database) &&
-         same(matcher.plugin, slot.plugin);
-}
-
-// Returns this server's logical slot with this name, whatever its plugin and database; null: none.
-const LogicalSlot* named(const Situation& s, const std::string& name) {
-  const auto& slots = s.node->logical_slots;
-  const auto found = std::ranges::find(slots, name, &LogicalSlot::name);
-  return found == slots.end() ? nullptr : &*found;
-}
-
-// Returns the permanent logical slots, without those that have the name of a member's physical
-// slot. The store lists positions by slot name, so the position of one slot would be used for the
-// other.
-std::vector<LogicalSlot> permanent_logical(const Situation& s) {
-  auto out = s.config.logical_slots;
-  std::erase_if(out, [&](const LogicalSlot& slot) {
-    return std::ranges::any_of(s.f.known_members, [&](const auto& member) {
-      return codec::slot_name(member.first) == slot.name;
-    });
-  });
-  if (s.standby != nullptr || !s.config.use_slots) out.clear();
-  if (s.node->accepts_writes()) return out;
-  // The primary keeps its old slot if the configured plugin or database is misspelt. So a replica
-  // keeps its old copy until the primary has replaced the slot.
-  for (auto& slot : out) {
-    const auto* copy = named(s, slot.name);
-    if (copy == nullptr || !s.cluster->status.lost_slots.contains(slot.name)) continue;
-    slot.database = copy->database;
-    slot.plugin = copy->plugin;
-  }
-  return out;
-}
-
-bool keeps_copies(const Situation& s) {
-  // A node with the lock needs copies of the logical slots, because it is about to be the primary.
-  const auto& tags = s.id.tags;
-  if (s.lock_mine || keeps_copies(s, s.id.node, tags)) return true;
-  // A replica can stay at the leader despite its tag replicatefrom: see next_upstream().
-  const auto* source = s.cluster->member(tags.replicatefrom);
-  return !tags.nofailover && !tags.nostream && source != nullptr &&
-         !server::follows(s, Upstream{.conn_url = source->conn_url});
-}
-
-// Returns the slot on this server; null if there is none. An invalidated copy on a replica counts
-// as missing, so it is copied again. An invalidated slot on the primary counts as present, and
-// refuses to be read. If it were created again, its reader would skip changes without an error.
-const LogicalSlot* present(const Situation& s, const LogicalSlot& slot) {
-  const auto* here = named(s, slot.name);
-  if (here == nullptr || !fits(slot, *here)) return nullptr;
-  return !here->lost || s.node->accepts_writes() ? here : nullptr;
-}
-
-// Whether `slot` is missing here, and another primary has listed it in `lost_slots`. A new slot
-// would let its reader skip changes without an error. If the slot vanishes from a primary that has
-// kept its timeline, an operator has dropped the slot to get a new one.
-bool is_withheld(const Situation& s, const LogicalSlot& slot) {
-  const auto& node = *s.node;
-  const auto& lost = s.cluster->status.lost_slots;
-  const auto entry = lost.find(slot.name);
-  return entry != lost.end() && (!node.accepts_writes() || entry->second != node.timeline) &&
-         named(s, slot.name) == nullptr;
-}
-
-void warn_of_withheld(Plan& plan) {
-  if (!plan.node->problem.empty()) return;  // the server has not listed its slots
-  std::vector<std::string> names;
-  for (const auto& slot : permanent_logical(plan)) {
-    if (!plan.node->accepts_writes() || !is_withheld(plan, slot)) continue;
-    names.push_back(slot.name);
-    if (std::ranges::count(plan.mem.slots_withheld, slot.name) > 0) continue;
-    plan.emit(Warn{fmt::format(
-        "not creating logical slot {0}: on an earlier primary it was invalidated, or did not have "
-        "the configured plugin and database. This server has no copy, so the slot's "
-        "reader has lost changes. Run pg_create_logical_replication_slot('{0}', '{1}') in "
-        "database {2}, and copy the reader's data anew",
-        slot.name,
-        slot.plugin,
-        slot.database)});
-  }
-  plan.memory.slots_withheld = std::move(names);
-}
-
-// Returns how far a replica may move its copy of a slot. `published`, from `status`, can lie beyond
-// the end of its timeline. A later timeline has other WAL there, which the reader has not received.
-Lsn target_of_copy(const Situation& s, Lsn published) {
-  const auto timeline = s.cluster->status.timeline;
-  if (timeline == TimelineId{}) return published;
-  // The server can change its timeline right after the last observation.
-  if (s.node->timeline <= timeline) return std::min(published, s.node->replayed);
-  return std::min(published, left_at(s.node->history, timeline));
-}
-
-// Plans the server's logical slots. The primary creates missing slots. A replica moves its copies
-// to the positions of the slots' readers. Returns true if there is something to do.
-bool plan_logical(const Situation& s, SlotPlan& next) {
-  const bool primary = s.node->accepts_writes();
-  bool behind = false;
-  if (primary || keeps_copies(s)) {
-    for (auto slot : permanent_logical(s)) {
-      if (is_withheld(s, slot)) continue;
-      const auto at = s.cluster->status.slots.find(slot.name);
-      if (!primary && at != s.cluster->status.slots.end())
-        slot.confirmed = target_of_copy(s, at->second);
-      const auto* here = present(s, slot);
-      behind = behind ||
-               (primary ? here == nullptr
-                        : here != nullptr && !here->synced && here->confirmed < slot.confirmed);
-      next.logical.push_back(std::move(slot));
-    }
-  }
-  // Retire slots that are no longer wanted, because they would keep WAL for ever. Every node
-  // retires slots that were wanted until now. A replica that follows a leader also retires all
-  // other unwanted slots: they are old copies, or were created when the replica was a primary.
-  // Users must list their own slots on replicas in ignore_slots.
-  const auto& last = s.mem.slots_planned;
-  const bool follows = !primary && (s.leader_other || s.leads_standby);
-  for (const auto& slot : s.node->logical_slots) {
-    const bool wanted = std::ranges::count(next.logical, slot.name, &LogicalSlot::name) > 0;
-    const bool ignored = std::ranges::any_of(s.config.ignored_logical_slots,
-                                             [&](const auto& one) { return fits(one, slot); });
-    const bool was_wanted = std::ranges::count(last.logical, slot.name, &LogicalSlot::name) > 0 ||
-                            std::ranges::count(last.retired, slot.name) > 0;
-    // Keep a configured logical slot even if a member has the same name. Otherwise the slot's
-    // reader would miss changes.
-    const bool configured =
-        primary && std::ranges::count(s.config.logical_slots, slot.name, &LogicalSlot::name) > 0;
-    const bool stays = wanted || ignored || configured || slot.synced;
-    if (!stays && (follows || was_wanted)) next.retired.push_back(slot.name);
-  }
-  return behind || (next.drop_retired && !next.retired.empty());
-}
-
 // After `use_slots` was switched off, the members' slots would keep all WAL. Drop only these slots.
 void drop_slots_of_members(Plan& plan) {
   if (!plan.cluster->config || plan.paused || plan.config.ignore_all_slots) return;
@@ -340,32 +218,11 @@ SlotPlan physical_slot_plan(const Situation& s) {
 
 }  // namespace
 
-// Whether `node` keeps copies of the logical slots. Copies advance only with streamed WAL, so they
-// are useless without a stream. There is none if an upstream only restores from an archive.
-bool keeps_copies(const Situation& s, const NodeName& node, const Tags& tags) {
-  if (tags.nofailover || tags.nostream) return false;
-  // A synchronous standby streams from the leader despite `replicatefrom`: see next_upstream().
-  if (s.synchronous && s.cluster->sync.names(node)) return true;
-  const auto* source = server::source_of(*s.cluster, node, tags);
-  for (std::size_t steps = s.cluster->members.size();; --steps) {
-    const auto& leader = s.cluster->leader;
-    // If the member that a replica should follow does not run, the replica streams from the leader.
-    if (source == nullptr || (leader && leader->holder == source->name)) return true;
-    if (source->tags.nostream) return false;
-    if (steps == 0 || source->name == node) return true;  // see opens_circle()
-    source = server::source_of(*s.cluster, source->name, source->tags);
-  }
-}
-
 std::map<std::string, Lsn> slot_positions(const Situation& s) {
-  std::map<std::string, Lsn> out;
-  if (!s.config.use_slots) return out;
+  if (!s.config.use_slots) return {};
+  auto out = logical_positions(s, &LogicalSlot::confirmed);
   for (const auto& [name, position] : s.node->slots)
     if (position != Lsn{}) out[name] = position;
-  for (const auto& slot : permanent_logical(s))
-    if (const auto* here = named(s, slot.name);
-        here != nullptr && !here->lost && here->confirmed != Lsn{})
-      out[slot.name] = here->confirmed;
   // Other members keep WAL for this node from its last checkpoint on. If this node comes back by
   // pg_rewind, its recovery begins at that checkpoint.
   const auto redo = s.node->redo;
@@ -373,34 +230,13 @@ std::map<std::string, Lsn> slot_positions(const Situation& s) {
   return out;
 }
 
-std::map<std::string, TimelineId> lost_slots(const Situation& s) {
-  // Keep the entries, because an operator may switch `use_slots` on again.
-  if (!s.config.use_slots) return s.cluster->status.lost_slots;
-  std::map<std::string, TimelineId> out;
-  for (const auto& slot : permanent_logical(s)) {
-    if (const auto* here = named(s, slot.name);
-        here != nullptr && (here->lost || !fits(slot, *here)))
-      out[slot.name] = s.node->timeline;
-    else if (is_withheld(s, slot))
-      out[slot.name] = s.cluster->status.lost_slots.at(slot.name);
-  }
-  return out;
-}
-
-std::vector<std::string> slots_to_copy(const Situation& s) {
-  std::vector<std::string> out;
-  if (!keeps_copies(s)) return out;
-  const auto& status = s.cluster->status;
-  for (const auto& slot : permanent_logical(s)) {
-    const auto* copy = present(s, slot);
-    // With the wrong `two_phase` in its copy, the next primary sends a prepared transaction twice,
-    // or never. Patroni and the first release publish neither `timeline` nor `two_phase_slots`.
-    const bool two_phase = std::ranges::count(status.two_phase_slots, slot.name) > 0;
-    const bool outdated = copy != nullptr && !copy->synced && status.timeline != TimelineId{} &&
-                          copy->two_phase != two_phase;
-    if ((copy == nullptr || outdated) && status.slots.contains(slot.name)) out.push_back(slot.name);
-  }
-  return out;
+std::string how_to_free_space(const Situation& s) {
+  for (const auto& slot : s.node->logical_slots)
+    if (!slot.lost && crowds_disk(s, slot.restart))
+      return fmt::format("Free some space, or drop the logical slot {}{}",
+                         slot.name,
+                         how_to_drop(s.config, slot.name));
+  return "Free some space";
 }
 
 void remember_slots(Plan& plan) {
@@ -443,7 +279,7 @@ void keep_slots(Plan& plan) {
   if (leader_of_slots(plan).empty() || plan.f.stop_requested) return;
   if (!plan.config.use_slots) return drop_slots_of_members(plan);
   auto next = physical_slot_plan(plan);
-  const bool logical_due = plan_logical(plan, next);
+  const bool logical_due = plan_logical_slots(plan, next);
   warn_of_withheld(plan);
 
   const auto same = [](const WantedSlot& a, const WantedSlot& b) {

@@ -81,8 +81,12 @@ void keep_status(Plan& plan) {
   status.slots = slot_positions(plan);
   status.lost_slots = lost_slots(plan);
   status.two_phase_slots.clear();
-  for (const auto& slot : plan.node->logical_slots)
+  status.failover_slots.clear();
+  for (const auto& slot : plan.node->logical_slots) {
     if (slot.two_phase) status.two_phase_slots.push_back(slot.name);
+    if (slot.failover) status.failover_slots.push_back(slot.name);
+  }
+  status.slot_restarts = logical_positions(plan, &LogicalSlot::restart);
   status.replayed = replayed_by_standbys(plan);
   status.paused = plan.paused && plan.node->accepts_writes() ? plan.id.node : NodeName();
   for (const auto& [name, seen] : plan.mem.slots_seen)

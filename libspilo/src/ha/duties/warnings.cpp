@@ -2,6 +2,7 @@
 #include <fmt/ranges.h>
 
 #include "duties/duties.hpp"
+#include "model/logical_consumers.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -19,6 +20,36 @@ std::string missing_copies(const Situation& s) {
       "after its promotion. {}",
       fmt::join(slots, ", "),
       s.paused ? "It copies them after `spiloctl resume`" : "It will try to copy them again");
+}
+
+std::string delayed_copies(const Situation& s) {
+  if (!s.node->delays_replay || s.config.logical_slots.empty() || s.standby != nullptr ||
+      !keeps_copies(s, s.id.node, s.id.tags))
+    return {};
+  return "this delayed replica keeps copies of logical slots, so its hot_standby_feedback holds "
+         "back vacuum on the primary for the whole delay. Give it the tag nofailover";
+}
+
+// What keeps the consumers of this primary from getting their changes.
+std::string stopped_consumers(const Situation& s) {
+  if (!s.node->accepts_writes()) return {};
+  if (!s.mem.slots_withheld.empty())
+    return fmt::format(
+        "a failover has lost the logical slots [{}]. Create them on this primary, and "
+        "resynchronise "
+        "their consumers",
+        fmt::join(s.mem.slots_withheld, ", "));
+  // The agent's own list lacks a slot only for a moment, or while commits wait, too.
+  if (holds_consumers(s.config, s.node->server_version / 10000) ||
+      std::ranges::none_of(s.node->logical_slots, &LogicalSlot::failover))
+    return {};
+  auto missing = s.node->awaited_slots;
+  std::erase_if(missing, [&](const std::string& name) { return s.node->slots.contains(name); });
+  if (missing.empty()) return {};
+  return fmt::format(
+      "logical consumers wait, because this primary lacks the slots [{}] of "
+      "synchronized_standby_slots. Correct this parameter",
+      fmt::join(missing, ", "));
 }
 
 std::string unprotected_commits(const Situation& s) {
@@ -41,6 +72,8 @@ std::string member_warnings(const Situation& s) {
   if (s.node != nullptr && s.server_answers()) {
     warnings.push_back(s.node->archive_problem);
     warnings.push_back(missing_copies(s));
+    warnings.push_back(delayed_copies(s));
+    warnings.push_back(stopped_consumers(s));
     warnings.push_back(unprotected_commits(s));
   }
   std::erase(warnings, "");

@@ -85,7 +85,8 @@ bool race_excluded(Plan& plan) {
     return plan.decline(
         "standing back after our promotion failed{}",
         plan.node->disk_low
-            ? ". The disk is nearly full, and a promotion needs space for new WAL. Free some space"
+            ? ". The disk is nearly full, and a promotion needs space for new WAL. " +
+                  how_to_free_space(plan)
             : "");
   if (plan.heeds(data::judge(Doubt::other_data, plan))) return true;
   const auto& own = plan.mem.own_history;

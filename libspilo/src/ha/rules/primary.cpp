@@ -271,8 +271,8 @@ bool promote(Plan& plan) {
   plan.start(std::move(task));
   for (const auto& name : slots_to_copy(plan))
     plan.emit(Warn{fmt::format(
-        "this server has no usable copy of logical slot {}, so the slot's reader can miss changes. "
-        "Compare the reader's data with this server's, or copy them anew",
+        "this server has no current copy of logical slot {}, so the slot's consumer can miss "
+        "changes. Compare the consumer's data with this server's, or resynchronise them",
         name)});
   return plan.mention("promoted self to leader by acquiring session lock (token {})",
                       plan.cluster->leader->version.era);

@@ -33,6 +33,9 @@ void check_slots(Findings& out,
                  const ClusterView& view,
                  const NodeName& leader,
                  const pg::ServerFacts& server);
+void check_consumers(Findings& out, const ClusterView& view, const NodeView& leader);
+// For each member, because a replica shows the problem only after its promotion.
+void check_plugins(Findings& out, const DynamicConfig& config, const pg::ServerFacts& server);
 
 // No agent knows the slots of the others, so the client compares them: see findings_of_slots().
 json::Value logical_slots_json(const pg::ServerFacts& server);

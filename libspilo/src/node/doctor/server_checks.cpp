@@ -237,6 +237,7 @@ void check_server(Findings& out,
                     "The agent has not read the cluster's configuration.",
                     "Run `spiloctl why`.");
 
+  check_plugins(out, *status.cluster->config, server);
   check_archive(out, options, status, server);
   // A replica reports only problems, such as a repository that is not the cluster's.
   const auto& backup = status.node->backup;
@@ -247,6 +248,7 @@ void check_server(Findings& out,
   check_verification(out, backup, *status.cluster);
   check_standby_names(out, *status.cluster, *status.node);
   check_slots(out, *status.cluster, status.identity.node, server);
+  check_consumers(out, *status.cluster, *status.node);
 }
 
 }  // namespace spilo::doctor

@@ -51,6 +51,12 @@ std::string Programs::full_path(const std::string& name) const {
 }
 
 Async<int> Programs::ask_major() const {
+  const auto version = co_await ask_version();
+  if (version.has_error()) co_return version.error();
+  co_return *version / 10000;
+}
+
+Async<int> Programs::ask_version() const {
   Command command(path("postgres"));
   command.arg("--version");
   const auto outcome = co_await run_program(clock_, command, answer_due(clock_, options_, 5s));
@@ -58,13 +64,17 @@ Async<int> Programs::ask_major() const {
   // The output is like "postgres (PostgreSQL) 15.14 (Debian …)".
   const std::string_view text = outcome->output;
   const auto mark = text.find("(PostgreSQL) ");
-  int version = 0;
-  if (mark != std::string_view::npos)
-    std::from_chars(text.data() + mark + 13, text.data() + text.size(), version);
-  if (!outcome->ok() || version == 0)
+  int major = 0;
+  int minor = 0;
+  if (mark != std::string_view::npos) {
+    const char* end = text.data() + text.size();
+    const char* dot = std::from_chars(text.data() + mark + 13, end, major).ptr;
+    if (dot != end && *dot == '.') std::from_chars(dot + 1, end, minor);
+  }
+  if (!outcome->ok() || major <= 0 || major > 9999 || minor < 0 || minor > 9999)
     co_return Error(errc::unsupported,
                     fmt::format("{} --version: {}", command.argv[0], outcome->last_words()));
-  co_return version;
+  co_return major * 10000 + minor;
 }
 
 Async<void> Programs::look() {

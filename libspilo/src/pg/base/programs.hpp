@@ -19,6 +19,8 @@ class Programs {
 
   // Asks the program `postgres` for its major version, which may be an unsupported one.
   Async<int> ask_major() const;
+  // Like ask_major(), but as PostgreSQL numbers versions: 150004 is 15.4.
+  Async<int> ask_version() const;
   // Finds out the version of PostgreSQL, and whether pg_rewind is installed.
   Async<void> look();
   int major() const noexcept { return major_; }  // 0: not known yet

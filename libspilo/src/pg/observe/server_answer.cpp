@@ -9,6 +9,7 @@
 #include "base/answer_due.hpp"
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/comma_list.hpp"
 #include "observe/observer.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/spelling.hpp"
@@ -79,7 +80,7 @@ SELECT r.rec,
           coalesce(to_json(s) ->> 'invalidation_reason', 'its WAL was removed') END,
         (SELECT format('%s (user %s%s)', application_name, usename, ' at ' || host(client_addr))
           FROM pg_stat_activity WHERE pid = s.active_pid), restart_lsn,
-        to_json(s) -> 'two_phase') END)
+        to_json(s) -> 'two_phase', to_json(s) -> 'failover') END)
     FROM pg_replication_slots s WHERE NOT temporary),
   (SELECT json_object_agg(slot_name, active_pid) FROM pg_replication_slots
     WHERE active AND wal_status = 'unreserved' AND (SELECT wait_event FROM pg_stat_activity
@@ -99,7 +100,9 @@ SELECT r.rec,
       backend_start NOT BETWEEN clock_timestamp() - interval '3 s' AND clock_timestamp()),
   CASE WHEN $1::boolean THEN (SELECT lower(setting) FROM pg_file_settings
     WHERE name = 'synchronous_commit' AND error IS NULL ORDER BY seqno DESC LIMIT 1) END,
-  r.rec AND current_setting('recovery_min_apply_delay') <> '0'
+  r.rec AND current_setting('recovery_min_apply_delay') <> '0',
+  lower(current_setting('synchronized_standby_slots', true)),
+  current_setting('sync_replication_slots', true) = 'on'
 FROM (SELECT pg_is_in_recovery() AS rec OFFSET 0) r LEFT JOIN pg_stat_wal_receiver w ON true)";
 
 enum Column : std::size_t {
@@ -134,7 +137,9 @@ enum Column : std::size_t {
   waits_for_disk,
   just_opened,
   synchronous_commit,
-  delays_replay
+  delays_replay,
+  standby_slots,
+  synchronizes_slots
 };
 
 // True if the postmaster has synchronous_standby_names on its command line, which overrides all files.
@@ -320,6 +325,7 @@ void Observer::take_answer(const Rows& rows, NodeView& view, bool with_settings)
   const bool replica = rows.is_true(0, Column::in_recovery);
   view.role = replica ? NodeView::Role::replica : NodeView::Role::primary;
   view.server_version = to_number(rows.text(0, Column::server_version));
+  configuration_.note_server_version(view.server_version);
   view.start_time = rows.text(0, Column::start_time);
   view.restore_command = rows.text(0, Column::restore_command);
   view.wal_senders = wal_senders(rows.text(0, Column::senders));
@@ -374,12 +380,14 @@ void Observer::take_sync_names(const Rows& rows, NodeView& view, bool with_setti
 }
 
 void Observer::take_slots(const Rows& rows, NodeView& view) {
+  view.awaited_slots = split_list(rows.text(0, Column::standby_slots), " \t\"");
+  view.synchronizes_slots = rows.is_true(0, Column::synchronizes_slots);
   const auto parsed = json::parse(rows.text(0, Column::slots));
   const auto* all = parsed.has_value() ? parsed->as_object() : nullptr;
   if (all == nullptr) return;
   for (const auto& [name, about] : *all) {
     const auto* logical = about.as_array();
-    if (logical == nullptr || logical->size() != 8) {
+    if (logical == nullptr || logical->size() != 9) {
       view.slots[name] = about.is_string() ? to_lsn(*about.as_string()) : Lsn{};
       continue;
     }
@@ -392,7 +400,8 @@ void Observer::take_slots(const Rows& rows, NodeView& view) {
          .synced = (*logical)[3].as_bool() == true,
          .lost = (*logical)[4].is_string(),
          .restart = to_lsn((*logical)[6].scalar_text()),
-         .two_phase = (*logical)[7].as_bool() == true});
+         .two_phase = (*logical)[7].as_bool() == true,
+         .failover = (*logical)[8].as_bool() == true});
     const auto text = [&](std::size_t at) {
       return (*logical)[at].is_string() ? *(*logical)[at].as_string() : std::string();
     };

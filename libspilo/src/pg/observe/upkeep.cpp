@@ -62,6 +62,7 @@ void PgController::Impl::look_after_running_server(const NodeView& view, pid_t s
   if (!task_running && !background.closed()) {
     unarchived_wal.look_at_standby(view);
     unarchived_wal.go_on();
+    if (!dynamic.pause) unneeded_wal.look(view);
   }
 
   server_log.keep_small();

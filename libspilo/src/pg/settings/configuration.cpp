@@ -17,6 +17,7 @@
 #include "base/files.hpp"
 #include "copy/method_files.hpp"
 #include "datadir/cluster_memory.hpp"
+#include "model/logical_consumers.hpp"
 #include "settings/conf_lines.hpp"
 #include "spilo/model/spelling.hpp"
 #include "spilo/pg/command.hpp"
@@ -271,8 +272,11 @@ void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode
     present->clear();
     for (const auto& line : all.lines) *present += line.text + '\n';
   }
-  const auto cleaned = without_recovery_parameters(
-      *present, dynamic_.synchronous_mode ? sync_parameter : "", target_.applies_from_auto_conf());
+  const bool keeps_target = target_.applies_from_auto_conf();
+  auto cleaned = without_recovery_parameters(
+      *present, dynamic_.synchronous_mode ? sync_parameter : "", keeps_target);
+  if (sets_awaited_slots())
+    cleaned = without_recovery_parameters(cleaned, awaited_parameter, keeps_target);
   if (cleaned.size() < present->size()) out.push_back({auto_conf, cleaned, mode});
   // Backup tools leave most recovery settings there, but only a person sets this one.
   constexpr std::string_view delay = "recovery_min_apply_delay";
@@ -285,6 +289,20 @@ void Configuration::add_cleaned_auto_conf(std::vector<NewFile>& out, mode_t mode
         "removing the recovery target from {}: ALTER SYSTEM can set one only on a running replica "
         "with the tags nofailover and nosync",
         auto_conf);
+}
+
+bool Configuration::sets_awaited_slots() const {
+  return holds_consumers(dynamic_, programs_.major());
+}
+
+// Adds the parameters that depend on the server's minor version. `included`: the user's file.
+void Configuration::add_consumer_parameters(Settings& used, const std::string& included) const {
+  const int version = server_version_ / 10000 == programs_.major() ? server_version_ : 0;
+  if (sets_awaited_slots()) {
+    drop_parameter(used, awaited_parameter);
+    used.parameters.emplace_back(awaited_parameter, awaited_slots(used, sync_names_, version));
+  }
+  admit_plugins(used, dynamic_, version, std::filesystem::path(config_dir_) / included);
 }
 
 // Returns all configuration files with their new contents.
@@ -312,6 +330,7 @@ Result<std::vector<NewFile>> Configuration::files_for(
   const auto included = options_.custom_conf.empty() ? options_.config_base_name + ".base.conf"
                                                      : options_.custom_conf;
   auto used = settings_;
+  add_consumer_parameters(used, included);
   if (keeps_recovery_conf_) used.recovery.clear();
   for (auto& [name, value] : used.recovery)
     if (following && name == "restore_command" && !value.empty())
@@ -367,6 +386,11 @@ Result<void> Configuration::save_dynamic_config_in(const std::string& copy) cons
 }
 
 Async<void> Configuration::validate(std::optional<Following> following) {
+  // A minor update may have replaced the binaries since the last start.
+  if ((sets_awaited_slots() || has_further_plugins(dynamic_)) && !postmaster_.live()) {
+    const auto version = co_await programs_.ask_version();
+    if (version.has_value()) server_version_ = *version;
+  }
   for (int round = 0; round < 20; ++round) {
     // Check the same settings again if the data directory or the programs were replaced. Other
     // files might include other settings, and another version of PostgreSQL might refuse some.

@@ -13,6 +13,7 @@
 #include "datadir/data_directory.hpp"
 #include "server/local_session.hpp"
 #include "settings/accepted_files.hpp"
+#include "settings/consumer_settings.hpp"
 #include "settings/recovery_target.hpp"
 #include "settings/settings.hpp"
 #include "spilo/model/sync_names.hpp"
@@ -56,6 +57,9 @@ class Configuration {
   void drop_sync_names() { sync_names_ = SyncNames{}; }
   const SyncNames& sync_names() const noexcept { return sync_names_; }
   bool knows_sync_names() const noexcept { return sync_names_known_; }
+  // Call this with the version of the running server. After a minor update it can be older than the
+  // binaries, and would refuse their new parameters.
+  void note_server_version(int version) noexcept { server_version_ = version; }
 
   // Writes all files, while another thread waits for the disk. `instead`: settings to write in place
   // of the present ones. A fenced standby gets no upstream, whatever `following` says.
@@ -137,6 +141,8 @@ class Configuration {
 
  private:
   void place_sync_names();
+  bool sets_awaited_slots() const;
+  void add_consumer_parameters(Settings& used, const std::string& included) const;
   Async<void> leave_out_refused(TimePoint deadline);
   void tell_refused(const std::string& lines);
   Result<std::vector<NewFile>> files_for(const std::optional<Following>& following) const;
@@ -172,6 +178,7 @@ class Configuration {
   std::string last_site_command_;           // see regain_site_restore_command()
   SyncNames sync_names_;
   bool sync_names_known_ = false;
+  int server_version_ = 0;  // of the server that reads the files next; 0: unknown
   bool planned_ = false;
   bool keeps_recovery_conf_ = false;
   std::optional<Following> following_;

@@ -85,7 +85,7 @@ bool proven_by_start(std::string_view name) {
 
 bool may_return(std::string_view name, std::string_view value) {
   return node_parameter(name) == nullptr && !is_recovery_parameter(name) &&
-         name != sync_parameter && name != "promote_trigger_file" &&
+         name != sync_parameter && name != awaited_parameter && name != "promote_trigger_file" &&
          value != "(disabled)";  // shown for archive_command while archive_mode is off
 }
 
@@ -331,7 +331,8 @@ std::optional<Settings> Configuration::accepted_settings() const {
   out.pg_hba.clear();
   out.pg_ident.clear();
   std::erase_if(out.parameters, [](const Assignment& one) {
-    return node_parameter(one.first) == nullptr && one.first != sync_parameter;
+    return node_parameter(one.first) == nullptr && one.first != sync_parameter &&
+           one.first != awaited_parameter;
   });
   for (const auto& [name, value] : *parameters->as_object()) {
     const auto fixed = std::ranges::find(out.fixed, name, &Assignment::first);

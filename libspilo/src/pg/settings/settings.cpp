@@ -10,6 +10,7 @@
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
 #include "core/comma_list.hpp"
+#include "settings/consumer_settings.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"
 #include "spilo/model/shared_parameters.hpp"
@@ -327,9 +328,10 @@ Settings effective_settings(const PgOptions& options,
   // A replica that has lost its upstream tries to connect again at this interval. PostgreSQL's
   // default is 5 s.
   layers.plain.emplace("wal_retrieve_retry_interval", "500ms");
-  // Without hot_standby_feedback, vacuum on the primary would remove catalogue rows that the reader
-  // of a logical slot still needs.
-  if (!dynamic.logical_slots.empty()) layers.plain["hot_standby_feedback"] = "on";
+  const auto* standby = dynamic.standby_cluster ? &*dynamic.standby_cluster : nullptr;
+  set_recovery(out, options, section, layers, standby, role);
+  set_feedback(out, layers.plain, options, dynamic);
+  limit_awaited_slots(out, layers.plain, options, dynamic, major);
   // On a replica the copies of logical slots are inactive. A timeout for inactive slots would
   // invalidate them.
   const bool copies_age = major >= 18 && !dynamic.logical_slots.empty();
@@ -353,10 +355,8 @@ Settings effective_settings(const PgOptions& options,
   for (const auto& adjusted : adjusted_settings(dynamic.document))
     if (!adjusted.path.starts_with("postgresql.parameters"))
       out.warnings.push_back(fmt::format("{}: {}", adjusted.path, adjusted.message));
-  const auto* standby = dynamic.standby_cluster ? &*dynamic.standby_cluster : nullptr;
   out.depends_on_role = out.depends_on_role || copies_age ||
                         (standby != nullptr && !standby->recovery_min_apply_delay.empty());
-  set_recovery(out, options, section, layers, standby, role);
   out.use_slots = dynamic.use_slots;
   out.use_pg_rewind = flag(options, section, "use_pg_rewind", options.use_pg_rewind);
   out.copy_on_rewind_failure = flag(options,

@@ -23,6 +23,7 @@ struct Settings {
   std::vector<Assignment> recovery;           // restore_command and the like, sorted
   std::vector<std::string> own;               // parameters that this node's own file sets
   std::map<std::string, std::string> target;  // of this node's own file: see RecoveryTarget
+  std::vector<std::string> awaited;  // the user's slots that stay in the agent's awaited_slots()
   std::vector<std::string> pg_hba;
   std::vector<std::string> pg_ident;
   bool own_hba_file = false;  // the user has set hba_file or ident_file

@@ -56,10 +56,11 @@ class SameWarnings {
 // slot stays as it is.
 std::string make(const LogicalSlot& slot) {
   return fmt::format(
-      "SELECT pg_create_logical_replication_slot({0}, {1}) WHERE NOT EXISTS "
+      "SELECT pg_create_logical_replication_slot({0}, {1}{2}) WHERE NOT EXISTS "
       "(SELECT FROM pg_replication_slots WHERE slot_name = {0})",
       sql_literal(slot.name),
-      sql_literal(slot.plugin));
+      sql_literal(slot.plugin),
+      slot.failover ? ", failover => true" : "");
 }
 
 // Returns the statement that drops a slot, unless the slot is active.
@@ -100,16 +101,19 @@ bool has_other_values(const std::vector<LogicalSlot>& configured, const LogicalS
 
 // After a rename, this session may be in another database than the slot. PostgreSQL would then refuse the
 // advance with the same SQLSTATE as for an invalid slot, so the statement skips such a slot.
+// The same applies to a copy that is ahead of the replay. An advance to the copy's own position only
+// moves its restart_lsn.
 std::string move(const LogicalSlot& slot) {
   return fmt::format(
-      "SELECT pg_replication_slot_advance(slot_name, least({1}::pg_lsn, pg_last_wal_replay_lsn())) "
-      "FROM pg_replication_slots "
-      "WHERE slot_name = {0} AND database = current_database() "
-      "AND NOT active AND confirmed_flush_lsn < least({1}::pg_lsn, "
-      "pg_last_wal_replay_lsn()) AND to_json(pg_replication_slots) ->> 'synced' IS DISTINCT FROM "
-      "'true'",
+      "SELECT pg_replication_slot_advance(slot_name, greatest(confirmed_flush_lsn, target)) "
+      "FROM pg_replication_slots s, least({1}::pg_lsn, pg_last_wal_replay_lsn()) target "
+      "WHERE slot_name = {0} AND database = current_database() AND NOT active "
+      "AND (confirmed_flush_lsn < target OR "
+      "restart_lsn < {2}::pg_lsn AND confirmed_flush_lsn <= pg_last_wal_replay_lsn()) "
+      "AND to_json(s) ->> 'synced' IS DISTINCT FROM 'true'",
       sql_literal(slot.name),
-      sql_literal(to_text(slot.confirmed)));
+      sql_literal(to_text(slot.confirmed)),
+      sql_literal(to_text(slot.restart)));
 }
 
 }  // namespace
@@ -154,6 +158,29 @@ Async<bool> Slots::database_was_renamed(Connection& connection,
       slot.name,
       slot.database);
   co_return true;
+}
+
+// Gives a slot the flag `failover`. PostgreSQL allows this only while the slot is inactive, and only
+// on a replication connection. `params`: those of `connection`.
+Async<void> Slots::set_failover(Connection& connection, ConnectParams params, std::string name) {
+  const auto deadline = answer_due(clock_, options_, 5s);
+  const auto question = fmt::format(
+      "SELECT 1 FROM pg_replication_slots WHERE slot_name = {} AND NOT failover AND NOT active "
+      "AND invalidation_reason IS NULL",
+      sql_literal(name));
+  const auto lacking = co_await connection.query(question, deadline);
+  if (lacking.has_error()) co_return lacking.error();
+  if (lacking->empty()) co_return Result<void>{};
+
+  params.set("replication", "database");
+  const auto opened = co_await Connection::open(clock_, params, deadline);
+  if (opened.has_error()) co_return opened.error().in("set the flag failover");
+  const auto command =
+      fmt::format("ALTER_REPLICATION_SLOT {} (FAILOVER true)", sql_identifier(name));
+  const auto altered = co_await (*opened)->query(command, deadline);
+  if (altered.has_error()) co_return altered.error().in("set the flag failover");
+  log_.info("the consumer of logical slot {} now waits for the synchronous standbys", name);
+  co_return Result<void>{};
 }
 
 // Each logical slot belongs to a database. Only a session in that database can create or advance
@@ -206,6 +233,10 @@ Async<void> Slots::sync_logical(SlotPlan plan) {
       const auto statement =
           standby ? move(slot) : make(slot);  // g++ 12 destroys it twice beside co_await
       const auto done = co_await connection->query(statement, deadline);
+      if (done.has_value() && !standby && slot.failover) {
+        const auto set = co_await set_failover(*connection, params, slot.name);
+        if (set.has_error()) warnings.add("logical slot", slot.name, set.error(), "");
+      }
       if (done.has_value()) continue;
       // A promotion removes standby.signal, and then renames the last WAL segment. An advance can fail
       // because of that, although the slot is intact.

@@ -4,6 +4,9 @@
 
 #include <algorithm>
 
+#include "core/comma_list.hpp"
+#include "model/logical_consumers.hpp"
+
 namespace spilo::pg {
 
 namespace {
@@ -20,7 +23,8 @@ struct Slot {
 // True if the slot must be dropped and created again. Either the slot is unusable, or its reader
 // now connects to another server, and the old position only holds back vacuum or WAL. In the second
 // case the slot stays as long as its reader needs WAL that a new slot would not keep.
-bool is_stale(const Slot& slot, const WantedSlot& wanted) {
+bool is_stale(const Slot& slot, const WantedSlot& wanted, bool awaited) {
+  if (awaited) return slot.lost;
   const bool replaceable = wanted.position == Lsn{} || wanted.position >= slot.begin;
   return slot.lost || slot.restart == Lsn{} || (slot.has_xmin && !wanted.read_here && replaceable);
 }
@@ -30,7 +34,14 @@ struct Statement {
   std::string done;  // for the log
 };
 
-std::vector<Statement> statements_for(const std::vector<Slot>& present, const SlotPlan& plan) {
+// `awaited`: the slots for which logical consumers wait. PostgreSQL takes the position of such a slot
+// as the standby's confirmation. So only the standby may give it one.
+std::vector<Statement> statements_for(const std::vector<Slot>& present,
+                                      const SlotPlan& plan,
+                                      const std::vector<std::string>& awaited) {
+  const auto is_awaited = [&](const std::string& name) {
+    return std::ranges::count(awaited, name) > 0;
+  };
   std::vector<Statement> drop;
   std::vector<Statement> move;
   std::vector<std::string> kept;
@@ -39,7 +50,7 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
     const bool known = wanted != plan.wanted.end();
     const bool spared = std::ranges::count(plan.unused, slot.name) == 0 &&
                         (!plan.drop_others || std::ranges::count(plan.spared, slot.name) > 0);
-    if (slot.active || (known ? !is_stale(slot, *wanted) : spared)) {
+    if (slot.active || (known ? !is_stale(slot, *wanted, is_awaited(slot.name)) : spared)) {
       kept.push_back(slot.name);
     } else {
       drop.push_back({fmt::format("SELECT pg_drop_replication_slot({})", sql_literal(slot.name)),
@@ -47,7 +58,8 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
     }
     // Do not advance a lost slot: its replacement begins after the reader's position.
     const bool lost = slot.lost || slot.restart == Lsn{};
-    if (known && !wanted->read_here && !slot.active && !lost && wanted->position > slot.restart)
+    const bool movable = !slot.active && !lost && !is_awaited(slot.name);
+    if (known && !wanted->read_here && movable && wanted->position > slot.restart)
       move.push_back({fmt::format("SELECT pg_replication_slot_advance({}, {})",
                                   sql_literal(slot.name),
                                   sql_literal(to_text(wanted->position))),
@@ -58,10 +70,11 @@ std::vector<Statement> statements_for(const std::vector<Slot>& present, const Sl
     if (std::ranges::count(kept, slot.name) > 0) continue;
     // Create the slot only if it still does not exist. A member that makes its copy from this
     // server creates its own slot, perhaps after we have read the list.
-    out.push_back({fmt::format("SELECT pg_create_physical_replication_slot({0}, true) WHERE NOT "
+    out.push_back({fmt::format("SELECT pg_create_physical_replication_slot({0}, {1}) WHERE NOT "
                                "EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = {0} "
                                "AND slot_type = 'physical')",
-                               sql_literal(slot.name)),
+                               sql_literal(slot.name),
+                               !is_awaited(slot.name)),
                    ""});
   }
   std::ranges::move(move, std::back_inserter(out));
@@ -91,7 +104,15 @@ Async<void> Slots::sync(SlotPlan plan, TimePoint deadline) {
     slot.begin = parse_lsn(rows->text(row, 5)).value_or(Lsn{});
     present.push_back(std::move(slot));
   }
-  const auto statements = statements_for(present, plan);
+  std::vector<std::string> awaited;
+  if (holds_consumers(dynamic_, programs_.major())) {
+    const auto list = co_await connection->query(
+        "SELECT current_setting('synchronized_standby_slots') WHERE NOT pg_is_in_recovery()",
+        deadline);
+    if (list.has_error()) co_return list.error().in("slots");
+    awaited = split_list(list->text(0, 0));
+  }
+  const auto statements = statements_for(present, plan, awaited);
   Result<void> out;
   for (const auto& statement : statements) {
     const auto done = co_await connection->query(statement.sql, deadline);

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "base/programs.hpp"
 #include "datadir/places.hpp"
 #include "server/local_session.hpp"
 #include "spilo/model/dynamic_config.hpp"
@@ -17,6 +18,7 @@ class Slots {
   Slots(const PgOptions& options,
         const DynamicConfig& dynamic,
         const Places& places,
+        const Programs& programs,
         Postmaster& postmaster,
         LocalSession& session,
         Clock& clock,
@@ -25,6 +27,7 @@ class Slots {
       : options_(options),
         dynamic_(dynamic),
         places_(places),
+        programs_(programs),
         postmaster_(postmaster),
         session_(session),
         clock_(clock),
@@ -47,12 +50,14 @@ class Slots {
  private:
   Async<void> sync_logical(SlotPlan plan);
   Async<bool> database_was_renamed(Connection& connection, LogicalSlot slot, TimePoint deadline);
+  Async<void> set_failover(Connection& connection, ConnectParams params, std::string name);
   Async<void> drop_logical(SlotPlan plan, TimePoint deadline);
   Async<void> end_sessions();
 
   const PgOptions& options_;
   const DynamicConfig& dynamic_;
   const Places& places_;
+  const Programs& programs_;
   Postmaster& postmaster_;
   LocalSession& session_;
   Clock& clock_;

@@ -6,6 +6,7 @@
 
 #include "base/conninfo.hpp"
 #include "base/files.hpp"
+#include "core/comma_list.hpp"
 #include "model/session_timeouts.hpp"
 #include "server/local_session.hpp"
 
@@ -20,6 +21,7 @@ SELECT json_build_object(
   'ssl', current_setting('ssl')::bool,
   'fsync', current_setting('fsync')::bool,
   'full_page_writes', current_setting('full_page_writes')::bool,
+  'plugins', current_setting('output_plugin_libraries', true),
   'max_slots', current_setting('max_replication_slots')::int,
   'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
   'connection_limit', current_setting('max_connections')::int -
@@ -82,6 +84,8 @@ ServerFacts server_facts_in(const json::Value& answer) {
   out.max_replication_slots = static_cast<std::size_t>(answer.get_int("max_slots").value_or(0));
   out.connections = answer.get_int("connections").value_or(0);
   out.connection_limit = answer.get_int("connection_limit").value_or(0);
+  if (const auto* plugins = answer.find("plugins"); plugins != nullptr && plugins->is_string())
+    out.admitted_plugins = split_list(*plugins->as_string(), " \t\"");
 
   for (const auto& row : rows("conflicts"))
     out.conflicts.push_back({row.get_string("name"), row.get_bool("agent_wins")});

@@ -32,9 +32,7 @@ struct ServerFacts {
     bool names_superuser = false;  // or all roles
     std::string clientcert = {};   // the value of this option: verify-ca, verify-full or empty
   };
-  struct Slot : LogicalSlot {  // a physical slot has no plugin
-    bool failover = false;     // its owner wants PostgreSQL to copy it to the replicas
-  };
+  using Slot = LogicalSlot;  // a physical slot has no plugin
   // A parameter that both the agent and postgresql.auto.conf set, with different values.
   struct Conflict {
     std::string name;
@@ -55,6 +53,8 @@ struct ServerFacts {
   std::vector<Conflict> conflicts;
   std::int64_t connections = 0;       // of clients
   std::int64_t connection_limit = 0;  // without the reserved ones
+  // output_plugin_libraries. No value: this version admits every plugin.
+  std::optional<std::vector<std::string>> admitted_plugins;
 };
 
 // Reads the data directory, so it may wait for the disk. Empty: no server runs.

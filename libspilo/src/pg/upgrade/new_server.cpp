@@ -18,6 +18,7 @@
 #include "datadir/writers.hpp"
 #include "os/file_descriptor.hpp"
 #include "server/postmaster.hpp"
+#include "settings/consumer_settings.hpp"
 #include "settings/settings.hpp"
 #include "spilo/pg/control_file.hpp"
 #include "upgrade/messages.hpp"
@@ -78,12 +79,20 @@ Async<BothVersions> find_both_versions(const UpgradeWork& work) {
   if (old.has_error()) co_return old.error();
   const auto fresh = co_await find_programs(work.options, work.record.to, work.clock);
   if (fresh.has_error()) co_return fresh.error();
-  BothVersions out{*old, *fresh};
+  auto options = work.options;
+  options.bin_dir = *fresh;
+  const Programs programs(options, work.clock);
+  const auto version = co_await programs.ask_version();
+  if (version.has_error()) co_return version.error();
+  BothVersions out{*old, *fresh, *version};
   co_return out;
 }
 
 NewServer::NewServer(const UpgradeWork& work, const BothVersions& versions)
-    : work_(work), options_(work.options), sockets_(work.space.root()) {
+    : work_(work),
+      options_(work.options),
+      version_(versions.new_version),
+      sockets_(work.space.root()) {
   options_.bin_dir = versions.old_programs;
   old_programs_ = parent_of(Programs(options_, work.clock).full_path("postgres"));
   options_.bin_dir = versions.new_programs;
@@ -205,7 +214,8 @@ Result<void> NewServer::configure(Access access) {
   const std::filesystem::path directory(options_.config_dir.empty() ? data : options_.config_dir);
   const auto& custom = options_.custom_conf;
   const auto included = custom.empty() ? options_.config_base_name + ".base.conf" : custom;
-  const auto settings = effective_settings(options_, work_.dynamic, work_.record.to, "primary");
+  auto settings = effective_settings(options_, work_.dynamic, work_.record.to, "primary");
+  admit_plugins(settings, work_.dynamic, version_, directory / included);
   auto real = render_postgresql_conf(settings,
                                      (directory / included).string(),
                                      std::nullopt,

@@ -20,6 +20,7 @@ const std::vector<std::pair<std::string, std::string>>& quiet_settings();
 struct BothVersions {
   std::string old_programs;
   std::string new_programs;
+  int new_version = 0;  // as NodeView::server_version
 };
 Async<BothVersions> find_both_versions(const UpgradeWork& work);
 
@@ -64,6 +65,7 @@ class NewServer {
 
   const UpgradeWork& work_;
   PgOptions options_;  // with the new programs
+  int version_;
   std::string old_programs_;
   std::string sockets_;
   std::vector<std::string> warnings_;
