@@ -340,6 +340,14 @@ Async<NodeView> PgController::observe(TimePoint deadline) {
   co_await asio::this_coro::throw_if_cancelled(false);
   co_return co_await self->observe(deadline);
 }
+asio::awaitable<std::string> PgController::check_fitness(TimePoint deadline) {
+  const auto self = impl_;
+  co_await asio::this_coro::throw_if_cancelled(false);
+  co_return co_await self->fitness.check(deadline);
+}
+std::vector<std::string> PgController::lacks() const {
+  return impl_->fitness.lacks();
+}
 Async<void> PgController::perform(ha::Task task) {
   const auto self = impl_;
   co_await asio::this_coro::throw_if_cancelled(false);

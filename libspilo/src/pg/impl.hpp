@@ -58,6 +58,7 @@
 #include "spilo/pg/controller.hpp"
 #include "spilo/pg/give_way.hpp"
 #include "spilo/pg/rejoin.hpp"
+#include "survey/fitness.hpp"
 #include "upstream/other_servers.hpp"
 #include "upstream/upstream_log.hpp"
 #include "wal/archive.hpp"
@@ -365,6 +366,7 @@ struct PgController::Impl {
   Postmaster postmaster{places, background, log, [this] { session.forget_server(); }};
   LocalSession session{options, postmaster, clock, background, log};
   LoginCheck logins{session, server_log, clock, background, log};
+  Fitness fitness{dynamic, session, clock, background, log};
   Checkpoints checkpoints{postmaster, session, clock, background, log};
   SilentReaders silent_readers{places, postmaster, session, clock, log};
   Configuration configuration{

@@ -90,6 +90,11 @@ class PgController final : public Postgres {
   void before_planned_stop(std::function<Async<void>(std::string reason)> prepare);
   // `announce` gets a sentence for each step of the hold before a planned stop.
   void on_hold(std::function<void(std::string)> announce);
+  // Checks the libraries and locales again, for NodeView::lacks of the next observation. Returns why
+  // the result may be incomplete, or an empty text.
+  boost::asio::awaitable<std::string> check_fitness(TimePoint deadline);
+  // The result of the last such check. A replica repeats the check by itself.
+  std::vector<std::string> lacks() const;
 
  private:
   struct Impl;

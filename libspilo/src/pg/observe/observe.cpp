@@ -69,6 +69,7 @@ Async<NodeView> PgController::Impl::observe(TimePoint deadline) {
         view->problem = "a program may be writing over the tablespaces";
       view->copy_hangs = task_running && view->down() && copier.hangs_beside_intact_data();
       if (view->copy_hangs) view->problem.clear();
+      view->lacks = fitness.lacks();
       observer.merge_with_last(*view);
       if (view->role == NodeView::Role::primary || dynamic.standby_cluster)
         co_await recent_padding.add_to(&*view, deadline);
@@ -103,6 +104,8 @@ Async<NodeView> PgController::Impl::observe_now(TimePoint deadline) {
 
   if (view.running()) {
     if (!task_running) logins.start_if_due(view, contact->file);
+    if (!task_running && contact->answered)
+      fitness.look_after(view, contact->file, pending.loaded_at());
     logins.report(view);
   }
   observer.complete(view, *contact);

@@ -20,6 +20,7 @@
 #include "settings/configuration.hpp"
 #include "spilo/model/postgresql_keys.hpp"
 #include "spilo/model/recovery_parameters.hpp"
+#include "survey/library_search.hpp"
 
 namespace spilo::pg {
 using namespace std::chrono_literals;
@@ -93,13 +94,8 @@ bool may_return(std::string_view name, std::string_view value) {
 std::string missing_libraries(std::string_view list, const std::string& directory) {
   std::string out;
   if (directory.empty()) return out;
-  for (const auto& name : split_list(list, " \"")) {
-    auto path = name;
-    if (path.starts_with("$libdir/")) path.replace(0, std::strlen("$libdir"), directory);
-    if (path.find('/') == path.npos) path = directory + "/" + path;
-    if (exists(path) || exists(path + ".so")) continue;
-    out += (out.empty() ? "" : ", ") + name;
-  }
+  for (const auto& name : split_list(list, " \""))
+    if (!has_library(name, {.libdir = directory})) out += (out.empty() ? "" : ", ") + name;
   return out;
 }
 

@@ -15,6 +15,7 @@
 #include "datadir/linked_places.hpp"
 #include "server/postmaster.hpp"
 #include "spilo/model/codec.hpp"
+#include "survey/library_search.hpp"
 #include "upgrade/backup_trial.hpp"
 #include "upgrade/new_server.hpp"
 #include "upgrade/versions.hpp"
@@ -74,14 +75,6 @@ constexpr const char* version_of_locale = R"(
     'collisdeterministic', true, 'collencoding', -1, 'collprovider', {0},
     'collcollate', {1}, 'collctype', {1}, 'colliculocale', {1}, 'colllocale', {1}));
   SELECT pg_collation_actual_version(2000000000))";
-// The sessions of an upgrade do not load these libraries, but the sessions of clients will.
-constexpr const char* libraries_of_logins = R"(
-  SELECT DISTINCT CASE WHEN name LIKE 'local%' AND file NOT LIKE '%/%'
-                       THEN '$libdir/plugins/' || file ELSE file END
-    FROM (SELECT name, setting FROM pg_file_settings WHERE applied UNION
-          SELECT o.* FROM pg_db_role_setting, pg_options_to_table(setconfig) o) s,
-         unnest(string_to_array(setting, ',')) item, btrim(item, ' "') file
-   WHERE name IN ('session_preload_libraries', 'local_preload_libraries') AND file <> '')";
 constexpr const char* contents_of_database = R"(
   SELECT 'extension', extname::text FROM pg_extension
   UNION SELECT 'library', probin FROM pg_proc WHERE prolang = 13 AND oid >= 16384
