@@ -74,7 +74,7 @@ TEST_CASE_FIXTURE(RolledCluster, "rolling: the order of an update") {
     CHECK(roll() == "renew n2, renew n3, renew n1, done");
   }
   SUBCASE("the priority chooses the leader") {
-    at("n3").priority = 2;
+    at("n3").rank.priority = 2;
     CHECK(roll() == "renew n2, renew n3, switch n3, done");
   }
   SUBCASE("a cascade begins at its end") {

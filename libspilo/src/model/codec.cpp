@@ -8,6 +8,7 @@
 #include "codec_fields.hpp"
 #include "core/comma_list.hpp"
 #include "core/percent_encoding.hpp"
+#include "fitness.hpp"
 #include "wal_padding.hpp"
 
 namespace spilo::codec {
@@ -130,6 +131,7 @@ Member parse_member(NodeName name, std::string_view text) {
   out.can_upgrade = data.get_bool("can_upgrade");
   out.data_unusable = data.get_bool("data_unusable");
   out.zone = data.get_string("site");
+  out.unfit = lacks_in(data.find("unfit"));
   if (const auto* backup = data.find("backup"); backup && backup->is_object()) out.backup = *backup;
   if (const auto* reaches = data.find("reaches"); reaches && reaches->as_array())
     for (const auto& other : *reaches->as_array())
@@ -180,6 +182,7 @@ std::string dump_member(const Member& member) {
   if (member.can_upgrade) out.set("can_upgrade", true);
   if (member.data_unusable) out.set("data_unusable", true);
   if (!member.zone.empty()) out.set("site", member.zone);
+  if (!member.unfit.empty()) out.set("unfit", lacks_json(member.unfit));
   if (!empty_object(member.backup)) out.set("backup", member.backup);
   if (!member.reaches.empty()) {
     auto reaches = json::Value::array();

@@ -80,7 +80,7 @@ inline Preference preference_of(const Member& key, const DynamicConfig& config) 
 
 // Breaks a tie between members with the same WAL position. A greater value goes first.
 struct Rank {
-  bool fit = true;
+  std::ptrdiff_t fit = 0;   // minus the number of things that it lacks
   std::ptrdiff_t zone = 0;  // Preference::zone
   bool in_leaders_zone = false;
   int priority = 0;
@@ -89,7 +89,7 @@ struct Rank {
 
 inline Rank rank_of(const Member& key, const DynamicConfig& config, const ClusterStatus& status) {
   const auto preference = preference_of(key, config);
-  return {.fit = key.unfit.empty(),
+  return {.fit = -std::ssize(key.unfit),
           .zone = preference.zone,
           .in_leaders_zone = !key.zone.empty() && key.zone == status.zone,
           .priority = preference.priority};

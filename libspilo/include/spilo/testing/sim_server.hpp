@@ -135,8 +135,9 @@ struct ServerFaults {
   // start of the server brings back the upstream from before the fence.
   bool fence_ends_early = false;
   bool forgets_fence = false;
-  Duration listen_delay{};  // a start takes this much longer before the server opens its port
-  bool disk_low = false;    // the server works, but reports that its disk is almost full
+  Duration listen_delay{};     // a start takes this much longer before the server opens its port
+  bool disk_low = false;       // the server works, but reports that its disk is almost full
+  bool lacks_library = false;  // the server works, but reports that a library is missing
 };
 
 class SimServer {

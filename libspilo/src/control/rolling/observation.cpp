@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "model/eligibility.hpp"
+#include "model/fitness.hpp"
 #include "model/upgrade.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -142,6 +143,7 @@ Observation observe(const ClusterView& view, const Statuses& statuses, Lsn mark)
   out.leader = view.leader->holder.str();
   out.standby_cluster = view.config && view.config->standby_cluster;
   out.synchronous_mode = view.config && view.config->synchronous_mode && !out.standby_cluster;
+  const auto config = view.config.value_or(DynamicConfig());
 
   for (const auto& [name, status] : statuses) {
     auto& server = out.servers.emplace_back(Server{name, Health::down, name + " is absent"});
@@ -155,7 +157,9 @@ Observation observe(const ClusterView& view, const Statuses& statuses, Lsn mark)
 
     const auto tags = configured_tags(status);
     server.depth = depth_of(view, *member);
-    server.priority = tags.failover_priority;
+    server.rank = rank_of(*member, config, view.status);
+    server.rank.priority = tags.failover_priority;
+    server.lacks = list_of_lacks(member->unfit);
     server.synchronous = out.synchronous_mode && view.sync.names(member->name);
     server.delayed = is_delayed(status);
     server.has_replayed = applied_position(status) >= mark;

@@ -104,13 +104,13 @@ class Order {
     if (now_.synchronous_mode && !candidate->synchronous)
       return {Kind::wait, name, name + " is not a synchronous standby"};
     if (!candidate->has_replayed) return wait_for_replay(*candidate);
-    return {Kind::switch_over, name, "it takes over from " + leader_.name};
+    const auto caveat = candidate->lacks.empty() ? "" : ", although it lacks " + candidate->lacks;
+    return {Kind::switch_over, name, "it takes over from " + leader_.name + caveat};
   }
 
   const Server* best_candidate() const {
     const auto best = std::ranges::max_element(replicas_, {}, [](const Server* one) {
-      return std::tuple(
-          one->can_lead, one->synchronous, one->priority, one->has_replayed, -one->depth);
+      return std::tuple(one->can_lead, one->synchronous, one->rank, one->has_replayed, -one->depth);
     });
     return best != replicas_.end() && (*best)->can_lead ? *best : nullptr;
   }

@@ -5,6 +5,8 @@
 #include <string>
 #include <vector>
 
+#include "model/eligibility.hpp"
+
 namespace spilo::control::rolling {
 
 enum class Health {
@@ -30,8 +32,9 @@ struct Server {
   bool synchronous = false;
   bool delayed = false;      // it has recovery_min_apply_delay, so no step waits for its replay
   bool has_replayed = true;  // all WAL that the leader had after the last step
-  int priority = 1;
-  int depth = 0;  // the number of replicas between it and the leader
+  Rank rank = {};
+  int depth = 0;           // the number of replicas between it and the leader
+  std::string lacks = {};  // Member::unfit as a text
 };
 
 struct Observation {

@@ -42,6 +42,15 @@ std::string cannot_lead(const Situation& s, const PeerStatus& peer, Lsn required
   return {};
 }
 
+Rank rank_of_member(const Situation& s, const NodeName& name, int priority) {
+  const auto known = s.f.known_members.find(name);
+  auto rank = known == s.f.known_members.end()
+                  ? Rank{}
+                  : rank_of(known->second, s.config, s.cluster->status);
+  rank.priority = priority;
+  return rank;
+}
+
 Candidates find_candidate(Inquiry& s, const NodeName& only, Lsn required, TimePoint since) {
   std::vector<const Member*> who;
   // A member with the whole log of this stopped primary has every commit, whatever `sync` says.
@@ -56,7 +65,10 @@ Candidates find_candidate(Inquiry& s, const NodeName& only, Lsn required, TimePo
   Candidates candidates;
   candidates.waiting_for = probes.waiting_for;
   const auto rank = [&](const PeerStatus& peer) {
-    return std::tuple(has_all_commits(s, peer.node), peer.streaming && !peer.busy, peer.lsn);
+    return std::tuple(has_all_commits(s, peer.node),
+                      peer.streaming && !peer.busy,
+                      peer.lsn,
+                      rank_of_member(s, peer.node, peer.failover_priority));
   };
   for (const auto* peer : probes.answers) {
     const auto problem = cannot_lead(s, *peer, required);

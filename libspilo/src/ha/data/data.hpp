@@ -46,6 +46,9 @@ struct Voters {
 // recovery and not excluded. It must not be on an older timeline, and must have the log up to
 // `required`.
 std::string cannot_lead(const Situation& s, const PeerStatus& peer, Lsn required);
+// The rank of this node or another member, from the keys that all members see. `priority` is newer
+// than the one in the key.
+Rank rank_of_member(const Situation& s, const NodeName& name, int priority);
 Candidates find_candidate(Inquiry& s, const NodeName& only, Lsn required, TimePoint since);
 
 // ---- compare.cpp

@@ -1,5 +1,6 @@
 // Writes this node's member key.
 #include "duties/duties.hpp"
+#include "model/fitness.hpp"
 
 namespace spilo::ha {
 namespace {
@@ -62,6 +63,13 @@ std::string role_of(const Situation& s) {
   return s.is_primary() ? "demoted" : "replica";
 }
 
+// A server that does not answer lists no slots. Its member then keeps its rank.
+std::vector<std::string> own_lacks(const Situation& s) {
+  if (s.lock_mine || !s.is_replica()) return {};
+  if (s.cluster == nullptr || !s.server_answers()) return s.mem.published.unfit;
+  return lacks_of_replica(*s.node, *s.cluster, s.id.tags);
+}
+
 void describe_own_server(const Situation& s, Member& me) {
   const auto& node = *s.node;
   me.pending_restart = node.pending_restart;
@@ -73,6 +81,7 @@ void describe_own_server(const Situation& s, Member& me) {
                      (node.data_dir == NodeView::DataDir::unusable || node.volume_missing);
   me.disk_low = node.disk_low;
   me.can_fence = node.can_fence;
+  me.unfit = own_lacks(s);
   if (s.leads_standby) me.outside_end = node.upstream_end;
   me.backup = node.backup;
   if (node.has_started()) {

@@ -1,10 +1,19 @@
 // The election: a replica compares its data with those of the other members, and takes the free
 // lock if no member is a better candidate. A function that takes a `Plan&` and returns true has
 // decided that this node waits.
+#include "model/fitness.hpp"
 #include "rules/rules.hpp"
 
 namespace spilo::ha {
 namespace {
+
+// How long a node leaves the free lock to a member that is fitter or in a better zone. That member
+// may first wait a second for the answer of a lost machine: see probe().
+constexpr Duration wait_for_rank = 2s;
+
+Rank own_rank(const Situation& s) {
+  return data::rank_of_member(s, s.id.node, s.id.tags.failover_priority);
+}
 
 // Whether `peer` has led on its present timeline. The timeline alone does not show this: a
 // promotion can fail after it has begun the timeline that was reserved for it. But a new leader
@@ -44,14 +53,18 @@ bool can_race(const Situation& s, const PeerStatus& peer) {
 }
 
 // Whether this node can take the lock before all members have answered. If it has the last leader's
-// whole log, no member has more data, and only a higher failover_priority matters.
+// whole log, no member has more data, and only a higher rank matters.
 bool needs_no_answer(const Situation& s) {
   // After an older release, the last leader's answer is needed: see may_have_written_since().
   if (!has_just_released(s) && !s.cluster->term.released_by(s.id.node)) return false;
   return data::has_whole_log(s) && std::ranges::none_of(s.f.known_members, [&](const auto& other) {
            const auto& [name, member] = other;
+           const auto priority = member.tags.failover_priority;
+           const bool races = s.cluster->member(name) != nullptr && member.state == "running" &&
+                              is_eligible(member);
            return name != s.id.node && !s.cluster->term.released_by(name) &&
-                  member.tags.failover_priority > s.id.tags.failover_priority;
+                  (races || priority > s.id.tags.failover_priority) &&
+                  data::rank_of_member(s, name, priority) > own_rank(s);
          });
 }
 
@@ -263,12 +276,16 @@ bool leaves_lock_to_better(Plan& plan, const Probes& probes) {
   return false;
 }
 
+// Whether `peer` has the same WAL as this node, and no operator has chosen between the two.
+bool is_tied_with(const Situation& s, const PeerStatus& peer) {
+  return peer.lsn == s.node->last_lsn() && !s.cluster->term.released_by(peer.node) &&
+         s.request.candidate != s.id.node;
+}
+
 // A higher failover_priority counts only for a limited time: `peer` might never get its votes.
-bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
-  const bool preferred = !plan.cluster->term.released_by(peer.node) &&
-                         peer.failover_priority > plan.id.tags.failover_priority &&
-                         plan.now < plan.mem.compared_since + times::absent_rival(plan.t.ttl);
-  if (peer.lsn != plan.node->last_lsn() || !preferred || plan.request.candidate == plan.id.node)
+bool leaves_lock_to_priority(Plan& plan, const PeerStatus& peer) {
+  if (peer.failover_priority <= plan.id.tags.failover_priority ||
+      plan.now >= plan.mem.compared_since + times::absent_rival(plan.t.ttl))
     return false;
   return plan.say(
       "{} has equally tolerable WAL position and priority {}, while this node has priority {}",
@@ -277,11 +294,47 @@ bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
       plan.id.tags.failover_priority);
 }
 
+// Waits briefly for a member that is fitter or in a better zone, as long as it seems able to win.
+bool leaves_lock_to_rank(Plan& plan, const PeerStatus& peer) {
+  const auto* key = plan.cluster->member(peer.node);
+  if (key == nullptr || !key->own_history.empty() || peer.read_failed || peer.busy ||
+      !plan.waits_until(plan.mem.compared_since + wait_for_rank))
+    return false;
+  ask_again(plan, peer.node, times::observe_changes);
+  const auto* own = plan.cluster->member(plan.id.node);
+  if (own != nullptr && own->unfit.size() > key->unfit.size())
+    return plan.say("leaving the lock to {}: it has the same WAL, and this node lacks {}",
+                    peer.node.str(),
+                    list_of_lacks(own->unfit));
+  return plan.say("leaving the lock to {}: it has the same WAL, and its zone {} goes first",
+                  peer.node.str(),
+                  key->zone);
+}
+
+bool leaves_lock_to_preferred(Plan& plan, const PeerStatus& peer) {
+  if (!is_tied_with(plan, peer)) return false;
+  const auto own = own_rank(plan);
+  const auto other = data::rank_of_member(plan, peer.node, peer.failover_priority);
+  if (other <= own) return false;
+  return leaves_lock_to_priority(plan, peer) ||
+         (other > data::rank_of_member(plan, plan.id.node, other.priority) &&
+          leaves_lock_to_rank(plan, peer));
+}
+
+// After a handover, each libspilo member with the whole log can lead, even if it is no voter. A
+// voter leaves the lock to such a member only if the voter itself lacks more.
+bool leaves_lock_to_fit_outsider(Plan& plan, const PeerStatus& peer) {
+  return plan.synchronous && data::has_whole_log(plan) && is_tied_with(plan, peer) &&
+         peer.timeline == plan.node->timeline && !peer.home.empty() &&
+         data::rank_of_member(plan, peer.node, 0).fit > own_rank(plan).fit &&
+         leaves_lock_to_rank(plan, peer);
+}
+
 // Waits if `peer` may have more data than it has reported, or is preferred with the same data.
 bool leaves_lock_to(Plan& plan, const PeerStatus& peer) {
   if (!peer.reachable) return waits_for_own_log(plan, peer);
   if (is_barred(peer)) return waits_for_barred_member(plan, peer);
-  if (is_out_of_election(plan, peer)) return false;
+  if (is_out_of_election(plan, peer)) return leaves_lock_to_fit_outsider(plan, peer);
   return waits_for_own_log(plan, peer) || leaves_lock_to_preferred(plan, peer);
 }
 

@@ -36,9 +36,9 @@ void prefer_candidates(const Situation& s, std::vector<Standby>& standbys) {
 
 // A member that should lead must become a voter, because a switchover needs one. Without a wish for
 // a certain leader, failover_priority does not move the voters.
-std::pair<Preference, bool> wish_to_lead(const Situation& s, const Member& member) {
+Preference wish_to_lead(const Situation& s, const Member& member) {
   if (s.config.preferred_sites.empty() && s.config.failback_after == Duration{}) return {};
-  return {preference_of(member, s.config), member.unfit.empty()};
+  return preference_of(member, s.config);
 }
 
 // Returns the standbys of a server that refuses the agent's login. The agent can't list the
@@ -150,6 +150,7 @@ std::vector<Standby> standbys_of(const Situation& s) {
   // waiting for the same standbys.
   const auto rank = [&](const Standby& one) {
     return std::tuple(one.member->tags.sync_priority,
+                      -std::ssize(one.member->unfit),  // only a voter is elected
                       wish_to_lead(s, *one.member),
                       std::string_view(one.sender->sync_state),
                       s.node->confirmed_by(*one.sender));

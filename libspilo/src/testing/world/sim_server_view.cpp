@@ -48,6 +48,7 @@ NodeView SimServer::view() const {
   v.can_rewind = true;
   v.disk_full = faults.disk_full;
   v.disk_low = faults.disk_full || faults.disk_low;
+  if (faults.lacks_library) v.lacks = {"the library hstore (database postgres)"};
   if (!data.initialized) return v;
   v.remembered = data.memory;
   v.fenced_in = data.fenced_in;
