@@ -7,6 +7,7 @@
 #include <set>
 
 #include "cli/yaml_text.hpp"
+#include "model/fitness.hpp"
 #include "model/verification.hpp"
 #include "spilo/model/codec.hpp"
 
@@ -232,10 +233,16 @@ Table members_table(const json::Value& document,
   const bool reason = options.extended || any("pending_restart_reason");
   const bool scheduled = options.extended || any("scheduled_restart");
   const bool tags = options.extended || any("tags");
+  const bool site = any("site");
+  // The formats for people have a line below the table instead.
+  const bool unfit =
+      any("unfit") && (options.format == Format::json || options.format == Format::yaml);
+  if (site) table.columns.push_back({"Site"});
   if (pending) table.columns.push_back({"Pending restart"});
   if (reason) table.columns.push_back({"Pending restart reason"});
   if (scheduled) table.columns.push_back({"Scheduled restart"});
   if (tags) table.columns.push_back({"Tags"});
+  if (unfit) table.columns.push_back({"Unfit"});
 
   const bool port = shows_port(members);
   std::vector<Place> places;
@@ -257,10 +264,12 @@ Table members_table(const json::Value& document,
     row.push_back(std::move(at.receive_lag));
     row.push_back(std::move(at.replay_lsn));
     row.push_back(std::move(at.replay_lag));
+    if (site) row.push_back(text_cell(member, "site"));
     if (pending) row.emplace_back(member.get_bool("pending_restart") ? "*" : "");
     if (reason) row.emplace_back(pending_reason(member, options));
     if (scheduled) row.emplace_back(scheduled_restart(member));
     if (tags) row.push_back(tags_cell(member, options));
+    if (unfit) row.push_back(text_cell(member, "unfit"));
     table.rows.push_back(std::move(row));
   }
   return table;
@@ -279,6 +288,8 @@ std::string service_info(const json::Value& document, WallTime now) {
       for (const char* key : {"configuration_problem", "sync_problem", "disk_problem"})
         if (const auto problem = member.get_string(key); !problem.empty())
           out += fmt::format(" {}: {}\n", member.get_string("name"), problem);
+      if (const auto lacks = lacks_in(member.find("unfit")); !lacks.empty())
+        out += fmt::format(" {} lacks {}\n", member.get_string("name"), list_of_lacks(lacks));
       out += backup_lines(member, now);
     }
   if (const auto problem = document.get_string("zone_problem"); !problem.empty())

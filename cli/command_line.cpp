@@ -261,8 +261,13 @@ void add_handovers(Builder& make) {
   make.cluster(planned);
   planned.add_option("--leader,--primary,--master", v.leader, "refuse unless this member leads")
       ->type_name("MEMBER");
-  planned.add_option("--candidate", v.candidate, "the next leader; without it, the healthiest")
-      ->type_name("MEMBER");
+  auto* candidate =
+      planned.add_option("--candidate", v.candidate, "the next leader; without it, the healthiest")
+          ->type_name("MEMBER");
+  planned.add_option("--site", v.site, "the next leader is the best member of this zone")
+      ->type_name("ZONE")
+      ->check([](const std::string& zone) { return zone.empty() ? "name a zone" : ""; })
+      ->excludes(candidate);
   planned.add_option("--scheduled", v.scheduled, "a timestamp, or now")->type_name("WHEN");
   planned.add_flag(
       "--no-terminate", v.no_terminate, "give up instead of terminating a long transaction");

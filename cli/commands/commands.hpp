@@ -30,6 +30,7 @@ struct VerbOptions {
   std::string member;
   std::string leader;
   std::string candidate;
+  std::string site;
   std::string scheduled;
   // Options of the command `restart`.
   bool any = false;

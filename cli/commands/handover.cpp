@@ -4,6 +4,7 @@
 #include "cli/commands/commands.hpp"
 #include "cli/interrupt.hpp"
 #include "cli/schedule.hpp"
+#include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover.hpp"
 #include "control/handover/handover_checks.hpp"
 #include "spilo/model/codec.hpp"
@@ -36,9 +37,14 @@ void choose_candidate(App& app,
                       HandoverRequest& request) {
   const auto names = require_candidates(view, request);
   request.candidate = options.candidate;
-  if (request.candidate.empty() && !options.force)
+  if (request.candidate.empty() && options.site.empty() && !options.force)
     request.candidate = app.ask(fmt::format("Candidate {}", quoted_list(names)), "");
-  check_candidate(cluster, view, request);
+  if (options.site.empty()) check_candidate(cluster, view, request);
+
+  const auto warnings = examine_candidates(cluster, view, options.site, request);
+  if (!options.site.empty())
+    app.say(fmt::format("The candidate in zone {} is {}.", options.site, request.candidate));
+  for (const auto& warning : warnings) app.note("Warning: " + warning);
 }
 
 void choose_time(App& app,

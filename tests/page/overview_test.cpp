@@ -109,6 +109,11 @@ TEST_CASE_FIXTURE(Members, "page: the sentence tells whether writes work") {
     CHECK(headline().starts_with("critical: Commits may wait on n1."));
     CHECK(notices() == "n1: commits wait: no standby | ");
   }
+  SUBCASE("an unfit member") {
+    view().members[1].unfit = {"the library hstore"};
+    CHECK(headline().find("go to n2 or n3, preferably to n3.") != std::string::npos);
+    CHECK(notices() == "n2: it lacks the library hstore | ");
+  }
   SUBCASE("full disks") {
     view().members[0].disk_low = view().members[1].disk_low = true;
     CHECK(

@@ -152,6 +152,9 @@ class ClusterTest(Case):
 
         self.client.failover("n1", leader="n2", accept_loss=True, timeout=PATIENCE)
         self.until_streaming("n1", 3)
+        self.assertEqual({(m.site, m.unfit) for m in self.client.state().members}, {(None, ())})
+        with self.assertRaisesRegex(spilo.ConflictError, "no member has a zone"):
+            self.client.switchover(site="b")
         self.assertEqual(self.client.switchover(no_terminate=True, timeout=PATIENCE), "n2")
         self.until_streaming("n2", 4)
 

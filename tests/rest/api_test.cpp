@@ -343,6 +343,25 @@ TEST_CASE("rest api: bodies") {
   CHECK(f.call("DELETE", "/switchover").status() == 404);
 }
 
+TEST_CASE("rest api: a switchover to a site names a member of that zone") {
+  ApiFixture f;
+  f.put("members/n3", R"({"api_url":"http://10.0.0.3:8008/patroni","state":"running","site":"b"})");
+  const auto order = [&](const std::string& fields) {
+    return f.call("POST",
+                  "/switchover",
+                  R"({"leader":"n1","scheduled_at":"2200-01-01T00:00:00+00:00",)" + fields + "}");
+  };
+  CHECK(order(R"("site":1)").status() == 400);
+  CHECK(order(R"("site":"c")").status() == 412);
+  CHECK(has(order(R"("site":"c")").body(), "no member is in zone c. The zones are b"));
+  CHECK(f.peek("failover") == "(absent)");
+
+  CHECK(order(R"("site":"b")").status() == 202);
+  CHECK(has(f.peek("failover"), R"("member":"n3")"));
+  CHECK(order(R"("site":"b","candidate":"n2")").status() == 202);
+  CHECK(has(f.peek("failover"), R"("member":"n2")"));
+}
+
 TEST_CASE("rest api: the body has only Patroni's fixed text, the reason is a header of one line") {
   ApiFixture f;
   PeerStatus broken;

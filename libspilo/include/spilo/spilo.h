@@ -88,6 +88,9 @@ typedef struct spilo_member {
   /// Names and values in turn, and then null. Since 0.3.0.
   const char* const* tags;
   int64_t restart_at_ms;  ///< The date of its scheduled restart. 0: none. Since 0.3.0.
+  const char* site;       ///< Its zone. Empty: none. Since 0.4.0.
+  /// What it lacks to do a primary's whole job, and then null. Since 0.4.0.
+  const char* const* unfit;
 } spilo_member;
 
 /// The cluster at one moment.
@@ -330,6 +333,7 @@ void spilo_versions_free(spilo_versions* versions);
 
 /// Like spilo_client_switchover(). `options` is null, or has names and values in turn and then null.
 /// With `no_terminate` set to `1`, the call fails instead of terminating a long transaction.
+/// With `site` and no `candidate`, the best member of that zone becomes the leader (since 0.4.0).
 int spilo_client_switchover_with(spilo_client* client,
                                  const char* leader,
                                  const char* candidate,

@@ -139,6 +139,7 @@ class Client(Caller):
         *,
         leader: str | None = None,
         no_terminate: bool = False,
+        site: str | None = None,
         on_phase: OnPhase | None = None,
         timeout: float | None = 30,
     ) -> str:
@@ -146,8 +147,9 @@ class Client(Caller):
 
         With `leader`, the call does nothing if another member leads: set it if you repeat a call.
         With `no_terminate`, the call fails instead of terminating a long transaction.
+        With `site` instead of `candidate`, the best member of that zone becomes the leader.
         """
-        wishes = options([("no_terminate", no_terminate)])
+        wishes = options([("no_terminate", no_terminate), ("site", site)])
         return self._change(
             c.client_switchover_with, leader, candidate, wishes, on_phase=on_phase, timeout=timeout
         )

@@ -2,10 +2,15 @@
 
 import itertools
 import json
+from collections.abc import Iterable
 from ctypes import POINTER, Structure, c_char_p, c_int, c_int64, c_size_t, c_uint64
 
 from . import _values as values
 from ._convert import date_of_ms, decode, lines
+
+
+def _texts(ending_with_null: Iterable[bytes | None]) -> tuple[str, ...]:
+    return tuple(map(decode, itertools.takewhile(lambda t: t is not None, ending_with_null)))
 
 
 class Member(Structure):
@@ -21,10 +26,12 @@ class Member(Structure):
         ("pending_restart", c_int),
         ("tags", POINTER(c_char_p)),
         ("restart_at_ms", c_int64),
+        ("site", c_char_p),
+        ("unfit", POINTER(c_char_p)),
     ]
 
     def copy(self) -> values.Member:
-        tags = [decode(text) for text in itertools.takewhile(lambda t: t is not None, self.tags)]
+        tags = _texts(self.tags)
         return values.Member(
             name=decode(self.name),
             role=values.MemberRole(self.role),
@@ -37,6 +44,8 @@ class Member(Structure):
             pending_restart=bool(self.pending_restart),
             tags=dict(zip(tags[::2], tags[1::2])),
             scheduled_restart=date_of_ms(self.restart_at_ms),
+            site=decode(self.site) or None,
+            unfit=_texts(self.unfit),
         )
 
 

@@ -99,6 +99,8 @@ class Member:
     pending_restart: bool  # A changed parameter takes effect only after a restart.
     tags: Mapping[str, str] = field(hash=False)  # A value that is no string is written as JSON.
     scheduled_restart: datetime | None
+    site: str | None = None  # Its zone.
+    unfit: tuple[str, ...] = ()  # What it lacks: a logical slot, a library or a locale.
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,12 +19,15 @@ class OwnedState : public spilo_state {
  public:
   explicit OwnedState(Client::State state) : spilo_state{}, state_(std::move(state)) {
     for (const auto& one : state_.members) {
-      auto& tags = tags_.emplace_back();
+      auto& tags = lists_.emplace_back();
       for (const auto& [name, value] : one.tags) {
         tags.push_back(name.c_str());
         tags.push_back(value.c_str());
       }
       tags.push_back(nullptr);
+      auto& unfit = lists_.emplace_back();
+      for (const auto& lack : one.unfit) unfit.push_back(lack.c_str());
+      unfit.push_back(nullptr);
 
       const auto* row = rows_.add({.name = one.name.c_str(),
                                    .host = one.host.c_str(),
@@ -36,7 +39,9 @@ class OwnedState : public spilo_state {
                                    .lag = one.lag,
                                    .pending_restart = one.pending_restart,
                                    .tags = tags.data(),
-                                   .restart_at_ms = date_in_ms(one.scheduled_restart)});
+                                   .restart_at_ms = date_in_ms(one.scheduled_restart),
+                                   .site = one.site.c_str(),
+                                   .unfit = unfit.data()});
       if (one.name == state_.leader) leader = row;
     }
 
@@ -53,7 +58,7 @@ class OwnedState : public spilo_state {
  private:
   Client::State state_;
   Rows<spilo_member> rows_;
-  std::deque<std::vector<const char*>> tags_;
+  std::deque<std::vector<const char*>> lists_;
 };
 
 void tell_change(spilo_on_change on_change, void* context, const Expected<Client::State>& seen) {
@@ -273,8 +278,12 @@ int spilo_client_switchover_with(spilo_client* client,
   const auto hand_over = [&] {
     auto wanted = handover_options(leader, on_phase, context, limit_ms);
     read_options(options, [&](const std::string& name, const std::string& value) {
-      if (name != "no_terminate") return false;
-      wanted.no_terminate = option_is_on(name, value);
+      if (name == "no_terminate")
+        wanted.no_terminate = option_is_on(name, value);
+      else if (name == "site")
+        wanted.site = value;
+      else
+        return false;
       return true;
     });
     give_text(new_leader,

@@ -6,6 +6,7 @@
 #include "control/administer/maintenance.hpp"
 #include "control/administer/major_upgrade.hpp"
 #include "control/administer/patch_config.hpp"
+#include "control/handover/fit_candidate.hpp"
 #include "control/handover/handover_checks.hpp"
 #include "control/handover/lost_commits.hpp"
 #include "control/handover/withdraw.hpp"
@@ -23,13 +24,18 @@ constexpr Duration to_settle_a_handover = std::chrono::seconds(5);
 
 control::HandoverRequest checked_request(ClientCall& call,
                                          bool switchover,
-                                         const std::string& candidate) {
+                                         const std::string& candidate,
+                                         const std::string& zone = {}) {
   const auto& view = call.picture.view;
+  if (!zone.empty() && (!switchover || !candidate.empty()))
+    throw control::Stop(control::Exit::usage,
+                        "`site` applies only to a switchover without a candidate");
   control::require_no_upgrade(view);
   if (!switchover || !candidate.empty()) require_member(call, candidate);
   if (switchover) control::require_leader(call.cluster, view);
   control::HandoverRequest request{
       .switchover = switchover, .leader = control::holder(view), .candidate = candidate};
+  if (candidate.empty()) control::examine_candidates(call.cluster, view, zone, request);
   control::check_candidate(call.cluster, view, request);
   return request;
 }
@@ -40,7 +46,7 @@ control::HandoverRequest request_of(ClientCall& call,
                                     const HandoverOptions& options) {
   if (!options.leader.empty())
     control::require_leader_is(call.cluster, call.picture.view, options.leader);
-  auto request = checked_request(call, switchover, candidate);
+  auto request = checked_request(call, switchover, candidate, options.site);
   request.no_terminate = switchover && options.no_terminate;
   return request;
 }

@@ -5,6 +5,7 @@
 
 #include "client_impl.hpp"
 #include "model/cluster_document.hpp"
+#include "model/fitness.hpp"
 #include "spilo/model/codec.hpp"
 
 namespace spilo::front {
@@ -38,7 +39,9 @@ Client::Member client_member(const json::Value& row) {
           .lag = row.get_int("lag").value_or(-1),
           .pending_restart = row.get_bool("pending_restart"),
           .tags = client_tags(row.find("tags")),
-          .scheduled_restart = parse_client_time(restart != nullptr ? restart->scalar_text() : "")};
+          .scheduled_restart = parse_client_time(restart != nullptr ? restart->scalar_text() : ""),
+          .site = row.get_string("site"),
+          .unfit = lacks_in(row.find("unfit"))};
 }
 
 Code code_of(control::Exit exit, std::optional<errc> cause) {

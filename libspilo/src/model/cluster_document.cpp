@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "fitness.hpp"
 #include "spilo/model/codec.hpp"
 #include "upgrade.hpp"
 #include "zones.hpp"
@@ -50,6 +51,8 @@ void set_member_details(json::Value& row, const Member& member) {
   if (const auto* tags = member.tags.all.as_object(); tags != nullptr && !tags->empty())
     row.set("tags", member.tags.all);
   if (member.left) row.set("left", true);
+  if (!member.zone.empty()) row.set("site", member.zone);
+  if (!member.unfit.empty()) row.set("unfit", lacks_json(member.unfit));
 
   if (!member.configuration_problem.empty())
     row.set("configuration_problem", member.configuration_problem);

@@ -89,7 +89,8 @@ bool Node::Impl::open_rest() {
       clock, board, *operations, std::move(control), node::access_options(config.restapi));
   status_page = std::make_unique<page::StatusPage>(
       executor, clock, board, *api, *page_calls, node::peer_options(config).http);
-  examination = std::make_unique<doctor::Examination>(clock, config, board, guard, *status_page);
+  examination =
+      std::make_unique<doctor::Examination>(clock, config, board, guard, postgres, *status_page);
   offered_files.serve(
       [this] {
         const bool offers = upgrades->record().runs();

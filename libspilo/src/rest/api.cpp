@@ -11,6 +11,7 @@
 #include <charconv>
 
 #include "body.hpp"
+#include "model/zone_candidate.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/runtime/signal.hpp"
@@ -287,7 +288,7 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   Body body = read_body(request, Body::Rule::required);
   if (body.refused()) co_return body.take_refusal();
   const json::Value& document = body.document();
-  for (const char* key : {"leader", "candidate", "member", "scheduled_at", "led_by"}) {
+  for (const char* key : {"leader", "candidate", "member", "scheduled_at", "led_by", "site"}) {
     const auto* value = document.find(key);
     if (value != nullptr && !value->is_null() && !value->is_string())
       co_return text_reply(400, fmt::format("{} must be text, not {}", key, value->type_name()));
@@ -306,6 +307,20 @@ RestApi::Reply RestApi::change_leader(Request request, bool switchover) {
   if (named.empty()) named = document.get_string("member");
   NodeName candidate(std::move(named));
   std::string scheduled_at = document.get_string("scheduled_at");
+  const std::string zone = document.get_string("site");
+  if (switchover && candidate.empty() && !zone.empty()) {
+    const auto view = co_await operations_.look(clock_.now() + store_patience);
+    if (view.has_error())
+      co_return outcome_reply(
+          Outcome(503,
+                  "switchover was not requested: the store does not answer: " + view.error().text(),
+                  code_of_error(view.error())));
+    const auto chosen = candidate_in_zone(*view, zone);
+    if (chosen.name.empty())
+      co_return outcome_reply(Outcome(412, "switchover is not possible: " + chosen.refusal));
+    candidate = chosen.name;
+  }
+
   Outcome outcome;
   if (switchover) {
     outcome = co_await operations_.switchover(

@@ -71,12 +71,19 @@ constexpr std::array table = {
           anybody,
           "the [status page](../monitoring.md#status-page) and its files",
           "200, 302, 404"},
-    // A node answers these two paths in node/doctor/.
+    // A node answers these three paths in node/doctor/.
     Route{"GET",
           "doctor",
           Action::health_check,
           authorised,
           "the node's [findings](../doctor.md)",
+          "200"},
+    Route{"GET",
+          "fitness",
+          Action::health_check,
+          authorised,
+          "checks again what the node [lacks](../operating.md#unfit-members) (`unfit`); "
+          "`incomplete` tells why the list may lack entries",
           "200"},
     Route{"GET",
           "sessions",
@@ -121,7 +128,8 @@ constexpr std::array table = {
           "switchover",
           Action::switchover,
           authorised,
-          "hands over from `leader`, to `candidate` if given, now or later (`scheduled_at`); with "
+          "hands over from `leader`, to `candidate` or to the best member of the zone `site` if "
+          "given, now or later (`scheduled_at`); with "
           "`no_terminate`, gives up instead of terminating a long transaction",
           "200, 202, 400, 412, 422, 503"},
     Route{"DELETE",

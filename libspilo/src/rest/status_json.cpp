@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "model/cluster_document.hpp"
+#include "model/fitness.hpp"
 #include "runtime/election_facts.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/version.hpp"
@@ -105,6 +106,8 @@ json::Value own_part(const PublicStatus& status, Instant at) {
   if (!status.failback.empty()) out.set("failback", status.failback);
   if (server_answers(status) && status.node->delays_replay) out.set("delays_replay", true);
   if (server_answers(status)) out.set("logical_slots", logical_slots_json(*status.node));
+  const auto* key = status.cluster ? status.cluster->member(status.identity.node) : nullptr;
+  if (key != nullptr && !key->unfit.empty()) out.set("unfit", lacks_json(key->unfit));
   if (holds_lock(status, at)) {
     if (status.token != 0) out.set("token", status.token);
     const auto left = status.lock_valid_until - at.now;
@@ -155,6 +158,7 @@ json::Value patroni_json(const PublicStatus& status, Instant at) {
   const auto seen =
       std::chrono::duration_cast<std::chrono::seconds>(status.store_last_seen.time_since_epoch());
   out.set("dcs_last_seen", std::int64_t{seen.count()});
+  if (!status.identity.zone.empty()) out.set("site", status.identity.zone);
   const auto tags = published_tags(status.identity.tags);
   if (const auto* object = tags.as_object(); object != nullptr && !object->empty())
     out.set("tags", tags);

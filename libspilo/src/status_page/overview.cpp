@@ -7,6 +7,7 @@
 #include <array>
 
 #include "leader_change.hpp"
+#include "model/fitness.hpp"
 #include "model/verification.hpp"
 #include "rest/status_facts.hpp"
 #include "spilo/model/codec.hpp"
@@ -138,6 +139,9 @@ json::Value member_rows(const ClusterView& view,
     auto row = json::Value::object();
     row.set("name", member.name.str()).set("api_url", member.api_url);
     row.set("address", shown_address(view, member));
+    const auto* key = view.member(member.name);
+    if (key != nullptr && !key->zone.empty()) row.set("site", key->zone);
+    if (key != nullptr && !key->unfit.empty()) row.set("unfit", lacks_json(key->unfit));
     row.set("role", shown_role(view, member, leads)).set("leads", leads);
     const bool well = member.works() && (leads || !member.runs_as_primary());
     row.set("state", shown_state(member)).set("level", name_of(well ? Level::ok : Level::warning));

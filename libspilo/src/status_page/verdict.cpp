@@ -6,6 +6,8 @@
 #include <utility>
 
 #include "control/base/member_word.hpp"
+#include "model/eligibility.hpp"
+#include "model/fitness.hpp"
 #include "model/upgrade.hpp"
 #include "model/verification.hpp"
 #include "model/writes.hpp"
@@ -91,6 +93,17 @@ Names candidates_of(const Verdict& verdict) {
   return out;
 }
 
+Names favorites_among(Names candidates, const ClusterView& view) {
+  const auto config = view.config.value_or(DynamicConfig());
+  const auto rank = [&](const std::string& name) {
+    return rank_of(*view.member(NodeName(name)), config, view.status);
+  };
+  if (candidates.empty()) return candidates;
+  const auto best = rank(std::ranges::max(candidates, {}, rank));
+  std::erase_if(candidates, [&](const std::string& name) { return rank(name) < best; });
+  return candidates;
+}
+
 Notice statement_on_failover(const ClusterView& view,
                              bool store_answers,
                              const Reports& members,
@@ -106,9 +119,12 @@ Notice statement_on_failover(const ClusterView& view,
     return {
         Level::warning,
         verdict.leader.empty() ? "No member can take over by itself" : "A failover would fail now"};
-  if (candidates.size() > 3)
-    return {Level::ok, fmt::format("A failover could go to any of {} members", candidates.size())};
-  return {Level::ok, "A failover could go to " + listing(candidates, "or")};
+  const auto choice = [](const Names& names) {
+    return names.size() > 3 ? fmt::format("any of {} members", names.size()) : listing(names, "or");
+  };
+  auto text = "A failover could go to " + choice(candidates);
+  if (verdict.favorites != candidates) text += ", preferably to " + choice(verdict.favorites);
+  return {Level::ok, text};
 }
 
 std::string statement_on_operator(const std::vector<Notice>& notices) {
@@ -181,6 +197,7 @@ void add_problems(std::vector<Notice>& out, const ClusterView& view, const Repor
   if (const auto* key = view.member(member.name)) {
     if (key->disk_low) add(Level::critical, "its disk is almost full. Enlarge it");
     add(Level::warning, key->configuration_problem);
+    if (!key->unfit.empty()) add(Level::warning, "it lacks " + list_of_lacks(key->unfit));
     add(Level::warning, key->backup.get_string("problem"));
     if (const auto all = cluster_verification(view); all.failed == Verification::of(*key).failed)
       add(Level::warning, all.open_problem());
@@ -267,6 +284,7 @@ Verdict judge_cluster(const ClusterView& view, bool store_answers, const Reports
     if (member.name != out.leader)
       out.obstacles[member.name] =
           rest::election_obstacle(view, member.name, member.status, running);
+  out.favorites = favorites_among(candidates_of(out), view);
 
   add_store_outage(out.notices, view, members);
   add_silent_members(out.notices, members, out.leader);

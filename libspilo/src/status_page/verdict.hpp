@@ -25,6 +25,8 @@ struct Verdict {
   NodeName leader;  // the member that answers as the leader; empty: none
   // For each other member: why it would not be elected. Empty: it could be.
   std::map<NodeName, std::string> obstacles;
+  // The members without an obstacle that go first if all have the same WAL.
+  std::vector<std::string> favorites;
 };
 
 // `view` is the store's content as it was read last, and is current if `store_answers`. `members` has

@@ -9,6 +9,7 @@
 #include "control/base/counted_store.hpp"
 #include "control/base/uncoded_answer.hpp"
 #include "model/cluster_document.hpp"
+#include "model/fitness.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/net/http_peers.hpp"
 #include "spilo/open_store.hpp"
@@ -57,6 +58,8 @@ Member member_from(const json::Value& item, ClusterView& view) {
   member.own_history = item.get_string("own_history");
   member.sync_problem = item.get_string("sync_problem");
   member.disk_problem = item.get_string("disk_problem");
+  member.zone = item.get_string("site");
+  member.unfit = lacks_in(item.find("unfit"));
   if (member.role.ends_with("leader")) {
     LeaderKey leader;
     leader.holder = member.name;

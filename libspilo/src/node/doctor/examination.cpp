@@ -5,6 +5,7 @@
 #include <atomic>
 
 #include "doctor/checks.hpp"
+#include "model/fitness.hpp"
 #include "pg/base/disk_work.hpp"
 #include "pg/routers/session_survey.hpp"
 #include "rest/body.hpp"
@@ -28,6 +29,8 @@ awaitable<net::HttpResponse> Examination::handle(rest::Request request) {
   if (request.method() == "GET" && target.first_segment() == "doctor") return answer();
   if (request.method() == "GET" && target.first_segment() == "sessions")
     return answer_about_sessions();
+  if (request.method() == "GET" && target.first_segment() == "fitness")
+    return answer_about_fitness();
   return api_.handle(std::move(request));
 }
 
@@ -83,12 +86,52 @@ awaitable<net::HttpResponse> Examination::answer() {
     check_server(out, file_.postgresql, *board_.get(), *server);
   else
     out.skip(check::server, server.error().text(), "Run `spiloctl why`.");
+  if (server.has_value()) co_await check_fitness(&out);
 
   auto document = json::Value::object();
   document.set("findings", findings_json(out.all));
   document.set("store_voters", store_voters_json(store, servers));
   document.set("leader_probe", leader_probe_name(board_.get()->leader_probe));
   if (server.has_value()) document.set("logical_slots", logical_slots_json(*server));
+  co_return rest::json_reply(200, document);
+}
+
+// The client compares the slots: see findings_of_slots().
+awaitable<void> Examination::check_fitness(Findings* out) {
+  if (!postgres_) co_return;
+  const auto incomplete = co_await postgres_->check_fitness(clock_.now() + 4s);
+  if (!postgres_) co_return;
+
+  for (const auto& lack : postgres_->lacks())
+    out->add(check::unfit,
+             fmt::format("The member lacks {}.", lack),
+             "Install it on the member's machine, or remove what needs it. PostgreSQL may find a "
+             "new locale only after a restart.");
+  if (!incomplete.empty())
+    out->skip(check::unfit,
+              fmt::format("The check of libraries and locales is incomplete: {}.", incomplete),
+              "Repeat the command. pg_hba.conf must admit the agent's superuser to each database.");
+}
+
+// A switchover waits for this answer.
+awaitable<net::HttpResponse> Examination::answer_about_fitness() {
+  co_await boost::asio::this_coro::throw_if_cancelled(false);
+  std::string incomplete = "the agent is starting";
+  if (postgres_) incomplete = co_await postgres_->check_fitness(clock_.now() + 1500ms);
+
+  auto document = json::Value::object();
+  const auto status = board_.get();
+  if (postgres_ && status->node && status->cluster) {
+    auto node = *status->node;
+    node.lacks = postgres_->lacks();
+    // A server that does not answer lists no slots.
+    const bool has_slots = node.running() && node.problem.empty() && !status->holds_lock;
+    document.set(
+        "unfit",
+        lacks_json(has_slots ? lacks_of_replica(node, *status->cluster, status->identity.tags)
+                             : node.lacks));
+  }
+  if (!incomplete.empty()) document.set("incomplete", incomplete);
   co_return rest::json_reply(200, document);
 }
 

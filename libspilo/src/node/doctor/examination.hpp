@@ -1,11 +1,13 @@
-// Answers GET /doctor and GET /sessions, and passes all other requests on.
+// Answers GET /doctor, GET /fitness and GET /sessions, and passes all other requests on.
 #pragma once
 
 #include <memory>
 #include <optional>
 
+#include "model/doctor.hpp"
 #include "spilo/config/config.hpp"
 #include "spilo/guard/process_guard.hpp"
+#include "spilo/pg/controller.hpp"
 #include "spilo/rest/http_server.hpp"
 #include "spilo/runtime/status_board.hpp"
 
@@ -17,8 +19,9 @@ class Examination final : public rest::HttpHandler {
               const config::Config& file,
               const StatusBoard& board,
               const std::optional<ProcessGuard>& guard,
+              const std::unique_ptr<pg::PgController>& postgres,
               rest::HttpHandler& api)
-      : clock_(clock), file_(file), board_(board), guard_(guard), api_(api) {}
+      : clock_(clock), file_(file), board_(board), guard_(guard), postgres_(postgres), api_(api) {}
 
   // The REST interface admits only the clients to these paths that may change the cluster.
   boost::asio::awaitable<net::HttpResponse> admit(rest::Request head) override {
@@ -31,11 +34,14 @@ class Examination final : public rest::HttpHandler {
   Async<std::shared_ptr<FromDisks>> read_disks();
   boost::asio::awaitable<net::HttpResponse> answer();
   boost::asio::awaitable<net::HttpResponse> answer_about_sessions();
+  boost::asio::awaitable<net::HttpResponse> answer_about_fitness();
+  boost::asio::awaitable<void> check_fitness(Findings* out);
 
   Clock& clock_;
   const config::Config& file_;
   const StatusBoard& board_;
   const std::optional<ProcessGuard>& guard_;
+  const std::unique_ptr<pg::PgController>& postgres_;
   rest::HttpHandler& api_;
   // Each thread has a copy, so that threads do not pile up while a disk hangs.
   std::shared_ptr<char> threads_ = std::make_shared<char>();

@@ -74,12 +74,14 @@ function card(member) {
     member.detail && html('p.quiet', member.detail),
     html(
       'dl',
+      member.site && fact('Site', member.site),
       lag !== undefined && fact('Lag', bytes(lag)),
       timeline !== undefined && fact('Timeline', String(timeline)),
       lsn && fact('LSN', lsn),
     ),
     lag !== undefined && lagChart(name),
     obstacle !== undefined && (obstacle ? html('p.election.quiet', `Can’t take over: ${obstacle}`) : html('p.election', 'Can take over')),
+    member.unfit && html('p.unfit.quiet', `Lacks ${member.unfit.join(', ')}`),
     tags.length > 0 && html('p.tags', ...tags.map((tag) => html('span', tag))),
   );
 }

@@ -7,6 +7,10 @@ export interface Member {
   api_url: string;
   /** "host:port" of its PostgreSQL server. Empty: unknown. */
   address: string;
+  /** Its zone. */
+  site?: string;
+  /** What it lacks to do a primary's whole job. */
+  unfit?: string[];
   role: string;
   leads: boolean;
   level: Level;

@@ -1,0 +1,74 @@
+#include "control/handover/fit_candidate.hpp"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "control/base/member_word.hpp"
+#include "model/fitness.hpp"
+#include "model/zone_candidate.hpp"
+
+namespace spilo::control {
+namespace {
+
+bool may_be_promoted(const ClusterView& view,
+                     const Member& member,
+                     const std::string& zone,
+                     const HandoverRequest& request) {
+  if (!request.candidate.empty()) return member.name.str() == request.candidate;
+  return !is_leader(member, view) && is_eligible(member.tags) &&
+         (zone.empty() || member.zone == zone);
+}
+
+// Patroni and older agents take the path for a health check, whose body lacks `unfit`.
+void ask_for_fitness(Cluster& cluster, const std::vector<Member*>& members) {
+  std::vector<Member> asked;
+  for (const auto* member : members) asked.push_back(*member);
+  const auto answers = ask_all(cluster, asked, "/fitness", std::chrono::seconds(2));
+
+  for (std::size_t i = 0; i < members.size(); ++i) {
+    const auto answer = status_in(answers[i]);
+    if (const auto* unfit = answer.find("unfit")) members[i]->unfit = lacks_in(unfit);
+    // The key of a lost member stays for a ttl. Another member of its zone must go first.
+    if (answers[i].has_value() || !reports_stream(*members[i])) continue;
+    members[i]->state = "running";
+    members[i]->replication_state.clear();
+  }
+}
+
+}  // namespace
+
+std::vector<std::string> examine_candidates(Cluster& cluster,
+                                            ClusterView view,
+                                            const std::string& zone,
+                                            HandoverRequest& request) {
+  std::vector<Member*> members;
+  for (auto& member : view.members)
+    if (may_be_promoted(view, member, zone, request)) members.push_back(&member);
+  // A failover must not wait.
+  if (request.switchover) ask_for_fitness(cluster, members);
+
+  if (!zone.empty()) {
+    const auto chosen = candidate_in_zone(view, zone);
+    if (chosen.name.empty())
+      throw Stop(Exit::error, fmt::format("Switchover is not possible: {}", chosen.refusal));
+    request.candidate = chosen.name.str();
+    std::erase_if(members, [&](const Member* member) { return member->name != chosen.name; });
+  }
+
+  const bool has_fit_one = std::ranges::any_of(members, [](const Member* member) {
+    return member->unfit.empty() && reports_stream(*member);
+  });
+  std::vector<std::string> warnings;
+  for (const auto* member : members)
+    if (!member->unfit.empty())
+      warnings.push_back(fmt::format(
+          "{} lacks {}. {}",
+          member->name.str(),
+          list_of_lacks(member->unfit),
+          has_fit_one ? "So it leads only if no other member can."
+                      : "Applications that need this will fail while that member leads."));
+  return warnings;
+}
+
+}  // namespace spilo::control
