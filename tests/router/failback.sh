@@ -3,7 +3,9 @@
 in_zone() { http GET "${REST_PORT[$1]}" /cluster && [[ $HTTP_BODY = *"\"zone-$1\""* ]]; }
 why_says() { says "$1" as_user "$BIN/spiloctl" -c "$WORK/n1.yml" why; }
 preferred_leads() { leader_is "$PREFERRED"; }
-failbacks() { http GET "${REST_PORT[$LEADER]}" /history && grep -o "\"$PREFERRED\"" <<<"$HTTP_BODY" | wc -l; }
+failbacks() {
+  http GET "${REST_PORT[$LEADER]}" /history && grep -o "\"$PREFERRED\"" <<<"$HTTP_BODY" | wc -l
+}
 
 step_zones() { # sets PREFERRED to a replica
   local node
@@ -15,7 +17,8 @@ step_zones() { # sets PREFERRED to a replica
   done
 }
 prefer_zone() {
-  need ctl edit-config --force -s "preferred_sites=[zone-$PREFERRED]" -s "failback_after=$TTL" -s postgresql.long_transaction_timeout=1
+  need ctl edit-config --force -s "preferred_sites=[zone-$PREFERRED]" -s "failback_after=$TTL" \
+    -s postgresql.long_transaction_timeout=1
 }
 
 step_zone_reads() {
