@@ -9,7 +9,7 @@ using namespace spilo::tables;
 namespace {
 
 // `zones` has a letter for each of n1, n2 and n3. A space: no zone.
-void place(Case& c, std::string_view zones, CrossZone mode = CrossZone::any) {
+void give_zones(Case& c, std::string_view zones, CrossZone mode = CrossZone::any) {
   for (std::size_t i = 0; i < zones.size(); ++i)
     if (zones[i] != ' ') c.cluster().members[i].zone = zones.substr(i, 1);
   c.id.zone = c.cluster().members[0].zone;
@@ -18,10 +18,10 @@ void place(Case& c, std::string_view zones, CrossZone mode = CrossZone::any) {
 }
 
 // The standby n2 has more WAL than n3. Commits wait for no standby yet.
-auto choice(const char* sync, std::string_view zones, CrossZone mode) {
+auto in_zones(const char* sync, std::string_view zones, CrossZone mode) {
   return [=](Case& c) {
     leads(c, sync, "", 0, "");
-    place(c, zones, mode);
+    give_zones(c, zones, mode);
     streams(c, "n2");
     streams(c, "n3", 950);
   };
@@ -32,55 +32,55 @@ auto choice(const char* sync, std::string_view zones, CrossZone mode) {
 TEST_CASE("decide: the zones of the synchronous standbys") {
   using enum CrossZone;
   check({
-      {"any ignores zones", choice("on", "aab", any), "keep-lock", {"set-sync-names 'n2'"}},
+      {"any ignores zones", in_zones("on", "aab", any), "keep-lock", {"set-sync-names 'n2'"}},
       {"remote_only chooses another zone",
-       choice("on", "aab", remote_only),
+       in_zones("on", "aab", remote_only),
        "keep-lock",
        {"set-sync-names 'n3'"}},
       {"prefer_remote chooses another zone",
-       choice("on", "aab", prefer_remote),
+       in_zones("on", "aab", prefer_remote),
        "keep-lock",
        {"set-sync-names 'n3'"}},
       {"a quorum of prefer_remote has no local standby without a shortage",
-       choice("quorum", "aab", prefer_remote),
+       in_zones("quorum", "aab", prefer_remote),
        "keep-lock",
        {"set-sync-names 'ANY 1 (n3)'"}},
       {"a quorum of remote_only has all other zones",
-       choice("quorum", "abc", remote_only),
+       in_zones("quorum", "abc", remote_only),
        "keep-lock",
        {"set-sync-names 'ANY 1 (n2,n3)'"}},
       {"prefer_remote falls back to a local standby",
-       choice("on", "aaa", prefer_remote),
+       in_zones("on", "aaa", prefer_remote),
        "keep-lock",
        {"set-sync-names 'n2'"}},
       {"remote_only without strict mode commits alone",
-       choice("on", "aaa", remote_only),
+       in_zones("on", "aaa", remote_only),
        "keep-lock",
        {}},
       {"local_only chooses the own zone",
-       choice("quorum", "aba", local_only),
+       in_zones("quorum", "aba", local_only),
        "keep-lock",
        {"set-sync-names 'ANY 1 (n3)'"}},
       {"prefer_local chooses the own zone",
-       choice("on", "aba", prefer_local),
+       in_zones("on", "aba", prefer_local),
        "keep-lock",
        {"set-sync-names 'n3'"}},
       {"a standby without a zone is not remote",
-       choice("on", "a b", remote_only),
+       in_zones("on", "a b", remote_only),
        "keep-lock",
        {"set-sync-names 'n3'"}},
       {"a standby without a zone is not local",
-       choice("on", "a a", local_only),
+       in_zones("on", "a a", local_only),
        "keep-lock",
        {"set-sync-names 'n3'"}},
       {"a leader without a zone uses any",
-       choice("on", "  b", remote_only),
+       in_zones("on", "  b", remote_only),
        "keep-lock",
        {"set-sync-names 'n2'"}},
       {"strict remote_only does not keep a local voter",
        [](Case& c) {
          leads(c, "on", "2", 0, "n2");
-         place(c, "aab", remote_only);
+         give_zones(c, "aab", remote_only);
          c.config().synchronous_mode_strict = true;
          c.memory.sync_alone = true;
          streams(c, "n2");
@@ -92,7 +92,7 @@ TEST_CASE("decide: the zones of the synchronous standbys") {
 
 TEST_CASE("decide: a member that should lead becomes a voter") {
   const auto prefers_n3 = [](Case& c) {
-    choice("on", "aab", CrossZone::any)(c);
+    in_zones("on", "aab", CrossZone::any)(c);
     c.cluster().members[2].tags.failover_priority = 2;
   };
   check({
@@ -110,7 +110,7 @@ TEST_CASE("decide: a member that should lead becomes a voter") {
       {"a member of a preferred zone joins a voter that it will replace",
        [](Case& c) {
          leads(c, "on", "2", 0, "n2");
-         place(c, "aab");
+         give_zones(c, "aab");
          c.config().preferred_sites = {"b"};
          streams(c, "n2");
          streams(c, "n3", 850);

@@ -67,8 +67,8 @@ Lsn kept_by(const WalSender& sender) {
 }
 
 // Omits standbys until those of this zone can't confirm a commit alone. A new leader inherits such
-// voters. The count stays, so what `sync` says about all voters stays true. A voter without a member
-// key may be in any zone.
+// voters. The count stays, so what `sync` says about all voters stays true. A voter without a
+// member key may be in any zone.
 void require_second_zone(const Situation& s, SyncNames& names) {
   const ZoneRule zones(s.config, s.id.zone);
   if (!zones.requires_second_zone() || s.id.plant.keeps_local_voters) return;
