@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# run.sh BIN outages|steady|history|zones [OPTION…]: runs that program of this folder on the machines of
-# spilo-setup. Each program has --help. This script owns the machines, and runs the program's
-# orders: the functions below, and those of the files that it sources.
+# run.sh BIN outages|steady|history|zones [OPTION…]: runs that program of this folder on the
+# machines of spilo-setup. Each program has --help. This script owns the machines, and runs the
+# program's orders: the functions below, and those of the files that it sources.
 # Exit status 77 (skipped): the machines need root or sudo, and systemd-nspawn.
 set -Eeuo pipefail
 top=$(cd "$(dirname "$0")/../.." && pwd)
