@@ -64,25 +64,30 @@ streamed_rows() { # a change can come twice
   sed -nE 's/^table public.spilo_writes: INSERT: n[^:]*:([0-9]+) node[^:]*:([0-9]+).*/\1 \2/p' \
     "$WORK/stream" | sort -u
 }
-consumers_start() {
-  local node hosts='' ports='' primary
+any_primary() {
+  local node hosts='' ports=''
   for node in "${NODES[@]}"; do hosts+=,$(node_host "$node") ports+=,${PG_PORT[$node]}; done
-  primary="host=${hosts#,} port=${ports#,} user=postgres password=$SUPERUSER_PASSWORD"
-  primary+=" dbname=postgres target_session_attrs=read-write"
+  echo "host=${hosts#,} port=${ports#,} user=postgres password=$SUPERUSER_PASSWORD" \
+    "dbname=postgres target_session_attrs=read-write"
+}
+consumer_run() { # consumer_run PROGRAM ARGUMENT…
+  (become "$PG_BIN/$1" "${@:2}" >"$WORK/$1.out" 2>&1 </dev/null) &
+  CONSUMER_PIDS+=($!)
+  disown $!
+}
+subscriber_start() {
   free_port SUBSCRIBER_PORT
   as_user "$PG_BIN/initdb" -N -A trust -U postgres -D "$WORK/subscriber" >/dev/null
-  (become "$PG_BIN/postgres" -D "$WORK/subscriber" -p "$SUBSCRIBER_PORT" -k "$WORK" -h '' \
+  consumer_run postgres -D "$WORK/subscriber" -p "$SUBSCRIBER_PORT" -k "$WORK" -h '' \
     -c shared_buffers=16MB -c fsync=off -c wal_retrieve_retry_interval=200ms \
-    -c wal_receiver_status_interval=1s >"$WORK/subscriber.out" 2>&1 </dev/null) &
-  CONSUMER_PIDS=($!)
-  (become "$PG_BIN/pg_recvlogical" -d "$primary" -S stream --start -F 1 -s 1 -f "$WORK/stream" \
-    >"$WORK/stream.out" 2>&1 </dev/null) &
-  CONSUMER_PIDS+=($!)
-  disown "${CONSUMER_PIDS[@]}"
+    -c wal_receiver_status_interval=1s
   need "the subscriber runs" soon gives 1 subscriber_sql "select 1"
   subscriber_sql "create table spilo_writes (n bigint, node int, at timestamptz)"
-  need "it subscribes" subscriber_sql "create subscription rows connection '$primary'
-    publication writes with (create_slot = false, copy_data = false)"
+  need "it subscribes" subscriber_sql "create subscription rows connection '$(any_primary)'
+    publication writes with (copy_data = false)"
+}
+stream_start() {
+  consumer_run pg_recvlogical -d "$(any_primary)" -S stream --start -F 1 -s 1 -f "$WORK/stream"
 }
 consumers_end() {
   local pid
@@ -127,11 +132,15 @@ scenario_consumers() {
   rounds=$((switchovers + kills))
   consumer_cluster
   need "a publication" sql "$LEADER" "create publication writes for table spilo_writes"
+  # The subscription makes its own slot, without the flag failover. The agent makes the other one.
+  subscriber_start
+  need "the subscription reads its slot" soon gives 1 count_slots "$LEADER" \
+    "slot_name = 'rows' and active"
   need "the slots are listed" ctl_says 0 edit-config --force -q \
     -s 'slots.rows={type: logical, database: postgres, plugin: pgoutput}' \
     -s 'slots.stream={type: logical, database: postgres, plugin: test_decoding}'
   need "each node has them" soon all_have_slots 2 failover
-  consumers_start
+  stream_start
   consumers_follow "the first primary"
   first=$(sql "$LEADER" "select max(n) from spilo_writes")
 
@@ -207,6 +216,8 @@ scenario_consumer_cases() {
   need "the replicas miss them" soon ctl_shows list "no usable copy"
   kill_node "$OLD"
   need "the pause ends" ctl_says 0 edit-config --force -q -s pause=null
+  need "the standbys wait for an operator" soon logged_since "${STANDBYS[0]}" 0 "was paused when"
+  need "a failover" soon ctl_says 0 failover --candidate "${STANDBYS[0]}" --force
   need "a node without a copy leads" soon new_leader "$OLD"
   node_start "$OLD"
   check "doctor names the lost slot" soon ctl_shows doctor slot-lost

@@ -160,25 +160,41 @@ Async<bool> Slots::database_was_renamed(Connection& connection,
   co_return true;
 }
 
-// Gives a slot the flag `failover`. PostgreSQL allows this only while the slot is inactive, and only
-// on a replication connection. `params`: those of `connection`.
+// Gives a slot the flag `failover`. PostgreSQL allows this only on a replication connection, and only
+// while the slot is inactive. A consumer that streams never pauses, so its connection is ended once,
+// as in a switchover. `params`: those of `connection`.
 Async<void> Slots::set_failover(Connection& connection, ConnectParams params, std::string name) {
   const auto deadline = answer_due(clock_, options_, 5s);
   const auto question = fmt::format(
-      "SELECT 1 FROM pg_replication_slots WHERE slot_name = {} AND NOT failover AND NOT active "
-      "AND invalidation_reason IS NULL",
+      "SELECT active, r.pid FROM pg_replication_slots LEFT JOIN pg_stat_replication r "
+      "ON r.pid = active_pid AND r.state IN ('catchup', 'streaming') "
+      "WHERE slot_name = {} AND NOT failover AND invalidation_reason IS NULL",
       sql_literal(name));
   const auto lacking = co_await connection.query(question, deadline);
   if (lacking.has_error()) co_return lacking.error();
-  if (lacking->empty()) co_return Result<void>{};
+  const bool active = lacking->is_true(0, 0);
+  const std::string sender(lacking->text(0, 1));
+  const bool may_interrupt = !sender.empty() && !dynamic_.pause && !interrupted_.contains(name);
+  if (lacking->empty() || (active && !may_interrupt)) co_return Result<void>{};
 
   params.set("replication", "database");
   const auto opened = co_await Connection::open(clock_, params, deadline);
   if (opened.has_error()) co_return opened.error().in("set the flag failover");
+  if (active) {
+    log_.warning("disconnecting the consumer of logical slot {} to set the flag failover", name);
+    interrupted_.insert(name);
+    // The next command waits until the slot is released, so it comes before the consumer is back.
+    const auto interrupt = fmt::format(
+        "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE active_pid = {}",
+        sender);
+    const auto ended = co_await (*opened)->query(interrupt, deadline);
+    if (ended.has_error()) co_return ended.error().in("set the flag failover");
+  }
   const auto command =
       fmt::format("ALTER_REPLICATION_SLOT {} (FAILOVER true)", sql_identifier(name));
   const auto altered = co_await (*opened)->query(command, deadline);
   if (altered.has_error()) co_return altered.error().in("set the flag failover");
+  interrupted_.erase(name);
   log_.info("the consumer of logical slot {} now waits for the synchronous standbys", name);
   co_return Result<void>{};
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -64,6 +65,7 @@ class Slots {
   Background& background_;
   Logger log_;
   bool moving_ = false;
+  std::set<std::string> interrupted_;  // set_failover() has disconnected their consumers in vain
   // For each logical slot: the last configured database that the slot was in, or else
   // the first one that this agent has seen since its start or the promotion.
   std::map<std::string, std::string> databases_;
