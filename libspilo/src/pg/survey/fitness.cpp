@@ -147,13 +147,17 @@ bool Fitness::is_outdated(const Reading& reading) const {
          clock_.now() >= reading.tried_at + between_idle_visits;
 }
 
-// Returns the due database with the oldest visit. Null: none is due.
-Fitness::Database* Fitness::next_database(bool only_urgent) {
+// Returns the due database with the oldest visit, after this number of visits in the round. Null:
+// none is due. A round begins with a database that lacks a locale, to notice a repair soon.
+Fitness::Database* Fitness::next_database(int visits) {
+  const auto place = [visits](const Database& one) {
+    return std::pair(visits > 0 || one.needs.missing_locales.empty(), one.reading.tried_at);
+  };
   Database* next = nullptr;
   for (auto& [oid, database] : databases_) {
     const auto& reading = database.reading;
-    const bool due = is_urgent(reading) || (!only_urgent && is_outdated(reading));
-    if (due && (next == nullptr || reading.tried_at < next->reading.tried_at)) next = &database;
+    const bool due = is_urgent(reading) || (visits < visits_in_round && is_outdated(reading));
+    if (due && (next == nullptr || place(database) < place(*next))) next = &database;
   }
   return next;
 }
@@ -166,7 +170,7 @@ boost::asio::awaitable<void> Fitness::visit_databases() {
       if (listed.has_error()) co_return;
     }
 
-    auto* database = next_database(visits >= visits_in_round);
+    auto* database = next_database(visits);
     if (database == nullptr) co_return;
     if (visits >= visits_in_round && database->reading.tried_at >= asked_at_)
       co_await sleep_until(clock_, clock_.now() + between_further_visits);

@@ -61,7 +61,7 @@ class Fitness {
   void note_refusal(Database& database, const Error& error);
   bool is_urgent(const Reading& reading) const;
   bool is_outdated(const Reading& reading) const;
-  Database* next_database(bool only_urgent);
+  Database* next_database(int visits);
   boost::asio::awaitable<void> conclude();
   std::string incompleteness(TimePoint asked_at) const;
 
