@@ -67,8 +67,8 @@ TEST_CASE("a request finds its route by method and first segment") {
   for (const auto& route : routes()) {
     CAPTURE(route.segment);
     CHECK(seen.emplace(route.method, route.segment).second);
-    const bool is_protected =
-        route.method != "GET" || route.segment == "doctor" || route.segment == "sessions";
+    const bool is_protected = route.method != "GET" || route.segment == "doctor" ||
+                              route.segment == "sessions" || route.segment == "fitness";
     CHECK(is_protected == (route.caller != Caller::anybody));
   }
 }
