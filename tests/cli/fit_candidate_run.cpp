@@ -17,6 +17,8 @@ struct ZonedWorld : CliWorld {
   }
   static StubApi::Handler tells_fitness(const std::atomic<const char*>& answer) {
     return [&answer](const StubApi::Request& request) {
+      if (request.path == "/fitness" && !has(request.head, "Authorization: Basic"))
+        return std::pair(401, std::string("no auth header received"));
       return std::pair(200, std::string(request.path == "/fitness" ? answer.load() : "{}"));
     };
   }

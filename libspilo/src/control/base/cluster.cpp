@@ -214,7 +214,7 @@ Async<Answer> Cluster::call(std::string api_url,
   Result<net::Url> url = net::Url::parse(api_url);
   if (url.has_error()) co_return url.error();
   const bool changes = method != "GET";
-  const bool logs_in = changes || path == "/doctor" || path == "/sessions";
+  const bool logs_in = changes || path == "/doctor" || path == "/fitness" || path == "/sessions";
   if (logs_in && !member.empty()) {
     // Patroni's nodes ignore the header below. So compare the name before anything is changed.
     Result<Answer> self =

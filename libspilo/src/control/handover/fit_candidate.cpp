@@ -22,15 +22,21 @@ bool may_be_promoted(const ClusterView& view,
 
 // Patroni and older agents take the path for a health check, whose body lacks `unfit`.
 void ask_for_fitness(Cluster& cluster, const std::vector<Member*>& members) {
-  std::vector<Member> asked;
-  for (const auto* member : members) asked.push_back(*member);
-  const auto answers = ask_all(cluster, asked, "/fitness", std::chrono::seconds(2));
+  auto& caller = cluster.caller();
+  const auto deadline = caller.in(std::chrono::seconds(2));
+  std::vector<std::unique_ptr<Pending<Answer>>> calls;
+  for (const auto* member : members)
+    calls.push_back(
+        caller.start(cluster.call(member->api_url, "GET", "/fitness", "", deadline, member->name)));
 
   for (std::size_t i = 0; i < members.size(); ++i) {
-    const auto answer = status_in(answers[i]);
-    if (const auto* unfit = answer.find("unfit")) members[i]->unfit = lacks_in(unfit);
-    // The key of a lost member stays for a ttl. Another member of its zone must go first.
-    if (answers[i].has_value() || !reports_stream(*members[i])) continue;
+    const auto answer = calls[i]->get();
+    const auto body = status_in(answer);
+    if (const auto* unfit = body.find("unfit")) members[i]->unfit = lacks_in(unfit);
+    // The key of a lost member stays for a ttl. Another member of its zone must go first. 421:
+    // another node has its address now.
+    const bool is_there = answer.has_value() && answer->status != 421;
+    if (is_there || !reports_stream(*members[i])) continue;
     members[i]->state = "running";
     members[i]->replication_state.clear();
   }
