@@ -58,12 +58,11 @@ struct FitnessBench : Bench {
       return view.lacks == expected;
     });
   }
-  std::string logins() {
+  int count_in_log(const char* text) {
     const auto log = slurp(pair.b.options.log_file);
-    std::size_t count = 0;
-    for (auto at = log.find("database=app"); at != log.npos; at = log.find("database=app", at + 1))
-      ++count;
-    return std::to_string(count);
+    int count = 0;
+    for (auto at = log.find(text); at != log.npos; at = log.find(text, at + 1)) ++count;
+    return count;
   }
 
   Pair pair{*this};
@@ -138,11 +137,32 @@ TEST_CASE("fitness: a replica opens no session in a database until a commit arri
   const Lacks missing = {"the library " + bench.library + " (database app)"};
   CHECK(bench.checked().empty());
 
-  const auto before = bench.logins();
-  CHECK(before != "0");
+  const auto before = bench.count_in_log("database=app");
+  CHECK(before > 0);
   bench.uninstall();
   CHECK(bench.finds(missing));
   bench.install();
   CHECK(bench.finds({}));
-  CHECK(bench.logins() == before);
+  CHECK(bench.count_in_log("database=app") == before);
+}
+
+TEST_CASE("fitness: a round logs in to only one of the databases that lack a locale") {
+  FitnessBench bench;
+  auto& primary = bench.pair.a;
+  bench.create_function("postgres", bench.library);
+  for (const char* name : {"d1", "d2", "d3", "d4"})
+    REQUIRE_OK(primary.sql(std::string("CREATE DATABASE ") + name));
+  REQUIRE_OK(
+      primary.sql("UPDATE pg_database SET datcollate = 'zz_ZZ', datctype = 'zz_ZZ' "
+                  "WHERE datname LIKE 'd_'"));
+  const std::string locale = "the locale zz_ZZ (database d1 and 3 more)";
+  const auto began = bench.clock.now();
+  CHECK(bench.checked() == Lacks{locale});
+
+  const auto before = bench.count_in_log("zz_ZZ");
+  CHECK(before > 0);
+  bench.uninstall();
+  CHECK(bench.finds({"the library " + bench.library + " (database postgres)", locale}));
+  const auto most_rounds = (bench.clock.now() - began) / 15s + 1;
+  CHECK(bench.count_in_log("zz_ZZ") - before <= most_rounds);
 }

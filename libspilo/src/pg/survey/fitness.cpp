@@ -148,7 +148,8 @@ bool Fitness::is_outdated(const Reading& reading) const {
 }
 
 // Returns the due database with the oldest visit, after this number of visits in the round. Null:
-// none is due. A round begins with a database that lacks a locale, to notice a repair soon.
+// none is due. A round begins with a database that lacks a locale, to notice a repair soon. It visits
+// only one of them, because each such visit writes an error to the server's log.
 Fitness::Database* Fitness::next_database(int visits) {
   const auto place = [visits](const Database& one) {
     return std::pair(visits > 0 || one.needs.missing_locales.empty(), one.reading.tried_at);
@@ -156,7 +157,8 @@ Fitness::Database* Fitness::next_database(int visits) {
   Database* next = nullptr;
   for (auto& [oid, database] : databases_) {
     const auto& reading = database.reading;
-    const bool due = is_urgent(reading) || (visits < visits_in_round && is_outdated(reading));
+    const int most_visits = database.needs.missing_locales.empty() ? visits_in_round : 1;
+    const bool due = is_urgent(reading) || (visits < most_visits && is_outdated(reading));
     if (due && (next == nullptr || place(database) < place(*next))) next = &database;
   }
   return next;
