@@ -60,7 +60,7 @@ mkdir "$WORK/wal"
 PGPASSWORD=$REPLICATION_PASSWORD "$PG_BIN/pg_receivewal" -n -D "$WORK/wal" -d "host=10.77.0.3 port=${PG_PORT[n1]} user=replicator application_name=n2" &
 impostor=$!
 ctl edit-config -q --force -p 'archive_command=AWS_SECRET_ACCESS_KEY=seKret test -f %p' -p work_mem=16MB
-check "edit-config names an unknown key" grep -F 'synchronous_cross_site: unknown key' <(ctl edit-config -q --force -s synchronous_cross_site=on 2>&1)
+check "edit-config names an unknown key" grep -F 'colour: unknown key' <(ctl edit-config -q --force -s colour=blue 2>&1)
 for change in "work_mem = '64MB'" 'max_connections = 150' "temp_buffers = '16MB'"; do sql n1 "ALTER SYSTEM SET $change"; done
 fallocate -l $(($(df -B1 --output=avail "$WORK/n2" | tail -1) - 15000000)) "$WORK/n2/filler"
 
@@ -70,7 +70,7 @@ ctl doctor
 check "problems give 4" test "$STATUS" = 4
 check "no finding has a secret" test "${FOUND/seKret/}" = "$FOUND"
 finds synchronous-mode
-finds unknown-setting '' synchronous_cross_site
+finds unknown-setting '' colour
 finds alter-system n1 "max_connections, but the agent's value overrides"
 check "ALTER SYSTEM alone is no conflict" test "${FOUND/temp_buffers/}" = "$FOUND"
 finds config-secret '' archive_command
@@ -103,7 +103,7 @@ for code in synchronous-standby synchronous-strict use-slots paused; do finds "$
 LEVEL=not_checked finds member n2
 
 say "== corrections"
-ctl edit-config -q --force -s synchronous_mode_strict=false -s postgresql.use_slots=true -p archive_command=null -s synchronous_cross_site=null
+ctl edit-config -q --force -s synchronous_mode_strict=false -s postgresql.use_slots=true -p archive_command=null -s colour=null
 sql n1 'ALTER SYSTEM RESET ALL'
 ctl resume --wait
 sql n1 "ALTER ROLE \"Bulk load\" IN DATABASE postgres RESET synchronous_commit; ALTER SUBSCRIPTION orders SET (synchronous_commit = on);
