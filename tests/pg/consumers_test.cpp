@@ -1,5 +1,6 @@
 // What the agent does to slots and WAL on a real server, for the consumers of logical slots.
 #include "pg/parts.hpp"
+#include "pg/slots/slot_files.hpp"
 #include "pg/wal/unneeded_wal.hpp"
 
 namespace spilo::test {
@@ -34,10 +35,22 @@ TEST_CASE("consumers: a nearly full disk loses only the WAL that nothing needs")
 
   Parts parts(bench, node.options);
   pg::UnneededWal cleaner(parts.places, parts.session, parts.clock, parts.background, parts.log);
+  const auto look = [&](NodeView view) {
+    view.disk_low = true;
+    cleaner.note(view);
+    cleaner.look(view);
+  };
+  // Without a dropped logical slot, the WAL is left to PostgreSQL. An observation takes longer than
+  // the cleaner's question.
+  for (int round = 0; round < 20; ++round) look(node.observe());
+  CHECK(std::filesystem::exists(wal + unneeded));
+
+  auto with_slot = node.observe();
+  with_slot.logical_slots.emplace_back().name = "dropped";
+  look(with_slot);
   const auto removes = [&](const std::string& name) {
-    return node.observe_until([&](NodeView view) {
-      view.disk_low = true;
-      cleaner.look(view);
+    return node.observe_until([&](const NodeView& view) {
+      look(view);
       return !std::filesystem::exists(wal + name) && parts.has_logged("removed 1 WAL");
     });
   };
@@ -48,6 +61,24 @@ TEST_CASE("consumers: a nearly full disk loses only the WAL that nothing needs")
   CHECK(removes(of_slot));
   CHECK(std::filesystem::exists(wal + unarchived));
   CHECK(std::filesystem::exists(wal + current()));
+}
+
+TEST_CASE("consumers: the file of a logical slot tells which WAL it needs after a crash") {
+  Bench bench;
+  Node node(bench, "n1");
+  DynamicConfig dynamic;
+  dynamic.document = *json::parse(R"({"postgresql": {"parameters": {"wal_level": "logical"}}})");
+  node.controller->configure(dynamic);
+  REQUIRE_OK(node.perform(ha::TaskKind::bootstrap));
+  const auto& data = node.options.data_dir;
+  const Lsn late{std::uint64_t{1} << 60};
+  REQUIRE_OK(node.sql("SELECT pg_create_physical_replication_slot('standby', true)"));
+  CHECK(pg::with_saved_slots(data, late) == late);
+  REQUIRE_OK(node.sql("SELECT pg_create_logical_replication_slot('feed', 'pgoutput')"));
+  CHECK(to_text(pg::with_saved_slots(data, late)) ==
+        node.value("SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'feed'"));
+  std::filesystem::remove(data + "/pg_replslot/feed/state");
+  CHECK(pg::with_saved_slots(data, late) == Lsn{});
 }
 
 TEST_CASE("consumers: only a standby moves a slot for which consumers wait") {

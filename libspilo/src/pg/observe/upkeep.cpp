@@ -51,6 +51,7 @@ void PgController::Impl::look_after_answering_server(const NodeView& view, pid_t
   const bool accepted = observer.stream_accepted(view);
   if (view.streaming && !task_running) copy.note_stream(view.last_lsn());
   for (const auto& slot : view.logical_slots) slots.note(slot);
+  unneeded_wal.note(view);
   if (!task_running) remove_replaced_data(view, accepted);
   if (!task_running && accepted) archive.warn_of_unchecked_restore(view);
   look_after_running_server(view, server);

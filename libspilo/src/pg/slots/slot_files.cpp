@@ -103,6 +103,17 @@ Result<void> write_mappings(const std::string& directory, const Rows& files) {
 
 }  // namespace
 
+Lsn with_saved_slots(const std::string& data_dir, Lsn oldest) {
+  for (const auto& name : names_in(data_dir + "/pg_replslot")) {
+    if (name.find('.') != name.npos) continue;  // not the name of a slot
+    const auto state = read_file(fmt::format("{}/pg_replslot/{}/state", data_dir, name));
+    if (state.has_error()) return {};
+    if (is_logical(*state) && restart_of(*state) != Lsn{})
+      oldest = std::min(oldest, restart_of(*state));
+  }
+  return oldest;
+}
+
 Async<std::vector<SlotCopy>> SlotFiles::read(ha::Upstream upstream,
                                              std::vector<std::string> names) const {
   std::vector<SlotCopy> out;

@@ -23,6 +23,10 @@ struct SlotCopy {
   std::string snapshot;
 };
 
+// Returns `oldest`, or the earlier position from which a logical slot needs WAL after a crash.
+// Zero: the file of a slot can't be read.
+Lsn with_saved_slots(const std::string& data_dir, Lsn oldest);
+
 class SlotFiles {
  public:
   // `settings`: the settings with which the server will start.

@@ -8,9 +8,11 @@
 #include <chrono>
 #include <cstdlib>
 #include <memory>
+#include <utility>
 
 #include "base/disk_work.hpp"
 #include "base/files.hpp"
+#include "slots/slot_files.hpp"
 #include "wal/wal_files.hpp"
 
 namespace spilo::pg {
@@ -53,8 +55,17 @@ int remove_segments_before(const std::string& directory, const std::string& firs
 
 }  // namespace
 
+void UnneededWal::note(const NodeView& view) {
+  std::set<std::string> names;
+  for (const auto& slot : view.logical_slots) names.insert(slot.name);
+  if (!std::ranges::includes(names, logical_slots_)) dropped_at_ = view.redo;
+  logical_slots_ = std::move(names);
+  // A later checkpoint has removed the slot's WAL.
+  if (!view.disk_low && dropped_at_ != view.redo) dropped_at_.reset();
+}
+
 void UnneededWal::look(const NodeView& view) {
-  if (!view.disk_low || clock_.now() < next_look_ || background_.closed()) return;
+  if (!dropped_at_ || !view.disk_low || clock_.now() < next_look_ || background_.closed()) return;
   next_look_ = clock_.now() + 2s;
   background_.spawn(remove(view.server_version), "remove unneeded WAL");
 }
@@ -70,10 +81,13 @@ Async<void> UnneededWal::remove(int version) {
 
   const auto removed = std::make_shared<std::atomic<int>>(0);
   const auto unlink_all = [removed,
-                           directory = places_.data_dir() + "/pg_wal",
-                           first = segment_with(oldest, control->wal_segment_size),
+                           oldest,
+                           data_dir = places_.data_dir(),
+                           size = control->wal_segment_size,
                            archives = answer->is_true(0, 1)] {
-    *removed = remove_segments_before(directory, first, archives);
+    // On a full disk, a logical slot can advance in memory although its file could not be written.
+    const auto first = segment_with(with_saved_slots(data_dir, oldest), size);
+    *removed = remove_segments_before(data_dir + "/pg_wal", first, archives);
   };
   const auto work = start_disk_work(background_.executor(), unlink_all);
   if (!work) co_return Error(errc::unavailable, "no thread is left");

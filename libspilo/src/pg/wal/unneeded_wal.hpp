@@ -1,8 +1,12 @@
-// Removes old WAL from a disk that is nearly full.
+// Removes the WAL of a dropped logical slot from a disk that is nearly full.
 //
 // PostgreSQL removes WAL only at a checkpoint or restartpoint. After a slot was dropped, a standby
 // needs new WAL for that, and a promotion needs room for a segment. With a full disk neither comes.
 #pragma once
+
+#include <optional>
+#include <set>
+#include <string>
 
 #include "base/background.hpp"
 #include "datadir/places.hpp"
@@ -21,8 +25,10 @@ class UnneededWal {
         background_(background),
         log_(std::move(log)) {}
 
-  // Call this between tasks, for each answer of the server. Removes, in the background, only the
-  // segments that the server's next checkpoint would remove.
+  // Call this for each answer of the server, to find out that a logical slot was dropped.
+  void note(const NodeView& view);
+  // Call this between tasks, after note(). Removes, in the background, only the segments that the
+  // server's next checkpoint would remove.
   void look(const NodeView& view);
 
  private:
@@ -34,6 +40,8 @@ class UnneededWal {
   Background& background_;
   Logger log_;
   TimePoint next_look_{};
+  std::set<std::string> logical_slots_;  // of the last answer
+  std::optional<Lsn> dropped_at_;        // NodeView::redo when one of them was gone
 };
 
 }  // namespace spilo::pg
