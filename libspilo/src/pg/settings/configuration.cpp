@@ -386,8 +386,10 @@ Result<void> Configuration::save_dynamic_config_in(const std::string& copy) cons
 }
 
 Async<void> Configuration::validate(std::optional<Following> following) {
-  // A minor update may have replaced the binaries since the last start.
-  if ((sets_awaited_slots() || has_further_plugins(dynamic_)) && !postmaster_.live()) {
+  // A minor update may have replaced the binaries since the last start. A server that has not
+  // answered this agent yet must not lose the parameters, either.
+  if ((sets_awaited_slots() || has_further_plugins(dynamic_)) &&
+      (server_version_ == 0 || !postmaster_.live())) {
     const auto version = co_await programs_.ask_version();
     if (version.has_value()) server_version_ = *version;
   }
