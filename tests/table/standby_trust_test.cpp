@@ -231,6 +231,24 @@ TEST_CASE("decide: a leader whose standbys are silent") {
        },
        "keep-lock",
        {}},
+      {"in strict mode a standby that has stopped confirming does not replace a silent one",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         silent(c, "n2", 1min);
+         silent(c, "n3", 2s);
+       },
+       "keep-lock",
+       {}},
+      {"in strict mode a standby that is catching up replaces a silent one",
+       [&](Case& c) {
+         leads(c, "on", "2", 0, "n2");
+         c.config().synchronous_mode_strict = true;
+         silent(c, "n2", 1min);
+         silent(c, "n3", 0s);
+       },
+       "keep-lock",
+       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
       {"with remote_apply commits wait for another standby if the synchronous one replays nothing",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");

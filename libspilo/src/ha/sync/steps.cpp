@@ -158,6 +158,29 @@ bool lacks_replacement(const Situation& s,
          });
 }
 
+// Whether the latest observation shows no progress of a standby that has WAL to confirm.
+bool has_stopped_confirming(const Situation& s, const Standby& one) {
+  if (one.sender == nullptr) return false;
+  const auto last = s.mem.confirmations.find(one.sender->application_name);
+  return last != s.mem.confirmations.end() && last->second.since < s.node->observed_at &&
+         last->second.end == s.node->confirmed_by(*one.sender);
+}
+
+// Whether `next` would replace all voters by standbys that confirm nothing either. If the leader is
+// cut off, its standbys count as silent one after the other. In strict mode the voters then stay:
+// the new standbys would never become complete, so no member could take over.
+bool replaces_in_vain(const Situation& s,
+                      const Voters& now,
+                      const SyncNames& next,
+                      const std::vector<Standby>& standbys) {
+  return s.config.synchronous_mode_strict && now.useful() && !all_confirm(s, now) &&
+         std::ranges::all_of(standbys, [&](const Standby& one) {
+           const auto& name = one.member->name;
+           return !next.names.contains(name) ||
+                  (!now.names.contains(name) && has_stopped_confirming(s, one));
+         });
+}
+
 // Whether enough synchronous standbys still confirm commits, and may soon write their keys again.
 // The primary can take its lock back before their agents notice an emptied or restored store.
 bool awaits_member_keys(const Situation& s) {
@@ -242,7 +265,8 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
         Warn{"No active replication connections from Patroni members and "
              "synchronous_mode_strict is requested. Commits will be delayed."});
   plan.memory.sync_alone = alone;
-  if (alone || lacks_replacement(plan, now, standbys)) {
+  if (alone || lacks_replacement(plan, now, standbys) ||
+      replaces_in_vain(plan, now, next, standbys)) {
     next = data::names_for(plan, now);  // no commit is acknowledged before a standby has it
     if (!names.same(next)) set_names(plan, std::move(next));
     return;
