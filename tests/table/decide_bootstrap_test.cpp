@@ -185,6 +185,23 @@ TEST_CASE("decide: an empty data directory") {
        },
        "bootstrap",
        {"configure", "start-task bootstrap"}},
+      {"commits of a new cluster wait from its first start if they must reach a second zone",
+       [&](Case& c) {
+         empty(c);
+         c.cluster().leader.reset();
+         c.cluster().initialize = "";
+         c.cluster().initialize_session = SessionId("s1");
+         c.memory.bootstrapped_here = true;
+         c.memory.claim_session = SessionId("s1");
+         c.id.zone = "a";
+         c.id.bootstrap_dcs = json::Value::object();
+         c.id.bootstrap_dcs.set("synchronous_mode", true)
+             .set("synchronous_mode_strict", true)
+             .set("synchronous_cross_site", "remote_only");
+       },
+       "bootstrap",
+       {"configure",
+        "start-task bootstrap sync-names=__patroni_strict_sync_replica_placeholder__"}},
       {"a node that has given its claim back creates no second cluster",
        [&](Case& c) {
          empty(c);

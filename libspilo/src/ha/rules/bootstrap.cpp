@@ -1,6 +1,7 @@
 // Rules for an empty data directory, and for a cluster that does not exist yet.
 #include <array>
 
+#include "model/zones.hpp"
 #include "rules/rules.hpp"
 #include "spilo/model/keys.hpp"
 
@@ -129,6 +130,15 @@ bool bootstrap_standby(Plan& plan) {
                   source.conn_url.empty() ? "" : " from " + source.name.str());
 }
 
+// Applications can connect before the creator has the lock. If each commit must reach a second zone,
+// their commits wait from the first start. The agent and post_bootstrap commit locally.
+SyncNames names_of_new_cluster(const Situation& s) {
+  const auto config = parse_dynamic_config(s.id.bootstrap_dcs);
+  if (!config || !config->synchronous_mode || !ZoneRule(*config, s.id.zone).requires_second_zone())
+    return {};
+  return {.any = config->quorum_mode, .count = 1};
+}
+
 bool bootstrap(Plan& plan) {
   if (!empty(plan) || !plan.mem.bootstrapped_here) return false;
   if (!claim_is_ours(plan) || !plan.deadline || plan.now >= *plan.deadline) {
@@ -139,8 +149,9 @@ bool bootstrap(Plan& plan) {
     return plan.say("not creating the cluster yet, the guard is not ready: {}",
                     plan.f.guard_problem);
   configure_as_planned(plan);
-  plan.start(
-      Task{.kind = TaskKind::bootstrap, .reason = "this node won the race to create the cluster"});
+  Task task{.kind = TaskKind::bootstrap, .reason = "this node won the race to create the cluster"};
+  task.sync_names = names_of_new_cluster(plan);
+  plan.start(std::move(task));
   return plan.say("trying to bootstrap a new cluster");
 }
 

@@ -30,8 +30,6 @@ class ZoneSchedule final : public ServerWatcher {
   void run(SwarmReport& report) {
     cluster_.start_all();
     if (!settle()) return;
-    // The creation of a cluster commits alone, before any standby can exist.
-    promised_ = plan_.promises_second_zone();
     if (plan_.silence_timeout) cluster_.configure("silence_timeout", "500ms");
     for (int round = 0; round < 4 && world_.violations().empty(); ++round) {
       // The probes of the leader, and the promises of failsafe mode, need a ttl.
@@ -170,11 +168,7 @@ class ZoneSchedule final : public ServerWatcher {
     if (survives && promised_) faults.emplace_back("disks");
     const auto fault = rng_.pick(faults);
     strike(zone, fault);
-    // A leader that has taken its revoked key again can replace its only voter by a standby that is
-    // cut off, too. Then no member is known to have each commit, and the leader can't hand over.
-    const bool may_wait =
-        fault == "split" && plan_.silence_timeout && plan_.cluster.synchronous_mode == "on";
-    if (!survives || may_wait) return run_for(rng_.between(1000ms, 8000ms));
+    if (!survives) return run_for(rng_.between(1000ms, 8000ms));
 
     // Commits that were under way can still be acknowledged.
     run_for(400ms);
@@ -212,7 +206,7 @@ class ZoneSchedule final : public ServerWatcher {
   FenceCounts& counts_;
   KeptCommitChecker kept_;
   Rng rng_;
-  bool promised_ = false;  // each acknowledged commit must be in two zones
+  const bool promised_ = plan_.promises_second_zone();
   std::map<std::size_t, std::uint64_t> newest_row_;  // acknowledged, by host
 };
 

@@ -250,6 +250,7 @@ Async<void> SimPostgres::perform_unguarded(ha::Task task) {
   }
   switch (task.kind) {
     case ha::TaskKind::bootstrap: {
+      if (task.sync_names.count > 0) server_.set_sync_names(task.sync_names);
       auto made = co_await bootstrap();
       if (server_.directory().being_created) server_.created(made.has_value());
       co_return made;
