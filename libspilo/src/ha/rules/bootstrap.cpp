@@ -130,7 +130,7 @@ bool bootstrap_standby(Plan& plan) {
                   source.conn_url.empty() ? "" : " from " + source.name.str());
 }
 
-// Applications can connect before the creator has the lock. If each commit must reach a second zone,
+// Applications can connect before the creator has the lock. If commits must reach a second zone,
 // their commits wait from the first start. The agent and post_bootstrap commit locally.
 SyncNames names_of_new_cluster(const Situation& s) {
   const auto config = parse_dynamic_config(s.id.bootstrap_dcs);
