@@ -57,7 +57,7 @@ install_packages() {
     case "$package" in
       boost) read -ra boost < <(boost_packages) && names+=("${boost[@]}") ;;
       server) names+=(postgresql) ;;
-      wal2json) names+=("$(apt-cache depends postgresql | grep -o -m1 'postgresql-[0-9]\+')-wal2json") ;;
+      wal2json) names+=("$(apt-cache depends postgresql | grep -o 'postgresql-[0-9]\+' | sed -n 1p)-wal2json") ;;
       *) names+=("$package") ;;
     esac
   done
