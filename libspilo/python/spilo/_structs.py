@@ -1,5 +1,7 @@
 """The structs of spilo.h. Each copies itself into a value that outlives the library's memory."""
 
+from __future__ import annotations
+
 import itertools
 import json
 from collections.abc import Iterable
