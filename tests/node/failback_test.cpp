@@ -10,6 +10,7 @@
 #include "node/failback/decision.hpp"
 #include "node/failback/watch.hpp"
 #include "spilo/model/codec.hpp"
+#include "spilo/runtime/call_set.hpp"
 #include "spilo/testing/sim_dcs.hpp"
 
 using namespace spilo;
@@ -353,8 +354,11 @@ TEST_CASE_FIXTURE(OutrankedLeader, "failback: the request in the store") {
   world.run_for(10s);
 
   StatusBoard board;
-  boost::asio::co_spawn(
-      world.executor(machine), failback::watch(board, keys, Logger()), boost::asio::detached);
+  const auto calls_of_node = std::make_shared<CallSet>(
+      world.executor(machine),
+      [](const std::exception_ptr&) { FAIL_CHECK("the watch threw"); },
+      [] {});
+  calls_of_node->start(failback::watch(board, keys, Logger()));
   const auto read_store = [&] { view = parse_cluster(dcs.snapshot(scope), TimePoint()); };
   const auto beat = [&](Duration time) {
     board.publish(std::make_shared<PublicStatus>(status));
@@ -399,5 +403,8 @@ TEST_CASE_FIXTURE(OutrankedLeader, "failback: the request in the store") {
     CHECK(board.get() == published);
     CHECK(dcs.requests() == calls);
   }
+  calls_of_node->cancel_all();
+  world.run_for(1s);
+  CHECK(calls_of_node->idle());
   world.crash(machine);
 }
