@@ -77,8 +77,7 @@ void limit_awaited_slots(Settings& out,
     out.warnings.emplace_back(
         "postgresql.parameters.synchronized_standby_slots is replaced by the slots of the "
         "synchronous standbys. Only the slots under `slots` or `ignore_slots` stay in this list. "
-        "To "
-        "keep your own list, set manage_synchronized_standby_slots to false");
+        "To keep your own list, set manage_synchronized_standby_slots to false");
   out.awaited = std::move(slots);
 }
 
