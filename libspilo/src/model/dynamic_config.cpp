@@ -5,6 +5,7 @@
 
 #include "cluster_settings.hpp"
 #include "core/comma_list.hpp"
+#include "logical_consumers.hpp"
 #include "spilo/model/codec.hpp"
 #include "spilo/model/postgresql_section.hpp"
 #include "spilo/model/spelling.hpp"
@@ -88,29 +89,24 @@ std::optional<StandbyCluster> standby_cluster_of(const json::Value& document) {
   return out;
 }
 
-// Reads the permanent slots. Any of three sections can contain them. Only the first section that is
-// not empty is used.
 void read_permanent_slots(const json::Value& document, DynamicConfig& out) {
-  for (const char* key : {"permanent_replication_slots", "permanent_slots", "slots"}) {
-    const auto* section = present(document, key);
-    const auto* slots = section == nullptr ? nullptr : section->as_object();
-    if (slots == nullptr || slots->empty()) continue;
-    for (const auto& [name, written] : *slots) {
-      if (!codec::is_slot_name(name)) continue;
-      const auto about = parse_object(written);
-      const LogicalSlot logical{.name = name,
-                                .database = about.get_string("database"),
-                                .plugin = about.get_string("plugin")};
-      const bool complete = !logical.database.empty() && !logical.plugin.empty();
-      const auto type = about.get_string("type", complete ? "logical" : "physical");
-      if (type == "logical" && complete) out.logical_slots.push_back(logical);
-      // As in Patroni, the `cluster_type` of a slot has an effect only in a standby cluster.
-      const bool elsewhere =
-          out.standby_cluster && about.get_string("cluster_type", "standby") != "standby";
-      if (type == "physical")
-        (elsewhere ? out.slots_until_demotion : out.permanent_slots).push_back(name);
-    }
-    return;
+  const auto* section = present(document, section_of_slots(document));
+  const auto* slots = section == nullptr ? nullptr : section->as_object();
+  if (slots == nullptr) return;
+  for (const auto& [name, written] : *slots) {
+    if (!codec::is_slot_name(name)) continue;
+    const auto about = parse_object(written);
+    const LogicalSlot logical{.name = name,
+                              .database = about.get_string("database"),
+                              .plugin = about.get_string("plugin")};
+    const bool complete = !logical.database.empty() && !logical.plugin.empty();
+    const auto type = about.get_string("type", complete ? "logical" : "physical");
+    if (type == "logical" && complete) out.logical_slots.push_back(logical);
+    // As in Patroni, the `cluster_type` of a slot has an effect only in a standby cluster.
+    const bool elsewhere =
+        out.standby_cluster && about.get_string("cluster_type", "standby") != "standby";
+    if (type == "physical")
+      (elsewhere ? out.slots_until_demotion : out.permanent_slots).push_back(name);
   }
 }
 
