@@ -28,8 +28,7 @@ void warn_of_databases(Words& out, const Cluster& cluster, const spilo::DynamicC
   if (zones.size() == 1)
     return out.push_back(
         fmt::format("only zone {} has database machines, so the cluster does not survive its loss. "
-                    "Add machines "
-                    "in two further zones",
+                    "Add machines in two further zones",
                     zones.front()));
 
   const auto mode = config.synchronous_cross_site;
@@ -68,8 +67,8 @@ void warn_of_etcd(Words& out, const Cluster& cluster) {
     if (count > may_lose)
       out.push_back(
           fmt::format("zone {} has {} of etcd's {} members, so no machine can take over without "
-                      "it. Spread etcd "
-                      "over three zones, such as with `--etcd-only NAME=ADDRESS@ZONE`",
+                      "it. Spread etcd over three zones, such as with "
+                      "`--etcd-only NAME=ADDRESS@ZONE`",
                       zone,
                       count,
                       all));

@@ -147,8 +147,7 @@ inline constexpr ClusterSetting cluster_settings[] = {
     {"manage_synchronized_standby_slots",
      "",
      "[logical consumers](../replication.md#logical-slots) wait for the synchronous standbys; "
-     "needs "
-     "PostgreSQL 17 or later. If not set, it is on while `slots` lists a logical slot",
+     "needs PostgreSQL 17 or later. If not set, it is on while `slots` lists a logical slot",
      &DynamicConfig::manage_synchronized_standby_slots},
     {"standby_cluster",
      "",

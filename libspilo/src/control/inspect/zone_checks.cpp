@@ -28,8 +28,7 @@ void check_zone_commits(doctor::Findings& out, const ClusterView& view, const Me
   });
   constexpr const char* promise =
       "With members in three zones, run `spiloctl edit-config -s "
-      "synchronous_cross_site=remote_only "
-      "-s synchronous_mode_strict=true`.";
+      "synchronous_cross_site=remote_only -s synchronous_mode_strict=true`.";
   const bool may_choose_local = !rule.wants_remote() && local >= config.synchronous_node_count;
   if (may_choose_local || leaders_zone_confirms_alone(view))
     out.add(doctor::check::zone_commits,

@@ -36,8 +36,7 @@ std::string stopped_consumers(const Situation& s) {
   if (!s.mem.slots_withheld.empty())
     return fmt::format(
         "a failover has lost the logical slots [{}]. Create them on this primary, and "
-        "resynchronise "
-        "their consumers",
+        "resynchronise their consumers",
         fmt::join(s.mem.slots_withheld, ", "));
   // The agent's own list lacks a slot only for a moment, or while commits wait, too.
   if (holds_consumers(s.config, s.node->server_version / 10000) ||
