@@ -41,8 +41,8 @@ step_zone_reads() {
 fail_back() {
   start_session long 'host=127.0.0.1 port=6434'
   prefer_zone
+  soon why_says 'the server has 1 long transaction'
   soon why_says 'Refused attempts have extended the wait'
-  need why_says 'the server has 1 long transaction'
   need has_session long
   end_session long
   soon preferred_leads
