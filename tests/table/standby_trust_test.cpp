@@ -231,24 +231,6 @@ TEST_CASE("decide: a leader whose standbys are silent") {
        },
        "keep-lock",
        {}},
-      {"in strict mode a standby that has stopped confirming does not replace a silent one",
-       [&](Case& c) {
-         leads(c, "on", "2", 0, "n2");
-         c.config().synchronous_mode_strict = true;
-         silent(c, "n2", 1min);
-         silent(c, "n3", 2s);
-       },
-       "keep-lock",
-       {}},
-      {"in strict mode a standby that is catching up replaces a silent one",
-       [&](Case& c) {
-         leads(c, "on", "2", 0, "n2");
-         c.config().synchronous_mode_strict = true;
-         silent(c, "n2", 1min);
-         silent(c, "n3", 0s);
-       },
-       "keep-lock",
-       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
       {"with remote_apply commits wait for another standby if the synchronous one replays nothing",
        [&](Case& c) {
          leads(c, "on", "2", 0, "n2");
@@ -656,4 +638,55 @@ TEST_CASE("decide: the leader reports commits that wait for one of two standbys"
   const auto decision = ha::decide(c.id, c.facts, c.memory);
   CHECK(decision.summary.starts_with("commits wait: too few"));
   CHECK_FALSE(decision.memory.unconfirmed);
+}
+
+TEST_CASE("decide: in strict mode a lost voter stays until its replacement is complete") {
+  const auto loses_n2 = [](Case& c, const char* names, Duration since_set) {
+    leads(c, "on", "2", 0, names);
+    c.config().synchronous_mode_strict = true;
+    c.memory.sync_asked_at = t0 - since_set;
+  };
+  const auto starts = [](Case& c) {
+    streams(c, "n3");
+    c.cluster().members[2].state = "starting";
+    c.cluster().members[2].home = "3";
+    c.cluster().members[2].xlog_location = Lsn{};
+  };
+  check({
+      {"commits first wait for the lost voter and for its replacement",
+       [&](Case& c) {
+         loses_n2(c, "n2", 1min);
+         streams(c, "n3");
+       },
+       "keep-lock",
+       {"set-sync-names '2 (n2,n3)'"}},
+      {"the lost voter stays as long as its replacement lacks commits",
+       [&](Case& c) {
+         loses_n2(c, "2 (n2,n3)", 1min);
+         streams(c, "n3", 899);
+       },
+       "keep-lock",
+       {}},
+      {"a complete replacement takes the place of the lost voter",
+       [&](Case& c) {
+         loses_n2(c, "2 (n2,n3)", 10ms);
+         streams(c, "n3");
+       },
+       "keep-lock",
+       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":"n3"} fenced)"}},
+      {"a replacement that has the whole log gets a second to show its data",
+       [&](Case& c) {
+         loses_n2(c, "2 (n2,n3)", 900ms);
+         starts(c);
+       },
+       "keep-lock",
+       {"probe n3"}},
+      {"the lost voter leaves if its replacement can start only after a commit",
+       [&](Case& c) {
+         loses_n2(c, "2 (n2,n3)", 1s);
+         starts(c);
+       },
+       "keep-lock",
+       {"probe n3", R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
+  });
 }

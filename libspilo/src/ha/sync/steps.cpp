@@ -158,29 +158,6 @@ bool lacks_replacement(const Situation& s,
          });
 }
 
-// Whether the latest observation shows no progress of a standby that has WAL to confirm.
-bool has_stopped_confirming(const Situation& s, const Standby& one) {
-  if (one.sender == nullptr) return false;
-  const auto last = s.mem.confirmations.find(one.sender->application_name);
-  return last != s.mem.confirmations.end() && last->second.since < s.node->observed_at &&
-         last->second.end == s.node->confirmed_by(*one.sender);
-}
-
-// Whether `next` would replace all voters by standbys that confirm nothing either. If the leader is
-// cut off, its standbys count as silent one after the other. In strict mode the voters then stay:
-// the new standbys would never become complete, so no member could take over.
-bool replaces_in_vain(const Situation& s,
-                      const Voters& now,
-                      const SyncNames& next,
-                      const std::vector<Standby>& standbys) {
-  return s.config.synchronous_mode_strict && now.useful() && !all_confirm(s, now) &&
-         std::ranges::all_of(standbys, [&](const Standby& one) {
-           const auto& name = one.member->name;
-           return !next.names.contains(name) ||
-                  (!now.names.contains(name) && has_stopped_confirming(s, one));
-         });
-}
-
 // Whether enough synchronous standbys still confirm commits, and may soon write their keys again.
 // The primary can take its lock back before their agents notice an emptied or restored store.
 bool awaits_member_keys(const Situation& s) {
@@ -192,6 +169,18 @@ bool awaits_member_keys(const Situation& s) {
     const auto* member = s.cluster->member(name);
     return member == nullptr || member->replication_state != "streaming";
   });
+}
+
+// Whether the standbys in `next` have had their chance to become complete, while commits waited for
+// them and for the voters. A standby can have the whole log and still be unable to show its data,
+// for example if it starts only after the next commit.
+bool cannot_become_complete(Plan& plan, const SyncNames& next) {
+  const auto end = std::min(plan.mem.sync_floor, plan.node->flushed);
+  const bool catches_up = std::ranges::any_of(next.names, [&](const NodeName& name) {
+    const auto* sender = sender_of(plan, name);
+    return sender != nullptr && sender->flush_lsn < end;
+  });
+  return !catches_up && !plan.waits_until(plan.mem.sync_asked_at + 1s);
 }
 
 // Takes one step towards the state in which commits wait for `next`, and for no other standby.
@@ -218,11 +207,15 @@ void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const No
         return write_voters(plan, voters);
     }
     // Now `sync` would name no standby until a new one has every acknowledged commit, and no node
-    // could lead if this one failed. So while the old standbys still confirm commits, let commits
-    // wait for both the old and the new ones.
-    if (!plan.config.quorum_mode && !next.names.empty() && all_confirm(plan, now)) {
+    // could lead if this one failed or was cut off. So let commits wait for both the old and the new
+    // standbys, if the old ones still confirm commits. In strict mode do so in any case: commits
+    // wait until the new ones have caught up anyway.
+    const SyncNames joined{.count = data::count_of(all), .names = all};
+    const bool waits_anyway = plan.config.synchronous_mode_strict && plan.node->problem.empty() &&
+                              !(asked.same(joined) && cannot_become_complete(plan, next));
+    if (!plan.config.quorum_mode && !next.names.empty() &&
+        (all_confirm(plan, now) || waits_anyway)) {
       plan.memory.sync_unsettled = true;
-      const SyncNames joined{.count = data::count_of(all), .names = all};
       if (!asked.same(joined) || plan.mem.sync_names_unsure) set_names(plan, joined);
       return;
     }
@@ -265,8 +258,7 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
         Warn{"No active replication connections from Patroni members and "
              "synchronous_mode_strict is requested. Commits will be delayed."});
   plan.memory.sync_alone = alone;
-  if (alone || lacks_replacement(plan, now, standbys) ||
-      replaces_in_vain(plan, now, next, standbys)) {
+  if (alone || lacks_replacement(plan, now, standbys)) {
     next = data::names_for(plan, now);  // no commit is acknowledged before a standby has it
     if (!names.same(next)) set_names(plan, std::move(next));
     return;
