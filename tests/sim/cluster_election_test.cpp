@@ -142,3 +142,22 @@ TEST_CASE("cluster: the best replica that can lead is elected") {
   CHECK(cluster.leader().value() == expected);
   check_clean(cluster);
 }
+
+TEST_CASE("cluster: a leader that is cut off from its standbys hands over each time") {
+  auto chosen = options(1);
+  chosen.synchronous_mode = "quorum";
+  chosen.synchronous_mode_strict = true;
+  HealthyCluster cluster(chosen);
+
+  // Among three members, one of them leads for the second time.
+  for (int round = 0; round < 4; ++round) {
+    CAPTURE(round);
+    REQUIRE(cluster.world().run_until([&] { return cluster.sync_standbys().size() == 2; }, 30s));
+    const auto leader = *cluster.leader();
+    isolate(cluster, leader);
+    REQUIRE(new_leader(cluster, leader, 1min));
+    cluster.heal();
+    REQUIRE(cluster.run_until_healthy(1min));
+  }
+  check_clean(cluster);
+}

@@ -739,7 +739,7 @@ struct StandbyTrustMemory {
   bool unconfirmed = false;      // as Member::unconfirmed
   TimePoint no_standby_since{};  // since when commits wait, and no synchronous standby is connected
   TimePoint too_few_standbys_since{};  // the same, but some standbys may be connected
-  TimePoint unconfirmed_left_at{};     // our last release because of `unconfirmed`
+  TimePoint unconfirmed_left_at{};     // our last release for `unconfirmed`, until we stream
   std::vector<NodeName> reaches;       // as Member::reaches
 
   bool operator==(const StandbyTrustMemory&) const = default;
