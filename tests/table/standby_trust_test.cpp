@@ -660,6 +660,25 @@ TEST_CASE("decide: in strict mode a lost voter stays until its replacement is co
        },
        "keep-lock",
        {"set-sync-names '2 (n2,n3)'"}},
+      {"a new leader replaces the lost voter at once",
+       [&](Case& c) {
+         loses_n2(c, "n2", 1min);
+         c.node().just_opened = true;
+         c.cluster().members[1].state = "stopped";
+         streams(c, "n3");
+       },
+       "keep-lock",
+       {R"(write sync={"leader":"n1","quorum":0,"sync_standby":null} fenced)"}},
+      {"the lost voter stays as long as its replacement confirms nothing",
+       [&](Case& c) {
+         loses_n2(c, "2 (n2,n3)", 1min);
+         streams(c, "n3", 950);
+         c.cluster().members[2].home = "3";
+         c.cluster().members[2].xlog_location = Lsn{800};
+         c.memory.confirmations["n3"] = {.end = Lsn{950}, .since = t0 - 1s};
+       },
+       "keep-lock",
+       {"probe n3"}},
       {"the lost voter stays as long as its replacement lacks commits",
        [&](Case& c) {
          loses_n2(c, "2 (n2,n3)", 1min);
@@ -674,7 +693,7 @@ TEST_CASE("decide: in strict mode a lost voter stays until its replacement is co
        },
        "keep-lock",
        {R"(write sync={"leader":"n1","quorum":0,"sync_standby":"n3"} fenced)"}},
-      {"a replacement that has the whole log gets a second to show its data",
+      {"a replacement that has all WAL gets a second to show its data",
        [&](Case& c) {
          loses_n2(c, "2 (n2,n3)", 900ms);
          starts(c);

@@ -171,21 +171,33 @@ bool awaits_member_keys(const Situation& s) {
   });
 }
 
-// Whether the standbys in `next` have had their chance to become complete, while commits waited for
-// them and for the voters. A standby can have the whole log and still be unable to show its data,
-// for example if it starts only after the next commit.
-bool cannot_become_complete(Plan& plan, const SyncNames& next) {
+// Whether voters that confirm nothing stay until the standbys in `next` are complete. In strict mode
+// this delays commits only for a moment, because they wait for these standbys to catch up. `joined`:
+// commits already wait for the voters and for `next`.
+bool awaits_replacement(Plan& plan,
+                        const SyncNames& next,
+                        const std::vector<Standby>& standbys,
+                        bool joined) {
+  if (!plan.config.synchronous_mode_strict || !plan.node->problem.empty()) return false;
+  // After a failover the voter is the lost leader, and every moment adds to the outage.
+  if (plan.node->just_opened) return false;
+
   const auto end = std::min(plan.mem.sync_floor, plan.node->flushed);
-  const bool catches_up = std::ranges::any_of(next.names, [&](const NodeName& name) {
-    const auto* sender = sender_of(plan, name);
-    return sender != nullptr && sender->flush_lsn < end;
+  const bool lags = std::ranges::any_of(standbys, [&](const Standby& one) {
+    return next.names.contains(one.member->name) &&
+           (one.sender->flush_lsn < end || silence(plan, *one.sender) >= 500ms);
   });
-  return !catches_up && !plan.waits_until(plan.mem.sync_asked_at + 1s);
+  // A standby with all WAL may never show its data, for example if it starts only after a commit.
+  return !joined || lags || plan.waits_until(plan.mem.sync_asked_at + 1s);
 }
 
 // Takes one step towards the state in which commits wait for `next`, and for no other standby.
 // `complete` has the standbys that have every acknowledged commit.
-void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const NodeSet& complete) {
+void step_towards(Plan& plan,
+                  const Voters& now,
+                  const SyncNames& next,
+                  const std::vector<Standby>& standbys,
+                  const NodeSet& complete) {
   const auto asked = names_in_force(plan, now);
   const auto lacking = [&](const NodeSet& voters) {
     return static_cast<int>(
@@ -200,21 +212,21 @@ void step_towards(Plan& plan, const Voters& now, const SyncNames& next, const No
     for (const auto& name : now.names)
       if (next.names.contains(name)) both.insert(name);
     for (const auto& names : {next.names, all, both}) {
+      // Of the present voters, at most `quorum` lack an earlier commit.
+      auto added = names;
+      std::erase_if(added, [&](const auto& name) { return now.names.contains(name); });
+      const int earlier = std::min(lacking(names), now.quorum + lacking(added));
       const Voters voters{
-          names,
-          std::max({data::may_lack(names, asked), data::may_lack(names, next), lacking(names)})};
+          names, std::max({data::may_lack(names, asked), data::may_lack(names, next), earlier})};
       if (voters.useful() && (voters.quorum == 0 || plan.config.quorum_mode))
         return write_voters(plan, voters);
     }
     // Now `sync` would name no standby until a new one has every acknowledged commit, and no node
     // could lead if this one failed or was cut off. So let commits wait for both the old and the new
-    // standbys, if the old ones still confirm commits. In strict mode do so in any case: commits
-    // wait until the new ones have caught up anyway.
+    // standbys, if that does not hold them up.
     const SyncNames joined{.count = data::count_of(all), .names = all};
-    const bool waits_anyway = plan.config.synchronous_mode_strict && plan.node->problem.empty() &&
-                              !(asked.same(joined) && cannot_become_complete(plan, next));
     if (!plan.config.quorum_mode && !next.names.empty() &&
-        (all_confirm(plan, now) || waits_anyway)) {
+        (all_confirm(plan, now) || awaits_replacement(plan, next, standbys, asked.same(joined)))) {
       plan.memory.sync_unsettled = true;
       if (!asked.same(joined) || plan.mem.sync_names_unsure) set_names(plan, joined);
       return;
@@ -279,7 +291,7 @@ void choose_sync_standbys(Plan& plan, const Voters& now, const SyncNames& names)
       if (matters && has_reached_sync_floor(plan, one)) complete.insert(name);
     }
     const auto steps = plan.effects.size();
-    step_towards(plan, now, next, complete);
+    step_towards(plan, now, next, standbys, complete);
     // A node with an older version does not report which data it has. After its upgrade it does,
     // and then `sync` must name these data.
     const bool told = data::led_by_us(plan, now).homes != plan.cluster->sync.homes;
