@@ -24,6 +24,7 @@ spilo_router_story(failback zones zone_reads failback failback_crashes=2)
 set_tests_properties(router_failback PROPERTIES ENVIRONMENT TTL=6)  # a failback waits at least a ttl
 spilo_router_story(failback_long zones failback_minutes=10)
 spilo_router_story(session_costs session_costs=2)
+set_tests_properties(router_session_costs PROPERTIES RUN_SERIAL TRUE)  # it measures throughput
 spilo_router_story(upgrade upgrade session_state)
 spilo_router_story(recipes drivers=5 migration recipes throughput=5)
 
