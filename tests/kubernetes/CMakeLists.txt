@@ -25,6 +25,7 @@ foreach(kind configmaps endpoints)
 endforeach()
 # These times are Patroni's defaults.
 with_kubernetes(idle_load 450 "TTL=30;LOOP_WAIT=10;RETRY_TIMEOUT=10" ${CMAKE_CURRENT_SOURCE_DIR}/../newer/with_newer.sh ${scenario} idle_load)
+set_tests_properties(kubernetes_idle_load PROPERTIES TIMEOUT 1500)
 spilo_long(kubernetes_idle_load)
 
 with_kubernetes(client 20 "" $<TARGET_FILE:client_stores> --no-skip --test-case=*Kubernetes)

@@ -151,9 +151,17 @@ scenario_idle_load() {
   need "etcd has the lock object" test "$HTTP_STATUS" = 200
   say "each write of libspilo stores $(jq -r '.kvs[0].value' <<<"$HTTP_BODY" | base64 -d | wc -c) bytes in etcd"
 }
+# A new primary writes WAL for some time, and the nodes publish each position in their Pods. The
+# cluster is idle once a round of autovacuum has changed nothing.
+pods_are_quiet() {
+  local now
+  now=$(grep -c 'PATCH .*/pods/' "$WORK/traffic") || true
+  [ "$now" = "$patches" ] || patches=$now quiet_at=$((SECONDS + 65))
+  [ $SECONDS -ge "$quiet_at" ]
+}
 count_traffic() { # count_traffic TITLE: sets `requests` to those of all nodes in 90 s
-  local seconds=90
-  a_while 40 # the log of a new primary moves for some time
+  local seconds=90 patches="" quiet_at
+  need "the cluster is idle" wait_for 300 pods_are_quiet
   : >"$WORK/traffic"
   a_while $seconds
   cp "$WORK/traffic" "$WORK/counted"
