@@ -258,8 +258,8 @@ scenario_fence_voter_restarts() {
   check "the old primary has acknowledged no further row" test "$(acks)" = "$acknowledged"
   check "its commit still waits" soon old_commit_waits
   server_kill "$OLD"
-  check "a standby logs Patroni's sentence" soon grep -q \
-    "INFO: following a different leader because I am not allowed to promote" "$WORK/$OTHER.log"
+  check "the voter logs Patroni's sentence" soon logged_in_round "$REPLICA" \
+    "INFO: following a different leader because I am not allowed to promote"
   tag_standbys false
   replaced
   node_start "$OLD"
