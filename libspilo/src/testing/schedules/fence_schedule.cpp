@@ -271,7 +271,10 @@ class FenceSchedule {
       if (status->rule != "revoke-lock") continue;
       if (status->ballot.silent_in != 0 && silenced_.insert(status->ballot.silent_in).second)
         ++counts_["leaders that were found silent"];
-      if (is_false_alarm_) world_.violation("needless revocation: " + status->summary);
+      // A node with a slow store may still be revoking the lock of the leader before this one.
+      const auto& seen = status->cluster->leader;
+      const bool outdated = seen && seen->holder.str() != cluster_.name(leader_);
+      if (is_false_alarm_ && !outdated) world_.violation("needless revocation: " + status->summary);
       return true;
     }
     return false;
