@@ -3,8 +3,9 @@
 // After a revocation two leases overlap. The fence protects the commits, but not what a program
 // does beside the database. No rule depends on these times: they are for Agent::may_write().
 //
-// Invariant: the spans of two nodes are disjoint. A span ends at most Term::ttl after a read that
-// showed the lock, and the span of a successor begins at least that long after its grant.
+// Invariant: the spans of two running primaries are disjoint. A span ends at most Term::ttl after a
+// read that showed the lock, and the span of a successor begins at least that long after its grant.
+// A node that releases the lock has stopped its server before, so its successor need not wait.
 #pragma once
 
 #include "spilo/ha/facts.hpp"

@@ -196,6 +196,7 @@ class FenceSchedule {
     for (std::size_t host = 0; host < cluster_.size(); ++host) {
       if (!cluster_.agent_runs(host)) continue;
       const auto status = cluster_.board(host).get();
+      if (!status->node || !status->node->accepts_writes()) continue;
       const auto now = world_.clock(cluster_.node(host)).now();
       if (now >= status->exclusive_from && now < status->exclusive_until) ++writers;
     }
