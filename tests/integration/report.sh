@@ -1,25 +1,14 @@
 #!/usr/bin/env bash
-# report.sh DIRECTORY: prints a new text for the README.md beside this script. It contains the outcomes that the scenarios have written to DIRECTORY,
-# for each store.
+# report.sh DIRECTORY: prints the README.md beside this script, with a new table at its end. The
+# table has the outcomes that the scenarios have written to DIRECTORY, for each store.
 set -euo pipefail
 shopt -s nullglob
 results=("$1"/*.tsv)
-cat <<'TEXT'
-# Scenarios on real clusters
-
-Each scenario runs three `spilod` nodes with PostgreSQL on a real store. A client commits one row after the other on an open
-connection, and its record decides whether the scenario passes. `scenario.sh` tells how to run one by hand. Each file in `scenarios` begins with its subject.
-
-## A store in trouble
-
-`tests/run.sh --long` writes this table from its own run (`report.sh`). The write outage is the longest pause between two acknowledged commits,
-on a busy machine. Missing rows are acknowledged rows that the last primary does not have. Each row covers all stores in its second column.
-
-TEXT
 if [ ${#results[@]} = 0 ]; then
   echo "No run has left results in $1." >&2
   exit 1
 fi
+sed '/^| scenario | stores |/,$d' "$(dirname "$0")/README.md"
 echo '| scenario | stores | outcome | longest write outage | rows missing | two primaries |'
 echo '|---|---|---|---|---|---|'
 # The stores with the same outcome of a scenario share a row.
