@@ -137,7 +137,7 @@ bool unconfirmed(Plan& plan) {
   if (candidate == nullptr)
     return !retries_demotion(plan) && plan.alert("{}", plan.mem.sync_problem);
   if (waits_for_store(plan, candidate->name)) return true;
-  plan.memory.unconfirmed_left_at = plan.now;
+  sync::note_unconfirmed_handover(plan);
   plan.memory.handover =
       Handover{.candidate = candidate->name, .started = plan.now, .unconfirmed = true};
   plan.start(

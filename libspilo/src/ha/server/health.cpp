@@ -109,10 +109,7 @@ void note_stream(Update& u, const NodeView& view) {
   const bool stands = is_left_behind(u, view) || (should_stream && !streams && !replays);
   note_since(u.memory.replay_stands_since, view.replays && !advances, u.now);
   note_since(u.memory.not_streaming_since, stands, u.now);
-  if (!streams) return;
-
-  u.memory.attempt_failures = 0;
-  u.memory.unconfirmed_left_at = TimePoint{};  // this node has a successor, so it left with success
+  if (streams) u.memory.attempt_failures = 0;
 }
 
 }  // namespace

@@ -72,6 +72,8 @@ void note_observation(Update& u, const NodeView& view) {
                          view.postmaster_pid != u.f.node->postmaster_pid;
   note_sync(u.memory, view, settled, restarted);
   note_confirmations(u.memory, view, u.now);
+  // A node that streams has a successor, so its last handover has not failed.
+  if (view.streaming) u.memory.unconfirmed_left_at = TimePoint{};
 }
 
 void note_task(Update& u, const FinishedTask& done) {

@@ -171,9 +171,9 @@ bool awaits_member_keys(const Situation& s) {
   });
 }
 
-// Whether voters that confirm nothing stay until the standbys in `next` are complete. In strict mode
-// this delays commits only for a moment, because they wait for these standbys to catch up. `joined`:
-// commits already wait for the voters and for `next`.
+// Whether voters that confirm nothing stay until the standbys in `next` are complete. In strict
+// mode this delays commits only for a moment, because they wait for these standbys to catch up.
+// `joined`: commits already wait for the voters and for `next`.
 bool awaits_replacement(Plan& plan,
                         const SyncNames& next,
                         const std::vector<Standby>& standbys,
@@ -222,8 +222,8 @@ void step_towards(Plan& plan,
         return write_voters(plan, voters);
     }
     // Now `sync` would name no standby until a new one has every acknowledged commit, and no node
-    // could lead if this one failed or was cut off. So let commits wait for both the old and the new
-    // standbys, if that does not hold them up.
+    // could lead if this one failed or was cut off. So let commits wait for both the old and the
+    // new standbys, if that does not hold them up.
     const SyncNames joined{.count = data::count_of(all), .names = all};
     if (!plan.config.quorum_mode && !next.names.empty() &&
         (all_confirm(plan, now) || awaits_replacement(plan, next, standbys, asked.same(joined)))) {

@@ -54,6 +54,8 @@ Duration silence(const Situation& s, const WalSender& sender);
 // Whether the standby is silent for so long that another one should take its place.
 bool is_silent(const Situation& s, const WalSender& sender);
 void watch_standbys(Plan& plan);
+// Notes that this leader hands over because no standby confirms its commits.
+void note_unconfirmed_handover(Plan& plan);
 // Called on the other members. If no standby confirms the leader's commits, this node publishes
 // which members it can reach.
 void tell_reached(Plan& plan);

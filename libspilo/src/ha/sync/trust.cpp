@@ -333,6 +333,10 @@ void watch_standbys(Plan& plan) {
   report_waiting_commits(plan);
 }
 
+void note_unconfirmed_handover(Plan& plan) {
+  plan.memory.unconfirmed_left_at = plan.now;
+}
+
 void tell_reached(Plan& plan) {
   const auto* leader = plan.cluster == nullptr ? nullptr : plan.leader_member();
   if (!plan.leader_other || leader == nullptr || !leader->unconfirmed)
