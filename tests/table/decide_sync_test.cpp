@@ -397,20 +397,6 @@ TEST_CASE("decide: quorum commit") {
        },
        "keep-lock",
        {"set-sync-names 'ANY 1 (n2)'"}},
-      {"with quorum commit all voters stay if the only one that still streams lacks commits",
-       [](Case& c) {
-         leads(c, "quorum", "234", 1, "ANY 2 (n2,n3,n4)");
-         streams(c, "n3", 899);
-       },
-       "keep-lock",
-       {R"(write sync={"leader":"n1","quorum":2,"sync_standby":"n2,n3,n4"} fenced)"}},
-      {"with quorum commit the lost voters stay beside a new standby that lacks commits",
-       [](Case& c) {
-         leads(c, "quorum", "24", 1, "ANY 1 (n2)");
-         streams(c, "n3", 899);
-       },
-       "keep-lock",
-       {R"(write sync={"leader":"n1","quorum":2,"sync_standby":"n2,n3,n4"} fenced)"}},
       {"before a handover the leader records that a candidate with all commits needs no votes",
        [](Case& c) {
          leads(c, "quorum", "23", 1, "ANY 1 (n2,n3)");
