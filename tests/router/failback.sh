@@ -54,7 +54,6 @@ step_failback() {
   need grep -q "failback: $PREFERRED is preferred" "$WORK/$old.log"
 }
 
-has_passed() { [ $SECONDS -ge "$1" ]; }
 crash_preferred() { # crash_preferred SECONDS: the next crash is due after this time
   local next=$((SECONDS + $1))
   kill_node "$PREFERRED"
